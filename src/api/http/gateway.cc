@@ -73,10 +73,15 @@ class GatewayCall : public rpc::Call {
     if (method().type == MethodType::kUnary) {
       response_ = std::move(message);
     } else {
-      WriteMessage(message.Flatten().view(), message.size());
+      message_bytes_ = message_left_ = message.size();
+      WritePart(message.Flatten().view());
     }
   }
   void DoSendBegin(uint64_t length) override {
+    if (method().type != MethodType::kUnary) {
+      message_bytes_ = message_left_ = length;
+      return;
+    }
     // Reserve memory for the JSON form of the message. It is about a third larger than the message,
     // because keys and values are encoded in base64.
     if (length > kGatewayResponseBytesMax || !Reserve(length / 3 * 4)) {
@@ -84,6 +89,9 @@ class GatewayCall : public rpc::Call {
     }
   }
   void DoSendPart(BufferChain part) override {
+    if (method().type != MethodType::kUnary) {
+      return WritePart(part.Flatten().view());
+    }
     const size_t bytes = part.size();
     response_.Append(std::move(part));
     // Only buffer this part, because a message can be converted to JSON only as a whole. Still
@@ -109,8 +117,8 @@ class GatewayCall : public rpc::Call {
       return RespondStatus(*exchange_, Code::kInternal, Message(json.status()));
     }
     if (!Reserve(json->size())) {
-      return RespondStatus(*exchange_, Code::kResourceExhausted,
-                           rpc::ErrorText(Error::kOverloaded));
+      const GrpcStatus failure = ForClient(rpc::ToStatus(Error::kOverloaded));
+      return RespondStatus(*exchange_, failure.code, failure.message);
     }
     exchange_->Respond(
         kHttpOk, {{"content-type", kJson}, {"grpc-metadata-content-type", "application/grpc"}},
@@ -125,14 +133,24 @@ class GatewayCall : public rpc::Call {
 
  private:
   bool Reserve(size_t bytes) { return exchange_->alive() && exchange_->stream().Reserve(bytes); }
-  void WriteMessage(std::string_view bytes, size_t size) {
+  // Writes the next part of a streaming call's message, which is usually the whole message. Only a
+  // watch sends several parts. Each of them ends with a list of events, and these lists are joined.
+  void WritePart(std::string_view bytes) {
     StatusOr<std::string> json = BytesToJson(method().response_type, bytes);
     if (!json.ok()) {
       return Finish({Code::kInternal, std::string(Message(json.status()))});
     }
     StartStream();
-    written_ += size;
-    exchange_->Write(BufferChain(Buffer::Copy("{\"result\":" + *json + "}\n")));
+    written_ += bytes.size();
+    std::string text = message_left_ == message_bytes_ ? "{\"result\":" + *json
+                                                       : "," + json->substr(json->find('[') + 1);
+    message_left_ -= bytes.size();
+    if (message_left_ == 0) {
+      text += "}\n";
+    } else {
+      text.resize(text.rfind(']'));
+    }
+    exchange_->Write(BufferChain(Buffer::Copy(text)));
     if (exchange_->alive() && exchange_->stream().unsent_bytes() > net::kUnsentPauseBytes) {
       output_full_ = true;
       Throttle();
@@ -148,6 +166,9 @@ class GatewayCall : public rpc::Call {
     }
   }
   void EndStream(const GrpcStatus& status) {
+    if (message_left_ > 0 && message_left_ < message_bytes_) {
+      return exchange_->Reset();
+    }
     if (status.ok()) {
       StartStream();
       return exchange_->End();
@@ -162,6 +183,8 @@ class GatewayCall : public rpc::Call {
 
   const ExchangePtr exchange_;
   BufferChain response_;
+  // The size of a streaming call's current message, and how much of it is still to come.
+  uint64_t message_bytes_ = 0, message_left_ = 0;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
   // Size in protobuf bytes of the responses that were sent but not yet reported to the handler as

@@ -94,6 +94,11 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
       SendText(std::string_view(line_).substr(at, end - at));
     }
     line_.substr(at).swap(line_);
+    // A large watch response arrives in parts, and the next part waits until this one is written.
+    constexpr size_t kPartialLineBytesMax = 16 << 10;
+    if (line_.size() > kPartialLineBytesMax) {
+      SendText(std::exchange(line_, {}), /*final=*/false);
+    }
   }
   void End(const net::FieldList&) override {
     SendText(std::exchange(line_, {}));
@@ -130,16 +135,18 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     CloseWith(FrameHead(SocketOpcode::kClose, code.size()) + std::string(code));
   }
 
-  void SendText(std::string_view text) {
-    if (!text.empty()) {
-      SendFrame(SocketOpcode::kText, text);
+  void SendText(std::string_view text, bool final = true) {
+    if (std::exchange(in_message_, !final)) {
+      SendFrame(SocketOpcode::kContinuation, text, final);
+    } else if (!text.empty()) {
+      SendFrame(SocketOpcode::kText, text, final);
     }
   }
-  void SendFrame(SocketOpcode opcode, std::string_view payload) {
+  void SendFrame(SocketOpcode opcode, std::string_view payload, bool final = true) {
     if (outer_ == nullptr || closed_) {
       return;
     }
-    BufferChain frame(Buffer::Copy(FrameHead(opcode, payload.size())));
+    BufferChain frame(Buffer::Copy(FrameHead(opcode, payload.size(), final)));
     if (!payload.empty()) {
       frame.Append(Buffer::Copy(payload));
     }
@@ -183,6 +190,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   // The gateway's response is newline-delimited JSON, and each line becomes one WebSocket message.
   // This buffer holds a partial line until its newline arrives.
   std::string line_;
+  bool in_message_ = false;  // True if the beginning of that line has been sent.
   bool inner_paused_ = false, output_full_ = false, paused_ = false;
   bool closed_ = false;  // True after the close frame was sent or the connection was lost.
   bool cancelled_ = false;

@@ -77,7 +77,7 @@ std::string AcceptKey(std::string_view key) {
   return {reinterpret_cast<const char*>(encoded.data()), static_cast<size_t>(size)};
 }
 
-std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes) {
+std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes, bool final) {
   std::string out;
   wslay_frame_callbacks callbacks{};
   callbacks.send_callback = [](const uint8_t* data, size_t size, int, void* to) {
@@ -85,7 +85,7 @@ std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes) {
     return static_cast<ssize_t>(size);
   };
   wslay_frame_iocb frame{};
-  frame.fin = 1;
+  frame.fin = final ? 1 : 0;
   frame.opcode = static_cast<uint8_t>(opcode);
   frame.payload_length = payload_bytes;
   wslay_frame_context* wslay = nullptr;

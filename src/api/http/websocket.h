@@ -45,8 +45,9 @@ int CheckHandshake(const net::RequestHead& head);
 // Returns the "sec-websocket-accept" value for the client's "sec-websocket-key".
 std::string AcceptKey(std::string_view key);
 
-// Returns the header of an unmasked, final frame with a payload of `payload_bytes`.
-std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes);
+// Returns the header of an unmasked frame with a payload of `payload_bytes`. `final` is false if
+// the message continues in another frame.
+std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes, bool final = true);
 // Returns a complete close frame with `code`.
 std::string CloseFrame(CloseCode code);
 

@@ -172,7 +172,9 @@ void Call::SendBegin(uint64_t length) {
     return;
   }
   CountSent(length);
-  ReleaseRequest();
+  if (method_.type == MethodType::kUnary) {
+    ReleaseRequest();
+  }
   DoSendBegin(length);
 }
 
@@ -188,6 +190,22 @@ void Call::Reply(BufferChain message) {
   Finish(GrpcStatus::Ok());
 }
 
+void Call::MarkApplied() {
+  applied_ = true;
+  memory().MarkExecuted();
+}
+
+GrpcStatus Call::ForClient(GrpcStatus status) const {
+  if (!applied_ || status.ok()) {
+    return status;
+  }
+  GrpcStatus timeout = ToStatus(Error::kTimeout);
+  timeout.detail =
+      "the write was applied, so do not repeat it, but its response could not be sent: " +
+      status.message;
+  return timeout;
+}
+
 void Call::Finish(GrpcStatus status) {
   if (ended_) {
     return;
@@ -195,6 +213,7 @@ void Call::Finish(GrpcStatus status) {
   // Keep this call alive, because the transport may drop its reference while it writes the status.
   const CallPtr self = shared_from_this();
   const Work work(*this);
+  status = ForClient(std::move(status));
   End(status);
   DoFinish(status);
 }
@@ -205,6 +224,7 @@ void Call::FinishUnread(GrpcStatus status) {
   }
   const CallPtr self = shared_from_this();
   const Work work(*this);
+  status = ForClient(std::move(status));
   End(status);
   DoFinishUnread(status);
 }

@@ -102,6 +102,10 @@ class Call : public std::enable_shared_from_this<Call> {
   // If a message of `bytes` bytes exceeds ServicesOptions::response_bytes_max, ends the call with
   // ResourceExhausted and returns true.
   bool RefusedAsTooLarge(uint64_t bytes);
+  // Records that the call's write has been applied. If the response then cannot be sent, the client
+  // gets etcd's timeout error, which means that the outcome is unknown. Any other error would
+  // suggest a refusal.
+  void MarkApplied();
   // Sends the response of a unary call and ends the call with status OK.
   void Reply(BufferChain message);
   // Ends the call with `status`. Does nothing if the call has already ended.
@@ -164,6 +168,8 @@ class Call : public std::enable_shared_from_this<Call> {
   virtual void DoSendPart(BufferChain part) = 0;
   virtual void DoFinish(const GrpcStatus& status) = 0;
   virtual void DoFinishUnread(const GrpcStatus& status) = 0;
+  // Returns `status`, or the error that replaces it after MarkApplied().
+  GrpcStatus ForClient(GrpcStatus status) const;
 
  private:
   void End(const GrpcStatus& status);
@@ -183,6 +189,7 @@ class Call : public std::enable_shared_from_this<Call> {
   std::shared_ptr<std::atomic<size_t>> abandoned_total_;
   bool started_request_ = false;
   bool ended_ = false;
+  bool applied_ = false;
   bool working_ = false;
   bool logged_ = false;
   friend class Services;

@@ -78,10 +78,12 @@ class FieldWriter {
   }
   // Ends the current part of a TxnResponse at a large range whose key-values have not been read
   // yet. The sender will read them from the cursor `rest`, and send them between this part and the
-  // next.
-  void Rest(const std::shared_ptr<mvcc::RangeCursor>& rest) {
-    Cut();
-    parts_.push_back({std::exchange(chain_, {}), rest});
+  // next. Does nothing if `rest` is null.
+  void Rest(uint32_t field, const std::shared_ptr<mvcc::RangeCursor>& rest) {
+    if (rest != nullptr) {
+      Cut();
+      parts_.push_back({std::exchange(chain_, {}), rest, field});
+    }
   }
   BufferChain Finish() && {
     Cut();
@@ -121,7 +123,8 @@ size_t SharedBytes(const std::vector<Buffer>& records) {
 }
 
 // ---- Functions that measure and write the body of a response (all fields after the header).
-size_t RestSize(const mvcc::RangeResult& r) {
+template <class Result>
+size_t RestSize(const Result& r) {
   return r.rest != nullptr ? r.rest->encoded_bytes() : 0;
 }
 size_t RangeBodySize(const mvcc::RangeResult& r) {
@@ -131,29 +134,29 @@ size_t RangeBodySize(const mvcc::RangeResult& r) {
 }
 void WriteRangeBody(FieldWriter& w, const mvcc::RangeResult& r) {
   w.Records(field::range_response::kKvs, r.kvs);
-  if (r.rest != nullptr) {
-    w.Rest(r.rest);
-  }
+  w.Rest(field::range_response::kKvs, r.rest);
   w.Varint(field::range_response::kMore, r.more);
   w.Varint(field::range_response::kCount, U(r.count));
 }
 
 size_t PutBodySize(const mvcc::PutResult& r) {
-  return r.prev_kv.empty() ? 0 : RecordSize(field::put_response::kPrevKv, r.prev_kv);
+  return r.prev_kv.empty() ? RestSize(r) : RecordSize(field::put_response::kPrevKv, r.prev_kv);
 }
 void WritePutBody(FieldWriter& w, const mvcc::PutResult& r) {
   if (!r.prev_kv.empty()) {
     w.Record(field::put_response::kPrevKv, r.prev_kv);
   }
+  w.Rest(field::put_response::kPrevKv, r.rest);
 }
 
 size_t DeleteBodySize(const mvcc::DeleteResult& r) {
   return VarintFieldSize(field::delete_response::kDeleted, U(r.deleted)) +
-         RecordsSize(field::delete_response::kPrevKvs, r.prev_kvs);
+         RecordsSize(field::delete_response::kPrevKvs, r.prev_kvs) + RestSize(r);
 }
 void WriteDeleteBody(FieldWriter& w, const mvcc::DeleteResult& r) {
   w.Varint(field::delete_response::kDeleted, U(r.deleted));
   w.Records(field::delete_response::kPrevKvs, r.prev_kvs);
+  w.Rest(field::delete_response::kPrevKvs, r.rest);
 }
 
 // Computes the sizes of all messages nested in a TxnResponse in one pass. Next() then returns them
@@ -187,11 +190,11 @@ class TxnSizes {
     return OpHeader(r.revision) + RangeBodySize(r);
   }
   size_t Op(const mvcc::PutResult& r) {
-    shared_ += Shared(r.prev_kv) ? r.prev_kv.size() : 0;
+    shared_ += Shared(r.prev_kv) ? r.prev_kv.size() : RestSize(r);
     return OpHeader(r.revision) + PutBodySize(r);
   }
   size_t Op(const mvcc::DeleteResult& r) {
-    shared_ += SharedBytes(r.prev_kvs);
+    shared_ += SharedBytes(r.prev_kvs) + RestSize(r);
     return OpHeader(r.revision) + DeleteBodySize(r);
   }
   size_t Op(const std::unique_ptr<mvcc::TxnResult>& r) { return HeaderFieldSize({}) + Body(*r); }
@@ -265,11 +268,17 @@ BufferChain EncodePut(const Header& header, const mvcc::PutResult& result, Buffe
 BufferChain EncodeDelete(const Header& header,
                          const mvcc::DeleteResult& result,
                          BufferArena* arena) {
-  FieldWriter w(HeaderFieldSize(header) + DeleteBodySize(result), SharedBytes(result.prev_kvs),
-                arena);
+  return std::move(EncodeDeleteParts(header, result, arena).parts.front().bytes);
+}
+
+TxnParts EncodeDeleteParts(const Header& header,
+                           const mvcc::DeleteResult& result,
+                           BufferArena* arena) {
+  const size_t size = HeaderFieldSize(header) + DeleteBodySize(result);
+  FieldWriter w(size, SharedBytes(result.prev_kvs) + RestSize(result), arena);
   w.PutFullHeader(header);
   WriteDeleteBody(w, result);
-  return std::move(w).Finish();
+  return {size, std::move(w).FinishParts()};
 }
 
 BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, BufferArena* arena) {

@@ -50,6 +50,7 @@ BufferChain EncodeTxn(const Header& header, const mvcc::TxnResult& result, Buffe
 struct TxnPart {
   BufferChain bytes;
   std::shared_ptr<mvcc::RangeCursor> rest;  // Null in the last part.
+  uint32_t field = 0;  // The protobuf field that holds the key-values of `rest`.
 };
 struct TxnParts {
   uint64_t size = 0;  // Size of the whole message in bytes.
@@ -59,6 +60,10 @@ struct TxnParts {
 // (RangeResult::rest). The encoded message is split wherever such key-values belong, so that the
 // caller can read and insert them while it sends the parts.
 TxnParts EncodeTxnParts(const Header& header, const mvcc::TxnResult& result, BufferArena* arena);
+// Like EncodeTxnParts(), for a DeleteRangeResponse.
+TxnParts EncodeDeleteParts(const Header& header,
+                           const mvcc::DeleteResult& result,
+                           BufferArena* arena);
 
 // These functions encode the two ends of a streamed RangeResponse. The head (the header field)
 // precedes the key-values, and the tail (`more` and `count`) follows them.

@@ -121,9 +121,13 @@ server::Responder RespondTo(const CallPtr& call, Then then) {
 }
 
 // Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
-// invokes `then(call, reply)`. An error ends the call instead.
+// invokes `then(call, reply)`. An error ends the call instead. See Proposal for `work_bytes`.
 template <class Then>
-void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, Then then) {
+void ProposeFor(const CallPtr& call,
+                server::RequestKind kind,
+                Buffer request,
+                Then then,
+                int64_t work_bytes = 0) {
   ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     return FinishError(call, who.error());
@@ -132,6 +136,7 @@ void ProposeFor(const CallPtr& call, server::RequestKind kind, Buffer request, T
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
+  proposal.work_bytes = work_bytes;
   call->trace().waits_for = CallPhase::kLogSync;
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), ConnectionOf(*call));
 }

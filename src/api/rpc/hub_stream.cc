@@ -23,6 +23,9 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
         stream_(&stream) {}
 
   void Send(BufferChain body) override { Offer({.body = std::move(body)}); }
+  void SendPart(BufferChain part, uint64_t bytes_left) override {
+    Offer({.body = std::move(part), .bytes_left = bytes_left});
+  }
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
   Error CheckAccess(std::string_view key, std::string_view range_end) const override {
@@ -37,6 +40,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
  private:
   struct Item {
     BufferChain body = {};
+    std::optional<uint64_t> bytes_left = {};  // Set if `body` is only a part of a message.
     Error error = Error::kOk;
     bool took = false;
   };
@@ -103,6 +107,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
       listener_.OnHubFailed(item.error);
     } else if (item.took) {
       listener_.OnHubRequestHandled();
+    } else if (item.bytes_left) {
+      listener_.OnHubPart(std::move(item.body), *item.bytes_left);
     } else {
       listener_.OnHubMessage(std::move(item.body));
     }

@@ -26,6 +26,10 @@ class HubListener {
   virtual ~HubListener() = default;
   // Receives one encoded WatchResponse. The listener may destroy the stream inside this call.
   virtual void OnHubMessage(BufferChain body) = 0;
+  // Receives one part of a large WatchResponse. See watch::StreamSink::SendPart().
+  virtual void OnHubPart(BufferChain part, uint64_t /*bytes_left*/) {
+    OnHubMessage(std::move(part));
+  }
   // Reports that watch::Hub has ended the watch stream with `error`. No further messages follow.
   virtual void OnHubFailed(Error error) = 0;
   // Reports that watch::Hub has processed one request that was sent with HubStream::Create(),

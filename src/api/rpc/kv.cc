@@ -4,14 +4,24 @@
 #include <optional>
 #include <utility>
 
+#include "fmt/format.h"
+
 #include "api/rpc/handler_util.h"
 #include "api/rpc/read_txn.h"
 #include "api/rpc/txn_response.h"
+#include "store/mvcc/txn_work.h"
 
 namespace mainstay::rpc::kv {
 namespace {
 
 using server::RequestKind;
+
+// A transaction may have this many scans (mvcc::TxnWork), or twice --max-txn-ops if that is more.
+// Only a nested transaction can exceed that.
+constexpr size_t kTxnScansMax = 256;
+// A member that lags would underestimate a transaction. With more lookups than this, the error
+// could be large, so the member first catches up.
+constexpr size_t kStaleLookupsMax = 8;
 
 void AddTxnKeys(const mvcc::TxnRequest& txn, CallSubject& subject) {
   for (const mvcc::Compare& compare : txn.compare) {
@@ -123,37 +133,89 @@ void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   SendTxnResponse(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
-// Sends the response of a transaction that has already been applied. A failure to build or send the
-// response is reported as kTimeout. Any other error would wrongly tell the client that the write
-// did not happen.
+// Runs `open` on the worker pool to open the deferred ranges of an applied write, and then runs
+// `send`.
+template <class Open, class Send>
+void RespondWithDeferred(const CallPtr& call, Open open, Send send) {
+  const auto status = std::make_shared<mainstay::Status>();
+  call->trace().works_on = CallPhase::kRead;
+  InPool(
+      call, [status, open] { *status = open(); },
+      [call, status, send] {
+        status->ok() ? send() : FinishFailedRead(call, *status, Error::kTimeout);
+      });
+}
+
+void RespondToDelete(const CallPtr& call, server::Reply&& reply) {
+  call->MarkApplied();
+  const Header header = MakeHeader(*call, reply);
+  auto& deleted = std::get<mvcc::DeleteResult>(reply.body);
+  call->trace().response_count = deleted.deleted;
+  if (deleted.deferred == nullptr) {
+    return call->Reply(EncodeDelete(header, deleted, &call->loop().arena()));
+  }
+  const auto result = std::make_shared<mvcc::DeleteResult>(std::move(deleted));
+  RespondWithDeferred(
+      call,
+      [result] {
+        uint64_t bytes = 0;
+        return OpenPrevious(&bytes, result.get());
+      },
+      [call, header, result] {
+        SendParts(call, EncodeDeleteParts(header, *result, &call->loop().arena()), Error::kTimeout);
+      });
+}
+
 void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
+  call->MarkApplied();
   const Header header = MakeHeader(*call, reply);
   const auto result =
       std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
   if (!HasDeferred(*result)) {
     return SendTxnResponse(call, header, *result, Error::kTimeout);
   }
-  const auto status = std::make_shared<mainstay::Status>();
   const ServicesOptions& options = call->loop().services().options();
-  call->trace().works_on = CallPhase::kRead;
-  const bool taken = call->loop().RunInPool(
-      [result, status, whole_max = options.whole_response_bytes_max,
+  RespondWithDeferred(
+      call,
+      [result, whole_max = options.whole_response_bytes_max,
        response_max = options.response_bytes_max] {
-        *status = ReadDeferred(whole_max, response_max, &result->record_bytes, result.get());
+        return ReadDeferred(whole_max, response_max, &result->record_bytes, result.get());
       },
-      [call, header, result, status] {
-        if (call->ended()) {
-          return;
-        }
-        if (!status->ok()) {
-          return FinishFailedRead(call, *status, Error::kTimeout);
-        }
-        SendTxnResponse(call, header, *result, Error::kTimeout);
-      },
-      call);
-  if (!taken) {
-    FinishError(call, Error::kTimeout);
+      [call, header, result] { SendTxnResponse(call, header, *result, Error::kTimeout); });
+}
+
+// Returns the error text for a transaction that needs too much `work`, or else an empty string.
+std::string ExcessOf(const mvcc::TxnWork& work, const mvcc::ReadView& view, size_t ops_max) {
+  const size_t scans_max = std::max(kTxnScansMax, 2 * std::min<size_t>(ops_max, UINT32_MAX));
+  if (work.scans > scans_max) {
+    return fmt::format(
+        "mainstay: the transaction is too expensive: it scans {} ranges, and "
+        "the limit is {}; split it, or raise --max-txn-ops",
+        work.scans, scans_max);
   }
+  if (work.bytes > 0 && work.bytes > mvcc::WorkBytesMax(view)) {
+    return "mainstay: the transaction is too expensive: it would compare or rewrite more than 256 "
+           "MiB while all other writes wait; split it, or compare revisions instead of values";
+  }
+  return {};
+}
+
+// Proposes a write transaction, unless it would keep the members busy for too long.
+void ProposeIfAffordable(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn, bool caught_up) {
+  const mvcc::ReadView view = ServerOf(*call).View();
+  const mvcc::TxnWork work = mvcc::EstimateWork(view, txn->request);
+  std::string excess = ExcessOf(work, view, call->loop().services().options().txn_ops_max);
+  if (!caught_up && (work.lookups > kStaleLookupsMax || !excess.empty())) {
+    return AfterBarrier(call, [call, txn] { ProposeIfAffordable(call, txn, /*caught_up=*/true); });
+  }
+  // A refusal reveals how much data the ranges hold, so the permission comes first.
+  if (caught_up && !MayDo(call, txn->request)) {
+    return;
+  }
+  if (!excess.empty()) {
+    return call->Finish({Code::kInvalidArgument, std::move(excess)});
+  }
+  ProposeFor(call, RequestKind::kTxn, std::move(txn->bytes), RespondToWriteTxn, work.bytes);
 }
 
 }  // namespace
@@ -174,6 +236,7 @@ void Put(const CallPtr& call, Buffer request) {
   call->trace().subject.AddKeys(put.key, {});
   call->trace().request_count = 1;
   ProposeFor(call, RequestKind::kPut, std::move(request), [](const CallPtr& c, server::Reply&& r) {
+    c->MarkApplied();
     c->Reply(EncodePut(MakeHeader(*c, r), std::get<mvcc::PutResult>(r.body), &c->loop().arena()));
   });
 }
@@ -187,14 +250,7 @@ void DeleteRange(const CallPtr& call, Buffer request) {
     return FinishError(call, error);
   }
   call->trace().subject.AddKeys(del.key, del.range_end);
-  ProposeFor(call, RequestKind::kDeleteRange, std::move(request),
-             [](const CallPtr& c, server::Reply&& r) {
-               const auto& result = std::get<mvcc::DeleteResult>(r.body);
-               c->trace().response_count = result.deleted;
-               if (!c->RefusedAsTooLarge(mvcc::BytesOf(result.prev_kvs))) {
-                 c->Reply(EncodeDelete(MakeHeader(*c, r), result, &c->loop().arena()));
-               }
-             });
+  ProposeFor(call, RequestKind::kDeleteRange, std::move(request), RespondToDelete);
 }
 
 void Txn(const CallPtr& call, Buffer request) {
@@ -211,9 +267,9 @@ void Txn(const CallPtr& call, Buffer request) {
     return FinishError(call, error);
   }
   AddTxnKeys(txn->request, call->trace().subject);
+  txn->bytes = std::move(request);
   if (mvcc::IsReadOnly(txn->request)) {
     call->trace().SetReadOnly("read-only txn ");
-    txn->bytes = std::move(request);
     return StartReadTxn(call, std::move(txn));
   }
   // A transaction that names no key needs no permission, so even an anonymous client can send it.
@@ -224,7 +280,7 @@ void Txn(const CallPtr& call, Buffer request) {
       return AfterBarrier(call, [call, txn] { RespondToEmptyTxn(call, txn->result); });
     }
   }
-  ProposeFor(call, RequestKind::kTxn, std::move(request), RespondToWriteTxn);
+  ProposeIfAffordable(call, txn, /*caught_up=*/false);
 }
 
 void Compact(const CallPtr& call, Buffer request) {

@@ -56,16 +56,12 @@ void ResponseStreamer::Start(size_t held_bytes) {
   }
 }
 
-Error ResponseStreamer::Rejection(Error error) const {
-  return limit_.error == Error::kTimeout ? Error::kTimeout : error;
-}
-
 bool ResponseStreamer::CountHeld(size_t bytes) {
   if (bytes == 0 || call_.ended() || call_.memory().Reserve(bytes)) {
     return true;
   }
   done_ = true;
-  call_.FinishUnread(ToStatus(Rejection(Error::kOverloaded)));
+  call_.FinishUnread(ToStatus(Error::kOverloaded));
   return false;
 }
 
@@ -141,7 +137,7 @@ void ResponseStreamer::Kick() {
       call_.shared_from_this());
   if (!taken) {
     done_ = true;
-    call_.Finish(ToStatus(Rejection(Error::kTooManyRequests)));
+    call_.Finish(ToStatus(Error::kTooManyRequests));
   }
 }
 

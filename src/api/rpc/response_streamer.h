@@ -91,11 +91,6 @@ class ResponseStreamer {
   // Reserves `bytes` in the connection's memory budget. If they do not fit, ends the call and
   // returns false.
   bool CountHeld(size_t bytes);
-  // Returns the error to report when the server is too overloaded to send the response. Normally
-  // the result is `error`. But the response may belong to a write that has already been applied
-  // (`limit_.error` is kTimeout). The result is then kTimeout, because any other error would tell
-  // the client that the write did not happen.
-  Error Rejection(Error error) const;
   void ScheduleProgressCheck();
   void CheckProgress();
   // Runs the `produce` function on the worker pool to generate more output. Does nothing if the

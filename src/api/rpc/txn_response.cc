@@ -38,7 +38,7 @@ ResponseStreamer::Step NextPart(Sending& sending) {
     TxnPart& next = sending.parts[sending.at];
     part.Append(std::move(next.bytes));
     if (next.rest != nullptr && !next.rest->done()) {
-      step.read_error = next.rest->Read(kPartBytes, &part);
+      step.read_error = next.rest->Read(kPartBytes, &part, next.field);
       if (!step.read_error.ok()) {
         return step;
       }
@@ -80,8 +80,12 @@ bool HasDeferred(const mvcc::TxnResult& result) {
     if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
       return HasDeferred(**nested);
     }
-    const auto* range = std::get_if<mvcc::RangeResult>(&op.result);
-    return range != nullptr && range->deferred != nullptr;
+    const auto deferred = [](const auto* one) {
+      return one != nullptr && one->deferred != nullptr;
+    };
+    return deferred(std::get_if<mvcc::RangeResult>(&op.result)) ||
+           deferred(std::get_if<mvcc::PutResult>(&op.result)) ||
+           deferred(std::get_if<mvcc::DeleteResult>(&op.result));
   });
 }
 
@@ -95,6 +99,10 @@ Status ReadDeferred(uint64_t whole_max,
     }
     if (auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
       MS_RETURN_IF_ERROR(ReadDeferred(whole_max, response_max, response_bytes, nested->get()));
+    } else if (auto* put = std::get_if<mvcc::PutResult>(&op.result)) {
+      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, put));
+    } else if (auto* deleted = std::get_if<mvcc::DeleteResult>(&op.result)) {
+      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, deleted));
     } else if (auto* range = std::get_if<mvcc::RangeResult>(&op.result);
                range != nullptr && range->deferred != nullptr) {
       MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open());
@@ -114,7 +122,10 @@ void SendTxnResponse(const CallPtr& call,
   if (call->RefusedAsTooLarge(result.record_bytes)) {
     return;
   }
-  TxnParts encoded = EncodeTxnParts(header, result, &call->loop().arena());
+  SendParts(call, EncodeTxnParts(header, result, &call->loop().arena()), if_slow);
+}
+
+void SendParts(const CallPtr& call, TxnParts encoded, Error if_slow) {
   if (encoded.parts.size() == 1) {
     return call->Reply(std::move(encoded.parts.front().bytes));
   }

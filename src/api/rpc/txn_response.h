@@ -39,6 +39,23 @@ Status ReadDeferred(uint64_t whole_max,
                     uint64_t* response_bytes,
                     mvcc::TxnResult* result);
 
+// Replaces the deferred previous key-values of a PutResult or a DeleteResult by a cursor, and adds
+// their encoded size to `*response_bytes`. Fails with the errors of DeferredRange::Open().
+template <class Result>
+Status OpenPrevious(uint64_t* response_bytes, Result* result) {
+  if (result->deferred == nullptr) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, result->deferred->Open());
+  result->deferred = nullptr;
+  *response_bytes += cursor.encoded_bytes();
+  result->rest = std::make_shared<mvcc::RangeCursor>(std::move(cursor));
+  return result->rest->Detach();
+}
+
+// Sends `encoded` as one message and ends the call. `if_slow` is as for SendTxnResponse().
+void SendParts(const CallPtr& call, TxnParts encoded, Error if_slow);
+
 // Sends `result` as a TxnResponse and ends the call. Large ranges are read from the store while
 // they are sent, which delays compactions. If a slow client holds up a compaction, the call ends
 // with the error `if_slow`.

@@ -114,6 +114,15 @@ class WatchHandler : public StreamHandler, public HubListener {
       ReservePending();
     }
   }
+  void OnHubPart(BufferChain part, uint64_t bytes_left) override {
+    if (!std::exchange(in_message_, bytes_left > 0)) {
+      call_.SendBegin(part.size() + bytes_left);
+    }
+    call_.SendPart(std::move(part));
+    if (pending_bytes_ > 0) {
+      ReservePending();
+    }
+  }
   // Counts the client's unprocessed requests toward the connection's memory budget. These requests
   // stay in memory for as long as the client does not read its responses. If the budget is
   // exceeded, ends the call and returns false.
@@ -169,6 +178,7 @@ class WatchHandler : public StreamHandler, public HubListener {
   std::vector<size_t> pending_;
   size_t pending_bytes_ = 0;
   bool paused_ = false;
+  bool in_message_ = false;  // True between the first and the last part of a response.
 };
 
 }  // namespace

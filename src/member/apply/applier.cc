@@ -205,12 +205,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   }
   const auto took = p_.clock.Now() - start;
   if (effects.over_quota) {
+    // etcd also reports kNoSpace here, which hides from the client that its write was applied.
     p_.raise_no_space();
-    // Without a reserve, report kNoSpace although the write was applied. etcd does the same in
-    // server/etcdserver/apply/quota.go.
-    if (p_.space.reserve_bytes() == 0) {
-      reply = {.error = Error::kNoSpace, .revision = reply.revision};
-    }
   }
   if (effects.cluster_changed) {
     OnClusterChanged();

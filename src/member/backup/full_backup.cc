@@ -28,7 +28,7 @@ namespace mainstay::backup {
 namespace {
 
 constexpr size_t kStepBytes = 256 << 10;
-constexpr size_t kStepRevisions = 1000;
+constexpr size_t kStepWrites = 1000;
 // The number of frames (4 MiB chunks of the snapshot) that RemoteSnapshot caches while it verifies
 // a backup. A few are enough, because the snapshot file is read almost sequentially.
 constexpr size_t kCachedFrames = 4;
@@ -45,26 +45,32 @@ struct WrittenFrame {
 // skips the old version that survived the compaction.
 StatusOr<std::vector<size_t>> ChangedKeys(const mvcc::ReadView& view, const WorkControl& control) {
   std::vector<size_t> out;
-  size_t sorted = 0;
-  YieldWhenPreempted pace;
-  for (int64_t done = view.compact_revision(); done > 0 && done < view.revision();) {
-    MS_RETURN_IF_ERROR(control.Check());
-    MS_ASSIGN_OR_RETURN(const auto history, view.ReadHistory(done + 1, view.revision(), kStepBytes,
-                                                             kStepRevisions, false));
-    MS_CHECK(history.ok() && history->last_revision > done);
-    done = history->last_revision;
-    for (const mvcc::EventBatch& batch : history->batches) {
-      for (const mvcc::Event& event : batch.events) {
-        out.push_back(std::hash<std::string_view>()(event.key));
-      }
-    }
-    if (out.size() > 2 * sorted || done >= view.revision()) {
-      std::sort(out.begin(), out.end());
-      out.erase(std::unique(out.begin(), out.end()), out.end());
-      sorted = out.size();
-    }
-    pace.EndStep();
+  if (view.compact_revision() <= 0) {
+    return out;
   }
+  size_t sorted = 0;
+  const auto deduplicate = [&] {
+    std::sort(out.begin(), out.end());
+    out.erase(std::unique(out.begin(), out.end()), out.end());
+    sorted = out.size();
+  };
+  YieldWhenPreempted pace;
+  Status status;
+  size_t writes = 0;
+  const auto add = [&](const mvcc::ReadView::Write& write) {
+    out.push_back(std::hash<std::string_view>()(write.key));
+    if (++writes % kStepWrites == 0) {
+      if (out.size() > 2 * sorted) {
+        deduplicate();
+      }
+      pace.EndStep();
+      status = control.Check();
+    }
+    return status.ok();
+  };
+  MS_RETURN_IF_ERROR(view.ForEachWrite(view.compact_revision() + 1, view.revision(), add));
+  MS_RETURN_IF_ERROR(status);
+  deduplicate();
   return out;
 }
 

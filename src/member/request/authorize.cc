@@ -1,6 +1,7 @@
 #include "member/request/authorize.h"
 
 #include <memory>
+#include <set>
 #include <string>
 
 #include "store/lease/lessor.h"
@@ -27,13 +28,13 @@ Error Authorizer::CheckOne(const auth::View& view,
         return Error::kOk;
       }
       const bool reads = operation.access == Access::kReadLease;
-      for (const std::string& key : lessor_.Keys(operation.lease)) {
-        if (const Error error = may_use(reads ? auth::Use::kRead : auth::Use::kWrite, key, {});
-            error != Error::kOk) {
-          return error;
+      Error error = Error::kOk;
+      lessor_.Inspect(operation.lease, [&](int64_t, const auto& keys) {
+        for (auto key = keys.begin(); key != keys.end() && error == Error::kOk; ++key) {
+          error = may_use(reads ? auth::Use::kRead : auth::Use::kWrite, *key, {});
         }
-      }
-      return Error::kOk;
+      });
+      return error;
     }
     case Access::kAdmin:
       return view.MayManage(who.username);
@@ -51,7 +52,13 @@ Error Authorizer::Check(const Identity& who, std::span<const Operation> operatio
   if (!view->enabled) {
     return Error::kOk;  // Another thread has just disabled authentication.
   }
+  // Check each lease once, because a transaction can put thousands of keys with a lease of many
+  // keys.
+  std::set<LeaseId> leases;
   for (const Operation& operation : operations) {
+    if (operation.access == Access::kWriteLease && !leases.insert(operation.lease).second) {
+      continue;
+    }
     if (const Error error = CheckOne(*view, who, operation); error != Error::kOk) {
       return error;
     }

@@ -40,6 +40,9 @@ class ResponseMemory {
   // Stops counting this stream's output toward the memory budget. Use this method for data that has
   // its own memory limit, such as watch events.
   virtual void Exempt() {}
+  // Records that the request has taken effect. If the stream must be reset to free memory, the
+  // client then sees a cancellation, because "resource exhausted" would suggest a refusal.
+  virtual void MarkExecuted() {}
 };
 
 }  // namespace mainstay::net

@@ -654,7 +654,7 @@ void Http2Stream::ResetIfOverBudget() {
   Recount();
   if (!exempt_ && buffered_bytes() > kSmallRequestBytes && !session_.host_.memory().Fits()) {
     session_.host_.RecordRefusal();
-    Reset(kHttp2EnhanceYourCalm);
+    Reset(executed_ ? kHttp2Cancel : kHttp2EnhanceYourCalm);
   }
 }
 
@@ -675,7 +675,7 @@ void Http2Stream::Refuse() {
   }
   on_capacity_ = nullptr;
   if (head_sent_ || reset_) {
-    Reset(kHttp2EnhanceYourCalm);
+    Reset(executed_ ? kHttp2Cancel : kHttp2EnhanceYourCalm);
   } else if (!not_begun) {
     // The handler has received a request and may have executed it, so cancel the stream. A
     // "resource exhausted" response would wrongly suggest that the request had no effect.

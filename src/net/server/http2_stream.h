@@ -43,6 +43,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   void Expect(size_t bytes) override;
   bool Reserve(size_t bytes) override;
   void Exempt() override { exempt_ = true; }
+  void MarkExecuted() override { executed_ = true; }
 
  private:
   friend class Http2Session;
@@ -80,6 +81,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   size_t owed_ = 0;
   bool grpc_ = false;
   bool exempt_ = false;
+  bool executed_ = false;
   size_t expected_ = 0;
   size_t reserved_ = 0;
   // The amount that this stream contributes to Http2Session::response_bytes_.

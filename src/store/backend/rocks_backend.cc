@@ -285,6 +285,12 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return write_failure_;
   }
+  void SpillRecords(WriteBatch& batch) override {
+    if (write_failure_.ok() && batch.status().ok()) {
+      value_log_->Append(batch.TakeRecords());
+      write_failure_ = value_log_->WriteOut();
+    }
+  }
   Status WriteOnce(const WriteBatch& batch, AppliedPosition position) {
     if (absl::IsDataLoss(batch.status())) {
       faults_.Record(batch.status());

@@ -17,6 +17,8 @@ constexpr std::string_view kScheduled = "scheduledCompactRev";
 // unit, and deleting or writing one costs kRemovalCost units.
 constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
+// A step also ends once it has listed this many bytes of keys, because one key can have megabytes.
+constexpr size_t kStepKeyBytesMax = 1 << 20;
 // Each compaction step writes a "removal entry" to the backend, which lists the versions that it
 // deleted. Startup needs only those written after the last index checkpoint. Each step also deletes
 // up to this many of the older removal entries.
@@ -82,6 +84,7 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
   const size_t changes_before = batch.count();
   for (size_t looked_at = 0; job->Valid(); ++looked_at) {
     if (static_cast<size_t>(entries_removed - removed_before) >= options.compaction_batch ||
+        removals->size() >= kStepKeyBytesMax ||
         looked_at + kRemovalCost * (batch.count() - changes_before) >= kStepCostMax) {
       return false;
     }

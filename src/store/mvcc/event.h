@@ -2,6 +2,8 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -31,6 +33,22 @@ struct Event {
 struct EventBatch {
   int64_t revision = 0;
   std::vector<Event> events;
+};
+
+// Selects a part of one revision's events, so that a large revision is never in memory all at once.
+struct RevisionPart {
+  size_t bytes_max = SIZE_MAX;  // The part ends once its events use this much memory.
+  int64_t first_sub = 0;        // The sub-revision at which the part begins.
+  // If set, the part has only the events for which this function returns true.
+  std::function<bool(std::string_view key, Event::Type type)> wanted = {};
+};
+
+// Describes the wanted events that follow a RevisionPart in its revision.
+struct RevisionRest {
+  int64_t first_sub = 0;  // The sub-revision of the first such event, or 0 if there is none.
+  // The remaining fields are set only if the read began at the start of this revision.
+  uint64_t encoded_bytes = 0;  // The size of the events as fields of a WatchResponse.
+  std::string min_key = {}, max_key = {};
 };
 
 }  // namespace mainstay::mvcc

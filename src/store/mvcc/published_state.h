@@ -106,6 +106,12 @@ struct PublishedState {
     return requested > 0 && requested < revision ? Revision{requested, INT64_MAX}
                                                  : Revision{revision, last_sub};
   }
+  // Returns the highest revision to which the store may be compacted during a read at `requested`.
+  // A read inside a transaction needs the versions that the rest of that transaction supersedes.
+  int64_t OldestNeeded(int64_t requested) const {
+    const Revision point = ReadPoint(requested);
+    return point.sub == INT64_MAX ? point.main : point.main - 1;
+  }
   // Returns true if a read at revision `requested` can use the key counts that the index stores in
   // its inner nodes. Those counts are correct only for the newest revision in the index.
   bool CountsApply(int64_t requested) const {

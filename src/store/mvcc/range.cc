@@ -180,6 +180,7 @@ struct RangeCursor::State {
       : version(std::move(seen)),
         request(requested),
         read_point(version->ReadPoint(requested.revision)),
+        oldest_needed(version->OldestNeeded(requested.revision)),
         source(*version->shared),
         charge(*version->shared) {
     // Clear the key and range_end in our copy of the request. They point into the caller's message,
@@ -274,6 +275,7 @@ struct RangeCursor::State {
   std::shared_ptr<const PublishedState> version;
   RangeRequest request;
   const Revision read_point;
+  const int64_t oldest_needed;
   std::vector<Item> items;  // Keys of the range. Those from items[at] on have not been read yet.
   size_t at = 0;
   // An index iterator that refills `items` one chunk at a time, so that a long range needs little
@@ -302,7 +304,7 @@ RangeCursor::~RangeCursor() = default;
 RangeCursor::RangeCursor(RangeCursor&&) noexcept = default;
 RangeCursor& RangeCursor::operator=(RangeCursor&&) noexcept = default;
 int64_t RangeCursor::read_revision() const {
-  return state_->read_point.main;
+  return state_->oldest_needed;
 }
 bool RangeCursor::uses_sort_budget() const {
   return state_->charge.charged();
@@ -333,20 +335,20 @@ StatusOr<Buffer> RangeCursor::ReadOne() {
                                    : FetchRecord(*state_->version->shared, *item.version);
 }
 
-Status RangeCursor::Read(size_t bytes_max, BufferChain* out) {
+Status RangeCursor::Read(size_t bytes_max, BufferChain* out, uint32_t number) {
   if (state_->version != nullptr) {
-    return ReadChunk(bytes_max, out);
+    return ReadChunk(bytes_max, out, number);
   }
   if (done()) {
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(state_->Resume());
-  Status status = ReadChunk(bytes_max, out);
+  Status status = ReadChunk(bytes_max, out, number);
   status.Update(state_->Suspend());
   return status;
 }
 
-Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
+Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out, uint32_t number) {
   State& s = *state_;
   // Decide which key-values to copy. Small ones are copied into a single buffer, `block`, together
   // with all protobuf field headers. Large ones are appended to `out` by reference, which saves the
@@ -372,7 +374,7 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out) {
   char* to = block.data();
   for (const Item& item : items) {
     const size_t size = s.SizeOf(item);
-    to = PutBytesHead(to, field::range_response::kKvs, size);
+    to = PutBytesHead(to, number, size);
     places.push_back(static_cast<size_t>(to - block.data()));
     to = s.request.keys_only ? EncodeRecord(KeyFields(item), to) : to + (copied(size) ? size : 0);
   }

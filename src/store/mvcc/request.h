@@ -146,11 +146,17 @@ struct PutResult {
   int64_t revision = 0;
   // The previous encoded key-value, or empty if there is none or it was not requested.
   Buffer prev_kv;
+  // As in RangeResult, these fields stand for an unread `prev_kv`. Only a transaction sets them.
+  std::shared_ptr<const DeferredRange> deferred = {};
+  std::shared_ptr<RangeCursor> rest = {};
 };
 struct DeleteResult {
   int64_t revision = 0;
   int64_t deleted = 0;
   std::vector<Buffer> prev_kvs;
+  // As in RangeResult, these fields stand for unread `prev_kvs`.
+  std::shared_ptr<const DeferredRange> deferred = {};
+  std::shared_ptr<RangeCursor> rest = {};
 };
 // Returns the total size of the buffers.
 uint64_t BytesOf(const std::vector<Buffer>& records);
@@ -162,7 +168,7 @@ struct TxnResult {
   int64_t revision = 0;  // Set only for the outermost transaction. It is 0 in nested results.
   bool succeeded = false;
   std::vector<OpResult> responses;
-  // Total size of the key-values that this transaction's ranges and deletes returned, including
+  // Total size of the key-values that this transaction's operations returned, including
   // those of nested transactions. Ranges that are read later (RangeResult::deferred) are not
   // counted.
   uint64_t record_bytes = 0;

@@ -101,6 +101,9 @@ StatusOr<Selection> Select(const PublishedState& version,
     TreeCursor cursor(version.root);
     for (cursor.Seek(range.key); cursor.Valid() && !(counted && out.items.size() >= scan_max);
          cursor.Next()) {
+      if (newest && !cursor.SkipDeleted()) {
+        break;
+      }
       const KeyRecord* record = cursor.record();
       if (!range.open_ended() && record->key() >= range.end) {
         break;
@@ -122,7 +125,7 @@ StatusOr<Selection> Select(const PublishedState& version,
     std::erase_if(out.items,
                   [&](const Item& item) { return !Keep(request, item.version->Unpack()); });
   }
-  if (request.sorts()) {
+  if (request.sorts() && out.items.size() > 1) {
     MS_RETURN_IF_ERROR(SortItems(request, read, &out.items));
   }
   if (request.limit > 0 && out.items.size() > static_cast<size_t>(request.limit)) {

@@ -88,7 +88,7 @@ std::shared_ptr<PublishedState> Store::Impl::State() const {
 Revision Store::Impl::NextRevision(Txn* txn) {
   if (txn->main == 0) {
     txn->main = revision + 1;
-    if (keeps_events) {
+    if (collects_events()) {
       events.push_back({txn->main, {}});
     }
   }
@@ -108,6 +108,12 @@ void Store::Impl::Finish(Txn* txn, WriteContext& context) {
 }
 
 void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old) {
+  event_bytes += sizeof(Event) + kv.size();
+  if (!collects_events()) {
+    events.clear();
+    predecessors.clear();
+    return;
+  }
   mvcc::Record inside;
   MS_CHECK(DecodeRecord(kv.view(), &inside));
   const bool replaces = old != nullptr && old->live();
@@ -186,6 +192,12 @@ void Store::Impl::Push(const Position& position,
                        KeyVersion version,
                        Buffer record,
                        WriteContext& context) {
+  if (batch_records.bytes() > options.batch_record_bytes_max) {
+    backend.SpillRecords(context.batch);
+    if (context.batch.records().empty()) {
+      batch_records.clear();
+    }
+  }
   version.address = totals.next_address;
   version.bytes = static_cast<uint32_t>(record.size());
   totals.next_address = version.ref().end();
@@ -215,7 +227,7 @@ void Store::Impl::PutKey(Txn* txn,
   EncodeRecord(fields, arena.Reserve(size));
   Buffer record = arena.Commit(size);
 
-  if (keeps_events) {
+  if (collects_events()) {
     RecordEvent(Event::Type::kPut, record, old);
   }
   if (last.lease != lease.value()) {
@@ -236,7 +248,7 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
   EncodeRecord(stored, arena.Reserve(stored_size));
   Buffer tombstone = arena.Commit(stored_size);
 
-  if (keeps_events) {
+  if (collects_events()) {
     const mvcc::Record event_fields{.key = record->key(), .mod_revision = at.main};
     const size_t event_size = EncodedSize(event_fields);
     EncodeRecord(event_fields, arena.Reserve(event_size));
@@ -257,14 +269,12 @@ std::vector<const KeyRecord*> Store::Impl::LiveRecords(KeyRange range) {
     return out;
   }
   TreeCursor cursor(tree.root());
-  for (cursor.Seek(range.key); cursor.Valid(); cursor.Next()) {
+  for (cursor.Seek(range.key); cursor.SkipDeleted(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
     if (!range.open_ended() && record->key() >= range.end) {
       break;
     }
-    if (record->live()) {
-      out.push_back(record);
-    }
+    out.push_back(record);
   }
   return out;
 }
@@ -279,16 +289,18 @@ PutResult Store::Impl::PutIn(Txn* txn,
   LeaseId lease = request.lease;
   Buffer held;  // Keeps the previous key-value alive, because `value` may point into it.
   std::string_view value = request.value;
-  if (lives && (request.prev_kv || request.ignore_value)) {
-    held = Record(old->newest);
-    if (request.prev_kv) {
-      out.prev_kv = held;
+  if (lives && request.prev_kv) {
+    out.deferred = DeferPrevious(*txn, {request.key, {}});
+    if (out.deferred == nullptr) {
+      out.prev_kv = Record(old->newest);
+      txn->record_bytes += out.prev_kv.size();
     }
   }
   // For ignore_value or ignore_lease, reuse the key's current value or lease. Check `lives` (the
   // key exists) first, even though the request was validated. An earlier delete with range_end "\0"
   // in the same transaction may have removed the key.
   if (request.ignore_value && lives) {
+    held = Record(old->newest);
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
     value = fields.value;
@@ -308,9 +320,14 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
                                         WriteContext& context) {
   DeleteResult out;
   ++counts.deletes;
-  for (const KeyRecord* record : LiveRecords({request.key, request.range_end})) {
-    if (request.prev_kv) {
-      out.prev_kvs.push_back(Record(record->newest));
+  const KeyRange range{request.key, request.range_end};
+  const std::vector<const KeyRecord*> records = LiveRecords(range);
+  if (request.prev_kv && !records.empty()) {
+    out.deferred = DeferPrevious(*txn, range);
+  }
+  for (const KeyRecord* record : records) {
+    if (request.prev_kv && out.deferred == nullptr) {
+      txn->record_bytes += out.prev_kvs.emplace_back(Record(record->newest)).size();
     }
     DeleteKey(txn, record, context);
     ++out.deleted;
@@ -416,6 +433,7 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   std::shared_ptr<PublishedState> next = s.State();
   s.tree.NextVersion();
   s.FillPredecessors();
+  s.event_bytes = 0;
   std::vector<EventBatch> events = std::exchange(s.events, {});
   if (before_visible) {
     before_visible(std::move(events));

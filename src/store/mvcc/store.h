@@ -35,6 +35,7 @@
 
 #include "base/common/buffer.h"
 #include "base/common/error.h"
+#include "base/common/field_numbers.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
@@ -74,6 +75,7 @@ class HeldView {
  private:
   friend class RangeCursor;
   friend class ReadView;
+  friend class Store;
   explicit HeldView(std::shared_ptr<ViewHold> hold) : hold_(std::move(hold)) {}
   std::shared_ptr<ViewHold> hold_;
 };
@@ -93,7 +95,7 @@ class RangeCursor {
   bool more() const { return more_; }
   // Returns the store's revision, for the response header.
   int64_t revision() const { return revision_; }
-  // Returns the revision at which the cursor reads. A compaction to a later revision deletes
+  // Returns the oldest revision that the cursor needs. A compaction to a later revision deletes
   // nothing until this cursor is finished. If the store grows too much during that wait, the store
   // cancels the cursor.
   int64_t read_revision() const;
@@ -106,14 +108,14 @@ class RangeCursor {
   uint64_t encoded_bytes() const { return encoded_bytes_; }
   // Returns true if all key-values have been read.
   bool done() const;
-  // Appends the next key-values to `out`, encoded as the `kvs` field of a RangeResponse. Stops once
-  // `bytes_max` is reached, but appends at least one key-value unless done(). Returns an error if
-  // reading the backend fails.
+  // Appends the next key-values to `out`, encoded as the protobuf field `number` (below 16). Stops
+  // once `bytes_max` is reached, but appends at least one key-value unless done(). Returns an error
+  // if reading the backend fails.
   //
   // Two more errors are possible after Detach(). Aborted means that the store canceled the cursor
   // for delaying a compaction too long. ResourceExhausted means that the memory budget shared by
   // all range requests (Store::Options::sort_bytes_max) is used up.
-  Status Read(size_t bytes_max, BufferChain* out);
+  Status Read(size_t bytes_max, BufferChain* out, uint32_t number = field::range_response::kKvs);
   // Returns the next key-value as an encoded mvccpb.KeyValue. Unlike Read(), it adds no protobuf
   // tag or length. Returns an error if reading the backend fails.
   // REQUIRES: !done(), and Detach() was not called.
@@ -129,7 +131,7 @@ class RangeCursor {
   struct State;
   RangeCursor();
   void Measure(KeyRange range, const RangeRequest& request);
-  Status ReadChunk(size_t bytes_max, BufferChain* out);
+  Status ReadChunk(size_t bytes_max, BufferChain* out, uint32_t number);
   std::unique_ptr<State> state_;
   int64_t count_ = 0;
   bool more_ = false;
@@ -215,16 +217,24 @@ class ReadView {
   struct History {
     std::vector<EventBatch> batches;
     int64_t last_revision = 0;  // The batches hold all events up to and including this revision.
+    // If rest.first_sub is not 0, the last batch is only a part of the revision after
+    // `last_revision`.
+    RevisionRest rest = {};
   };
   // Returns the watch events of the revisions `from` to `to`, inclusive. Stops early, at the end of
   // a revision, once the result has `bytes_max` bytes or `revisions_max` revisions. If `prev_kv` is
-  // true, each event also carries the key-value that it replaced.
+  // true, each event also carries the key-value that it replaced. `part` limits the size of each
+  // revision, and can start the read inside the revision `from`.
   //
   // Returns kCompacted if `from` is below compact_revision(). With `prev_kv`, also returns
   // kCompacted if compaction has deleted the previous key-value of an event after
   // compact_revision(). A failed Status means that the backend could not be read.
-  StatusOr<ErrorOr<History>> ReadHistory(
-      int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const;
+  StatusOr<ErrorOr<History>> ReadHistory(int64_t from,
+                                         int64_t to,
+                                         size_t bytes_max,
+                                         size_t revisions_max,
+                                         bool prev_kv,
+                                         const RevisionPart& part = {}) const;
 
   // One put or delete, without its value.
   struct Write {
@@ -333,7 +343,8 @@ class RevisionSnapshot {
 
 // A range request inside a write transaction, postponed because it is too large to read on the
 // apply thread. Another thread reads the range later with Open(). The range sees the changes of the
-// transaction's earlier operations, but not those of its later ones.
+// transaction's earlier operations, but not those of its later ones. The previous key-values of a
+// delete or a put are postponed in the same way, as a range just before that write.
 struct DeferredRange {
   HeldView view;
   // Do not use request.key and request.range_end, which may point to freed memory. Use the fields
@@ -342,7 +353,7 @@ struct DeferredRange {
   std::string key, range_end;
   // Returns a cursor over the range. Fails with the errors of HeldView::Resume() and
   // ReadView::OpenRange().
-  // REQUIRES: the transaction's batch has been written to the backend. That is always true once the
+  // REQUIRES: the transaction's batch has been published. That is always true once the
   // caller has received the transaction's result.
   StatusOr<RangeCursor> Open() const;
 };
@@ -401,10 +412,16 @@ class Store {
     // this many keys. Reading a larger range there would delay all other writes, so another thread
     // reads it later (see DeferredRange).
     int64_t txn_read_keys_max = 64;
-    // The maximum number of bytes that the apply thread reads for all ranges of one write
-    // transaction. A range that would exceed this limit becomes a DeferredRange, which another
-    // thread reads.
+    // The maximum number of bytes that the apply thread reads for the ranges and previous
+    // key-values of one write. A range that would exceed this limit becomes a DeferredRange, which
+    // another thread reads.
     uint64_t txn_read_bytes_max = 1 << 20;
+    // A batch keeps this many bytes of new key-values in memory, and then moves them to the value
+    // log.
+    size_t batch_record_bytes_max = 8 << 20;
+    // A batch whose watch events would use more memory produces none. Watchers then read them from
+    // the history.
+    size_t batch_event_bytes_max = 16 << 20;
     // The total memory that all sorted or filtered range requests in progress may use.
     size_t sort_bytes_max = 512 << 20;
     // The index is copy-on-write, so a reader that waits for a slow client (a HeldView) pins the
@@ -441,7 +458,7 @@ class Store {
   ErrorOr<PutResult> Put(const PutRequest& request, WriteContext& context);
   // Deletes the keys in the range and queues a DELETE event for each. The revision advances only if
   // a key was deleted. Returns the number of deleted keys, the store's revision and, if requested,
-  // the deleted key-values.
+  // the deleted key-values. If those are large, they are returned unread, as a DeferredRange.
   DeleteResult DeleteRange(const DeleteRangeRequest& request, WriteContext& context);
   // Executes a transaction, and returns which branch ran and the result of each operation. All
   // writes of the transaction share one revision. A large range is returned unread, as a

@@ -19,7 +19,10 @@ namespace mainstay::mvcc {
 // does not have them yet, so later operations of the batch read them from here.
 class BatchRecords {
  public:
-  void Add(Revision revision, Buffer record) { records_.push_back({revision, std::move(record)}); }
+  void Add(Revision revision, Buffer record) {
+    bytes_ += record.size();
+    records_.push_back({revision, std::move(record)});
+  }
   // Returns the key-value written at `revision`, or null if this batch did not write it.
   const Buffer* Find(Revision revision) const {
     if (records_.empty() || revision < records_.front().revision) {
@@ -32,10 +35,15 @@ class BatchRecords {
   }
   std::span<WrittenRecord> all() { return records_; }
   bool empty() const { return records_.empty(); }
-  void clear() { records_.clear(); }
+  size_t bytes() const { return bytes_; }
+  void clear() {
+    records_.clear();
+    bytes_ = 0;
+  }
 
  private:
   std::vector<WrittenRecord> records_;
+  size_t bytes_ = 0;
 };
 
 struct Store::Impl {
@@ -67,7 +75,7 @@ struct Store::Impl {
   struct Txn {
     int64_t main = 0;  // 0 until the transaction makes its first change.
     int64_t sub = 0;
-    // Total size of the key-values that the transaction's ranges and deletes have returned so far.
+    // Total size of the key-values that the transaction's operations have returned so far.
     uint64_t record_bytes = 0;
   };
   // Returns the revision at which the transaction's next operation reads. Before the transaction's
@@ -103,7 +111,13 @@ struct Store::Impl {
                   WriteContext& context);
   DeleteResult DeleteRangeIn(Txn* txn, const DeleteRangeRequest& request, WriteContext& context);
   RangeResult RangeIn(Txn* txn, const RangeRequest& request);
-  RangeResult DeferRange(std::shared_ptr<PublishedState> seen, const RangeRequest& request);
+  // Returns the state that the transaction's next operation sees. Unlike a ReadView, it includes
+  // the writes of the current batch.
+  std::shared_ptr<PublishedState> StateIn(const Txn& txn) const;
+  std::shared_ptr<const DeferredRange> DeferRange(const Txn& txn, const RangeRequest& request);
+  // Returns a DeferredRange for the previous key-values of a write to `range`, or null if they are
+  // small enough to be read at once.
+  std::shared_ptr<const DeferredRange> DeferPrevious(const Txn& txn, KeyRange range);
 
   // These functions evaluate, validate and execute a transaction. They are defined in txn.cc.
   bool Holds(const Compare& compare);
@@ -155,6 +169,10 @@ struct Store::Impl {
   BatchRecords batch_records;
   JournalWriter journal;
   bool keeps_events = true;
+  size_t event_bytes = 0;  // The memory that the batch's events have needed so far.
+  bool collects_events() const {
+    return keeps_events && event_bytes <= options.batch_event_bytes_max;
+  }
   std::vector<EventBatch> events;
   struct Predecessor {
     Revision revision{};
@@ -200,6 +218,8 @@ struct Store::Impl {
   size_t replaced_since_drop = 0;
 };
 
+// Returns the space that the range occupies in the index at `root`. Defined in view.cc.
+Usage UsageOfRange(const Node* root, KeyRange range);
 // Returns the number of live keys in the range at the newest revision. Defined in view.cc.
 int64_t CountLive(const PublishedState& version, KeyRange range);
 

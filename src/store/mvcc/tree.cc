@@ -658,6 +658,23 @@ const KeyRecord* TreeCursor::record() const {
   return AsLeaf(step.node).records[step.index];
 }
 
+bool TreeCursor::SkipDeleted() {
+  while (Valid() && !record()->live()) {
+    // Leave the largest subtree around the cursor that has only deleted keys.
+    int level = 0;
+    while (level < depth_ - 1 && UsageAt(path_[level].node, path_[level].index).keys > 0) {
+      ++level;
+    }
+    if (level == depth_ - 1) {
+      Next();
+    } else {
+      depth_ = level + 2;
+      Climb();
+    }
+  }
+  return Valid();
+}
+
 void TreeCursor::Next() {
   Step& step = path_[depth_ - 1];
   if (++step.index == step.node->count) {

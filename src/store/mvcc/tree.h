@@ -147,6 +147,9 @@ class TreeCursor {
   bool Valid() const { return depth_ > 0; }
   const KeyRecord* record() const;
   void Next();
+  // Advances to the nearest key that is not deleted, which may be the current one. Takes O(log n)
+  // time, however many deleted keys it passes. Returns Valid().
+  bool SkipDeleted();
 
  private:
   void Descend(const Node* node);

@@ -42,16 +42,13 @@ bool IsShort(const PublishedState& seen, const RangeRequest& request, int64_t ke
   if (range.single()) {
     return true;
   }
-  if (request.revision > 0 && request.revision < seen.revision) {
+  if ((request.revision > 0 && request.revision < seen.revision) ||
+      request.sort_target == SortTarget::kValue) {
     return false;
   }
   const bool short_page =
       request.limit > 0 && request.limit <= keys_max && !request.sorts() && !request.has_filters();
-  return request.count_only || short_page ||
-         (range.open_ended() ? TotalUsage(seen.root).keys
-                             : UsageBefore(seen.root, range.end).keys) -
-                 UsageBefore(seen.root, range.key).keys <=
-             keys_max;
+  return request.count_only || short_page || CountLive(seen, range) <= keys_max;
 }
 
 }  // namespace
@@ -140,38 +137,39 @@ Error Store::Impl::Validate(const TxnRequest& request,
   return Error::kOk;
 }
 
-// Postpones a large range: returns a RangeResult that holds a DeferredRange instead of key-values.
-// Another thread later reads the range from the store state `seen`. That read happens after the
-// current batch has been written to the backend, so it also finds the values that this batch puts.
-RangeResult Store::Impl::DeferRange(std::shared_ptr<PublishedState> seen,
-                                    const RangeRequest& request) {
-  RangeResult out;
-  out.revision = seen->revision;
-  // Freeze the current index nodes, so that later writes modify copies instead. The deferred range
-  // reads these nodes, and must not see the transaction's later changes.
-  tree.NextVersion();
-  // Keep the last published state alive for as long as `seen` exists. Publish() will make that
-  // state the owner of the index nodes that this batch replaces, and its destructor frees them. The
-  // deferred range may still need to read those nodes.
-  seen->next = published.lock();
-  const int64_t needed = seen->ReadPoint(request.revision).main;
-  out.deferred = std::make_shared<DeferredRange>(
-      DeferredRange{ReadView(std::move(seen)).Hold(needed), request, std::string(request.key),
-                    std::string(request.range_end)});
-  return out;
+std::shared_ptr<PublishedState> Store::Impl::StateIn(const Txn& txn) const {
+  std::shared_ptr<PublishedState> seen = State();
+  seen->revision = Seen(txn);
+  seen->last_sub = txn.main != 0 ? txn.sub - 1 : INT64_MAX;
+  return seen;
+}
+
+// Postpones a large range. Another thread reads it from the newest index, after the current batch
+// has been published. The sub-revision hides the transaction's later changes from that read.
+std::shared_ptr<const DeferredRange> Store::Impl::DeferRange(const Txn& txn,
+                                                             const RangeRequest& request) {
+  const std::shared_ptr<const PublishedState> seen = StateIn(txn);
+  HeldView view(
+      shared->held_views.Add(seen, seen->OldestNeeded(request.revision), /*keep_state=*/false));
+  return std::make_shared<DeferredRange>(DeferredRange{
+      std::move(view), request, std::string(request.key), std::string(request.range_end)});
+}
+
+std::shared_ptr<const DeferredRange> Store::Impl::DeferPrevious(const Txn& txn, KeyRange range) {
+  // A single key may exceed the limit, so that a put outside a transaction is never deferred.
+  const int64_t bytes = range.single() ? 0 : UsageOfRange(tree.root(), range).live_bytes;
+  return txn.record_bytes + static_cast<uint64_t>(bytes) > options.txn_read_bytes_max
+             ? DeferRange(txn, {.key = range.key, .range_end = range.end})
+             : nullptr;
 }
 
 // Executes a range inside a write transaction. A small range is read immediately. A large range is
 // deferred, so that it does not block the apply thread.
 RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   ++counts.ranges;
-  // Read from a temporary state that includes the current batch's writes. A ReadView would not show
-  // them until Publish().
-  std::shared_ptr<PublishedState> seen = State();
-  seen->revision = Seen(*txn);
-  seen->last_sub = txn->main != 0 ? txn->sub - 1 : INT64_MAX;
+  const std::shared_ptr<const PublishedState> seen = StateIn(*txn);
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
-    return DeferRange(std::move(seen), request);
+    return {.kvs = {}, .revision = seen->revision, .deferred = DeferRange(*txn, request)};
   }
   const RecordReader read = [this](const VersionInfo& v) -> StatusOr<Buffer> { return Record(v); };
   StatusOr<Selection> selection = Select(*seen, request, read);
@@ -181,7 +179,7 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
     bytes += request.keys_only ? item.key->key().size() : item.version->bytes;
   }
   if (bytes > 0 && txn->record_bytes + bytes > options.txn_read_bytes_max) {
-    return DeferRange(std::move(seen), request);
+    return {.kvs = {}, .revision = seen->revision, .deferred = DeferRange(*txn, request)};
   }
   RangeResult out;
   out.count = selection->count;
@@ -217,9 +215,7 @@ void Store::Impl::Execute(
     } else if (const auto* put = std::get_if<PutRequest>(&op.request)) {
       result.result = PutIn(txn, Find(put->key), *put, context);
     } else if (const auto* remove = std::get_if<DeleteRangeRequest>(&op.request)) {
-      DeleteResult done = DeleteRangeIn(txn, *remove, context);
-      txn->record_bytes += BytesOf(done.prev_kvs);
-      result.result = std::move(done);
+      result.result = DeleteRangeIn(txn, *remove, context);
     } else if (const auto* inner = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
       auto below = std::make_unique<TxnResult>();
       Execute(txn, **inner, *path.nested[nested++], context, below.get());

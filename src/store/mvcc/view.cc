@@ -1,5 +1,6 @@
 // Implements the methods of ReadView (store.h) for point reads, counts and the event history.
 #include "base/common/check.h"
+#include "base/common/coding.h"
 #include "base/common/keys.h"
 #include "store/mvcc/store_impl.h"
 
@@ -13,6 +14,8 @@ constexpr int64_t kInlineTombstonesMax = 256;
 constexpr size_t kInlineKeyBytesMax = 256 << 10;
 constexpr uint32_t kInlineReadBytesMax = 32 << 10;
 
+}  // namespace
+
 Usage UsageOfRange(const Node* root, KeyRange range) {
   if (range.single()) {
     const KeyRecord* record = FindKey(root, range.key);
@@ -24,8 +27,6 @@ Usage UsageOfRange(const Node* root, KeyRange range) {
   return (range.open_ended() ? TotalUsage(root) : UsageBefore(root, range.end)) -
          UsageBefore(root, range.key);
 }
-
-}  // namespace
 
 int64_t ReadView::revision() const {
   return published_->revision;
@@ -205,70 +206,128 @@ const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
   return v != nullptr && v->revision() == revision ? v : nullptr;
 }
 
+Event::Type EventTypeOf(const VersionInfo& v) {
+  return v.tombstone ? Event::Type::kDelete : Event::Type::kPut;
+}
+
+// Returns the version that `v` replaced, or null if `v` created the key or that version is
+// compacted.
+const VersionInfo* Replaced(const VersionInfo& v) {
+  const VersionInfo* const before = v.older();
+  return before != nullptr && !before->tombstone && (v.tombstone || v.Unpack().version != 1)
+             ? before
+             : nullptr;
+}
+
+// Reads the event of the write that created the version `v` of `key`.
+StatusOr<Event> ReadEvent(const PublishedState& state,
+                          std::string_view key,
+                          const VersionInfo& v,
+                          bool prev_kv) {
+  Event event;
+  event.type = EventTypeOf(v);
+  if (v.tombstone) {
+    const Record fields{.key = key, .mod_revision = v.mod};
+    const size_t size = EncodedSize(fields);
+    MutableBuffer encoded(size);
+    EncodeRecord(fields, encoded.data());
+    event.kv = std::move(encoded).Finish(size);
+  } else {
+    MS_ASSIGN_OR_RETURN(event.kv, FetchRecordOnce(*state.shared, v));
+  }
+  Record inside;
+  if (!DecodeRecord(event.kv.view(), &inside)) {
+    return DataLoss("store: a record does not decode");
+  }
+  event.key = inside.key;
+  event.is_create = !v.tombstone && inside.version == 1;
+  const VersionInfo* const before = Replaced(v);
+  event.prev_revision = before != nullptr ? before->mod : 0;
+  if (prev_kv && before != nullptr) {
+    // Ignore NotFound if the event is at the compaction revision, because that compaction may
+    // already have deleted the previous key-value.
+    StatusOr<Buffer> fetched = FetchRecordOnce(*state.shared, *before);
+    if (!absl::IsNotFound(fetched.status()) || v.mod > state.compact_revision) {
+      MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
+    }
+  }
+  return event;
+}
+
+// Adds the event that ReadEvent() would return to `rest`, without reading any value.
+void MeasureEvent(std::string_view key, const VersionInfo& v, bool prev_kv, RevisionRest* rest) {
+  if (rest->encoded_bytes == 0 || key < rest->min_key) {
+    rest->min_key = key;
+  }
+  if (key > rest->max_key) {
+    rest->max_key = key;
+  }
+  const VersionInfo* const before = prev_kv ? Replaced(v) : nullptr;
+  const size_t kv_bytes = v.tombstone ? EncodedSize({.key = key, .mod_revision = v.mod}) : v.bytes;
+  rest->encoded_bytes += BytesFieldSize(
+      field::watch_response::kEvents,
+      VarintFieldSize(field::event::kType, static_cast<uint64_t>(EventTypeOf(v))) +
+          BytesFieldSize(field::event::kKv, kv_bytes) +
+          BytesFieldSize(field::event::kPrevKv, before != nullptr ? before->bytes : 0));
+}
+
 }  // namespace
 
-StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(
-    int64_t from, int64_t to, size_t bytes_max, size_t revisions_max, bool prev_kv) const {
+StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
+                                                           int64_t to,
+                                                           size_t bytes_max,
+                                                           size_t revisions_max,
+                                                           bool prev_kv,
+                                                           const RevisionPart& part) const {
   if (from < published_->compact_revision) {
     return ErrorOr<History>(Error::kCompacted);
   }
   History out;
-  const Shared& shared = *published_->shared;
-  to = std::min(to, published_->revision);
-  const auto scan = shared.backend.NewIterator(nullptr, RevisionEntryLowerBound(from),
-                                               RevisionEntryLowerBound(to + 1));
+  to = out.last_revision = std::min(to, published_->revision);
+  const auto scan = published_->shared->backend.NewIterator(
+      nullptr, RevisionEntryKey({from, part.first_sub}, false), RevisionEntryLowerBound(to + 1));
   size_t bytes = 0;
+  size_t revision_bytes = 0;
   for (; scan->Valid(); scan->Next()) {
     MS_ASSIGN_OR_RETURN(const RevisionEntry entry, DecodeRevisionEntry(scan->key(), scan->value()));
-    if (out.batches.empty() || out.batches.back().revision != entry.version.mod) {
-      if (!out.batches.empty() && (bytes >= bytes_max || out.batches.size() >= revisions_max)) {
-        out.last_revision = entry.version.mod - 1;
-        return ErrorOr<History>(std::move(out));
+    const Revision at = entry.version.revision();
+    if (out.batches.empty() || out.batches.back().revision != at.main) {
+      if (!out.batches.empty() &&
+          (out.rest.first_sub != 0 || bytes >= bytes_max || out.batches.size() >= revisions_max)) {
+        out.last_revision = std::min(out.last_revision, at.main - 1);
+        break;
       }
-      out.batches.push_back({entry.version.mod, {}});
+      out.batches.push_back({at.main, {}});
+      revision_bytes = 0;
     }
-    const KeyRecord* record = FindKey(published_->root, entry.user_key);
-    const VersionInfo* v = Exactly(record, entry.version.revision());
+    if (part.wanted && !part.wanted(entry.user_key, entry.version.tombstone ? Event::Type::kDelete
+                                                                            : Event::Type::kPut)) {
+      continue;
+    }
+    const VersionInfo* v = Exactly(FindKey(published_->root, entry.user_key), at);
     if (v == nullptr) {
       continue;  // Compaction has already removed this version from the index.
     }
-    Event event;
-    event.type = v->tombstone ? Event::Type::kDelete : Event::Type::kPut;
-    if (v->tombstone) {
-      const Record event_fields{.key = entry.user_key, .mod_revision = entry.version.mod};
-      MutableBuffer encoded(EncodedSize(event_fields));
-      EncodeRecord(event_fields, encoded.data());
-      const size_t size = encoded.size();
-      event.kv = std::move(encoded).Finish(size);
-    } else {
-      MS_ASSIGN_OR_RETURN(event.kv, FetchRecordOnce(shared, *v));
-    }
-    Record inside;
-    if (!DecodeRecord(event.kv.view(), &inside)) {
-      return DataLoss("store: a record does not decode");
-    }
-    event.key = inside.key;
-    event.is_create = !v->tombstone && entry.version.version == 1;
-    if (!event.is_create) {
-      const VersionInfo* before = v->older();
-      event.prev_revision = before != nullptr ? before->mod : 0;
-      if (prev_kv && before != nullptr && !before->tombstone) {
-        // Read the previous key-value. Ignore NotFound if the event is at the compaction revision,
-        // because that compaction may already have deleted the previous key-value.
-        StatusOr<Buffer> fetched = FetchRecordOnce(shared, *before);
-        if (!absl::IsNotFound(fetched.status()) || v->mod > published_->compact_revision) {
-          MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
-        }
-      } else if (prev_kv && entry.version.mod > published_->compact_revision) {
-        return ErrorOr<History>(Error::kCompacted);
+    if (revision_bytes > part.bytes_max) {
+      out.rest.first_sub = out.rest.first_sub != 0 ? out.rest.first_sub : at.sub;
+      out.last_revision = at.main - 1;
+      if (at.main != from || part.first_sub != 0) {
+        break;
       }
+      MeasureEvent(entry.user_key, *v, prev_kv, &out.rest);
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(Event event, ReadEvent(*published_, entry.user_key, *v, prev_kv));
+    if (prev_kv && !event.is_create && event.prev_kv.empty() &&
+        at.main > published_->compact_revision) {
+      return ErrorOr<History>(Error::kCompacted);
     }
     bytes += event.kv.size() + event.prev_kv.size();
+    revision_bytes += sizeof(Event) + event.kv.size() + event.prev_kv.size();
     out.batches.back().events.push_back(std::move(event));
   }
   MS_RETURN_IF_ERROR(scan->status());
   std::erase_if(out.batches, [](const EventBatch& b) { return b.events.empty(); });
-  out.last_revision = to;
   return ErrorOr<History>(std::move(out));
 }
 

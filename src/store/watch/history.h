@@ -13,9 +13,12 @@ namespace mainstay::watch {
 
 // The past events that one HistorySource::Read() call returns.
 struct HistoryChunk {
-  std::vector<mvcc::EventBatch> batches;  // One complete batch per revision, in ascending order.
+  std::vector<mvcc::EventBatch> batches;  // One batch per revision, in ascending order.
   // The chunk holds every event from Request::from through this revision.
   int64_t last_revision = 0;
+  // If rest.first_sub is not 0, the last batch is only a part of the revision after
+  // `last_revision`.
+  mvcc::RevisionRest rest = {};
 };
 
 class HistorySource {
@@ -31,6 +34,7 @@ class HistorySource {
     // the compacted revision are an exception, because compaction has removed their previous
     // values.
     bool prev_kv = false;
+    mvcc::RevisionPart part = {};
   };
   virtual ~HistorySource() = default;
   // Reads the events of the requested revisions. If revision `from` is not visible in the store

@@ -136,9 +136,8 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
   if (!batches.empty() && impl_->AnyStreamOpen()) {
     impl_->log.Append(std::move(batches), revision, impl_->clock.Now());
   } else {
-    // Do not keep these events in memory, because no stream is open. (`batches` is empty if no
-    // stream was open when the revisions were applied.) Empty the EventLog and advance it to
-    // `revision`. A watcher that later needs the events reads them from the MVCC store.
+    // No stream is open, or the store has not collected the events. Empty the EventLog and advance
+    // it to `revision`. A watcher that later needs the events reads them from the MVCC store.
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards(events);

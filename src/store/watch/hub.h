@@ -80,6 +80,10 @@ class StreamSink {
   // must not block or call back into the hub. As the bytes of `body` are written or discarded, the
   // implementation must report them to Hub::OnDrained().
   virtual void Send(BufferChain body) = 0;
+  // Like Send(), for one part of a large WatchResponse. `bytes_left` is the size of the remaining
+  // parts, which follow before any other message. Each part is also a valid WatchResponse with at
+  // least one event, but only the first one has a header and a watch ID.
+  virtual void SendPart(BufferChain part, uint64_t /*bytes_left*/) { Send(std::move(part)); }
   // Called each time the hub has handled a create, cancel or progress request of this stream. The
   // implementation can use this call to limit the number of requests in flight.
   virtual void OnRequestHandled() {}
@@ -174,6 +178,12 @@ struct HubOptions {
   int64_t chunk_revisions_max = 1000;
   // Maximum number of bytes of past events to read at a time for watchers that are catching up.
   size_t chunk_bytes_max = 1 << 20;
+  // A past revision whose events need more memory is read for each watcher separately, in parts of
+  // `chunk_bytes_max`.
+  size_t revision_bytes_max = 8 << 20;
+  // Maximum number of matches between an event and a watcher that a shard collects before it sends
+  // them. Further watchers catch up later.
+  size_t matches_max = 1 << 21;
 };
 
 // Serves all watch streams of one member. The top of this file describes threading and limits. The
@@ -219,8 +229,8 @@ class Hub {
   // any client can read `revision`. Otherwise a client could read `revision`, start a watch for
   // future changes, and still receive the events of `revision`.
   //
-  // If has_open_streams() returned false, `batches` may be empty. A watcher that later needs the
-  // omitted events reads them from the MVCC store.
+  // `batches` may be empty, if no stream is open or the events are too large. A watcher that later
+  // needs the omitted events reads them from the MVCC store.
   // REQUIRES: the batches have consecutive revisions, and the last one is at `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
   // Returns true if any stream is open. While no stream is open, the caller does not need to

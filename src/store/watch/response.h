@@ -79,7 +79,8 @@ class EventEncoder {
 //
 // Normally all events go into one message. If `fragment_bytes` is not 0, a message that would reach
 // that size is split into fragments. All fragments but the last have `fragment` set. A single event
-// is never split, even if it exceeds the limit.
+// is never split, even if it exceeds the limit. If `head` has `fragment` set, so has the last
+// message.
 class EventMessages {
  public:
   EventMessages(ResponseHead head,
@@ -104,9 +105,10 @@ class EventMessages {
       return;
     }
     std::span<const EventRef> rest(events);
+    const bool more_follow = head_.fragment;
     while (!rest.empty()) {
       const size_t count = FragmentLength(rest);
-      head_.fragment = count < rest.size();
+      head_.fragment = more_follow || count < rest.size();
       send(WithHead(EncodeEvents(rest.first(count), with_prev_kv_)), count);
       rest = rest.subspan(count);
     }

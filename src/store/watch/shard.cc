@@ -1,24 +1,16 @@
-// A Shard serves a subset of the watch streams on one thread. This file handles requests, sends
-// responses and delivers new events. Catch-up and progress notifications are in shard_catch_up.cc.
+// A Shard serves a subset of the watch streams on one thread. This file handles requests and sends
+// responses. New events are in shard_deliver.cc, and past events in shard_catch_up.cc.
 #include "store/watch/shard.h"
 
 #include <algorithm>
 
 #include "base/common/check.h"
 #include "base/common/failpoint.h"
-#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 
 namespace mainstay::watch {
 namespace {
 
-// Maximum number of new revisions that DrainLog() reads before it sends their events.
-constexpr size_t kDrainBatchesMax = 256;
-// Approximate limit on the bytes of new events that DrainLog() reads before it sends them.
-constexpr size_t kDrainBytesMax = 4 << 20;
-// Target size of a response. Once this many bytes of events have accumulated for a watcher, they
-// are sent, and the next revision starts a new response.
-constexpr size_t kMessageBytesMax = 1 << 20;
 // Up to these limits, the thread that publishes events may also match them to the watchers, instead
 // of waking this thread. An API server has fewer than 100 watchers, plus one per custom resource.
 constexpr size_t kInlineEventsMax = 4;
@@ -179,7 +171,7 @@ void Shard::CheckInvariants() const {
       MS_CHECK(watcher->pending.empty() && !watcher->touched && watcher->resume_at == 0);
       MS_CHECK(stream->unsynced.contains(id) == unsynced);
       MS_CHECK(!unsynced || watcher->cursor <= seen_);
-      MS_CHECK(watcher->queued == (unsynced && !stream->credit.blocked()));
+      MS_CHECK(watcher->queued == (unsynced && stream->MayCatchUp(*watcher)));
       MS_CHECK(watcher->queued == catch_up_.contains(*watcher));
       live += watcher->state != Watcher::State::kCompacted ? 1 : 0;
       runnable += watcher->queued ? 1 : 0;
@@ -187,7 +179,7 @@ void Shard::CheckInvariants() const {
     MS_CHECK_EQ(live, stream->live_watchers);
     MS_CHECK_LE(stream->sent_revision, seen_);
     indexed += live;
-    blocked += stream->credit.blocked() ? 1 : 0;
+    blocked += stream->credit.full() ? 1 : 0;
   }
   MS_CHECK_EQ(indexed, index_.size());
   MS_CHECK_EQ(runnable, catch_up_.size());
@@ -391,7 +383,7 @@ void Shard::HandleClose(uint64_t number) {
   ticks_.erase({stream->next_tick, number});
   progress_wanted_.erase(number);
   follow_up_until_.erase(number);
-  blocked_streams_ -= stream->credit.blocked() ? 1 : 0;
+  blocked_streams_ -= stream->credit.full() ? 1 : 0;
   --p_.stats->streams;
   --open_streams_;
   streams_.erase(number);
@@ -432,6 +424,9 @@ void Shard::HandleDrained(const Drained& drained) {
 
 void Shard::CancelAllAsCompacted(int64_t revision) {
   for (const auto& [number, stream] : streams_) {
+    if (stream->credit.reserved() && !stream->stopped) {
+      AbortParts(*stream);
+    }
     for (const auto& [id, watcher] : stream->watchers) {
       if (stream->stopped || watcher->state == Watcher::State::kCompacted) {
         continue;
@@ -504,7 +499,8 @@ void Shard::EndAllStreams(Error error) {
 
 void Shard::EndStream(Stream& stream, Error error) {
   StopStream(stream);
-  stream.ending = error;
+  // See AbortParts() for the error in the middle of a message.
+  stream.ending = stream.credit.reserved() ? Error::kInternal : error;
   FailIfDrained(stream);
 }
 
@@ -580,7 +576,10 @@ bool Shard::EndStalled() {
   return ended > 0;
 }
 
-void Shard::Post(Stream& stream, BufferChain body, size_t events) {
+void Shard::Post(Stream& stream,
+                 BufferChain body,
+                 size_t events,
+                 std::optional<uint64_t> bytes_left) {
   // Nothing may be sent on a stream that has failed (invariant I5 in hub.h).
   MS_CHECK(!stream.stopped);
   stream.credit.OnPosted(body.size(), events, now_);
@@ -589,7 +588,11 @@ void Shard::Post(Stream& stream, BufferChain body, size_t events) {
   p_.stats->pending_events += static_cast<int64_t>(events);
   p_.stats->events += static_cast<int64_t>(events);
   MS_FAILPOINT(beforeSendWatchResponse);
-  stream.sink->Send(std::move(body));
+  if (bytes_left) {
+    stream.sink->SendPart(std::move(body), *bytes_left);
+  } else {
+    stream.sink->Send(std::move(body));
+  }
   UpdateBlocked(stream);
   if (stalled_check_at_ == kNever && OverByteLimit()) {
     stalled_check_at_ = now_ + kStalledCheckInterval;
@@ -604,173 +607,19 @@ void Shard::UpdateBlocked(Stream& stream) {
   if (!stream.credit.ApplyLimit(OverByteLimit() ? kStreamBytesMin : StreamBytesMax())) {
     return;
   }
-  const bool blocked = stream.credit.blocked();
-  if (blocked) {
+  if (stream.credit.full()) {
     ++blocked_streams_;
   } else {
     --blocked_streams_;
   }
+  RequeueUnsynced(stream);
+}
+
+void Shard::RequeueUnsynced(Stream& stream) {
   for (const int64_t id : stream.unsynced) {
-    catch_up_.SetQueued(*stream.watchers.at(id), !blocked);
+    Watcher& watcher = *stream.watchers.at(id);
+    catch_up_.SetQueued(watcher, stream.MayCatchUp(watcher));
   }
-}
-
-// ---- Delivering new events to synced watchers
-
-bool Shard::DrainLog() {
-  const int64_t target = p_.log.revision();
-  if (seen_ >= target) {
-    return false;
-  }
-  if (index_.size() == 0) {
-    seen_ = target;
-    return true;
-  }
-  flush_revision_.reset();
-  while (seen_ < target) {
-    int64_t base = 0;
-    const bool in_log = p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base);
-    // These events may follow a change of permissions, so a pending check cannot wait.
-    RecheckAccess(kNever);
-    if (!in_log) {
-      MarkAllUnsynced(base);
-      continue;
-    }
-    if (batches_.empty()) {
-      // There are no new events after all, because a Raft snapshot has just moved the store back to
-      // an older revision. That happens if this member's data had diverged from the cluster. The
-      // apply thread then sends a CancelAllAsCompacted message, which also moves `seen_` back.
-      break;
-    }
-    // Synced watchers must not skip a revision (invariant I1 in hub.h).
-    MS_CHECK_EQ(batches_.front()->revision(), seen_ + 1);
-    for (const auto& batch : batches_) {
-      for (uint32_t i = 0; i < batch->events().size(); ++i) {
-        index_.ForEach(batch->events()[i].key, [&](Watcher* watcher) {
-          if (watcher->state == Watcher::State::kSynced) {
-            Offer(*watcher, *batch, i);
-          }
-        });
-      }
-    }
-    seen_ = batches_.back()->revision();
-    SettleLive();
-  }
-  batches_.clear();
-  return true;
-}
-
-// Marks synced watchers as unsynced after the in-memory EventLog has evicted revisions that this
-// thread had not processed yet. `base` is the last evicted revision. The watchers later read the
-// missed events from the MVCC store.
-void Shard::MarkAllUnsynced(int64_t base) {
-  const int64_t next = seen_ + 1;
-  seen_ = base;
-  for (auto& [number, stream] : streams_) {
-    for (auto& [id, watcher] : stream->watchers) {
-      if (watcher->state == Watcher::State::kSynced && watcher->cursor <= base) {
-        MarkUnsynced(*watcher, std::max(watcher->cursor, next));
-      }
-    }
-  }
-}
-
-void Shard::Touch(Watcher& watcher) {
-  if (!watcher.touched) {
-    watcher.touched = true;
-    touched_.push_back(&watcher);
-  }
-}
-
-void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
-  const mvcc::Event& e = batch.events()[event];
-  const bool is_put = e.type == mvcc::Event::Type::kPut;
-  if (watcher.resume_at != 0 || batch.revision() < watcher.cursor ||
-      (is_put ? watcher.no_put : watcher.no_delete)) {
-    return;
-  }
-  Touch(watcher);
-  const bool omit_prev_kv =
-      watcher.starts_at_compaction && batch.revision() == watcher.start_revision;
-  if (watcher.prev_kv && !omit_prev_kv && !e.is_create && e.prev_kv.empty()) {
-    // The watcher wants prev_kv, but this event lacks it. (A new event has prev_kv only if the
-    // previous value was cached.) Stop before this revision, so that the watcher rereads the
-    // revision from the MVCC store. Also drop this revision's events from `pending`, because a
-    // revision is never sent partially.
-    while (!watcher.pending.empty() && watcher.pending.back().batch == &batch) {
-      watcher.pending.pop_back();
-    }
-    watcher.resume_at = batch.revision();
-    watcher.lacks_prev = true;
-    return;
-  }
-  if (MS_FAULT(kSplitRevision) && !watcher.pending.empty()) {
-    FlushWatcher(watcher);
-  }
-  if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {
-    FlushWatcher(watcher);
-    if (watcher.resume_at != 0) {
-      return;
-    }
-  }
-  watcher.pending.push_back({&batch, event, omit_prev_kv});
-  watcher.pending_bytes += e.kv.size() + (watcher.prev_kv ? e.prev_kv.size() : 0);
-}
-
-// Sends the pending events of each watcher that has just matched an event (`touched_`).
-// REQUIRES: the LoggedBatch objects that the pending events point into are still alive.
-void Shard::FlushTouched() {
-  // Sort the watchers so that the header revisions on a stream never decrease from one response to
-  // the next. A response's header carries the revision of its last event, so that revision is the
-  // sort key.
-  std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
-    const auto last = [](const Watcher* w) {
-      return w->pending.empty() ? 0 : w->pending.back().batch->revision();
-    };
-    return last(a) < last(b);
-  });
-  for (Watcher* watcher : touched_) {
-    FlushWatcher(*watcher);
-  }
-  encoder_.Clear();
-}
-
-void Shard::FlushWatcher(Watcher& watcher) {
-  if (watcher.pending.empty()) {
-    return;
-  }
-  Stream& stream = *watcher.stream;
-  if (stream.credit.blocked()) {
-    watcher.resume_at = watcher.pending.front().batch->revision();
-    watcher.lacks_prev = false;
-  } else {
-    const int64_t last = watcher.pending.back().batch->revision();
-    const ResponseHead head{.header = MakeHeader(flush_revision_.value_or(last)),
-                            .watch_id = watcher.id};
-    EventMessages messages(head, watcher.prev_kv,
-                           watcher.fragment ? stream.options.fragment_bytes : 0, &encoder_,
-                           &arena_);
-    messages.Build(watcher.pending,
-                   [&](BufferChain body, size_t events) { Post(stream, std::move(body), events); });
-    watcher.sent_since_tick = true;
-    watcher.last_event_revision = last;
-    stream.sent_revision = std::max(stream.sent_revision, last);
-  }
-  watcher.pending.clear();
-  watcher.pending_bytes = 0;
-}
-
-void Shard::SettleLive() {
-  FlushTouched();
-  for (Watcher* watcher : touched_) {
-    watcher->touched = false;
-    if (watcher->resume_at != 0) {
-      watcher->log_lacks_prev_at = watcher->lacks_prev ? watcher->resume_at : 0;
-      MarkUnsynced(*watcher, std::exchange(watcher->resume_at, 0));
-      watcher->lacks_prev = false;
-    }
-  }
-  touched_.clear();
 }
 
 }  // namespace mainstay::watch

@@ -81,6 +81,9 @@ struct History {
   HistorySource::Request request;
   Error error = Error::kOk;
   HistoryChunk chunk;
+  // If the request has a filter (RevisionPart::wanted), these fields identify its watcher.
+  uint64_t stream = 0;
+  int64_t watch_id = 0;
 };
 }  // namespace message
 using ShardMessage = std::variant<message::Open,
@@ -170,6 +173,11 @@ struct Stream {
   std::deque<ShardMessage> deferred;
   MonoTime next_tick = kNever;  // When periodic progress notifications are next due.
   std::chrono::nanoseconds tick_interval{};
+
+  // Returns true if flow control lets the unsynced `watcher` of this stream send events.
+  bool MayCatchUp(const Watcher& watcher) const {
+    return watcher.next_sub != 0 ? !credit.full() : !credit.blocked();
+  }
 };
 
 class Shard : public Task {
@@ -243,7 +251,11 @@ class Shard : public Task {
 
   // ---- Sending responses (shard.cc)
   Header MakeHeader(int64_t revision) const;
-  void Post(Stream& stream, BufferChain body, size_t events);
+  // Sends a message or, if `bytes_left` is set, a part of a message (see StreamSink::SendPart()).
+  void Post(Stream& stream,
+            BufferChain body,
+            size_t events,
+            std::optional<uint64_t> bytes_left = std::nullopt);
   void PostHead(Stream& stream, const ResponseHead& head);
   // Updates the flow control counters after `bytes` of the stream's buffered bytes were written to
   // the client or discarded.
@@ -252,6 +264,7 @@ class Shard : public Task {
   // once the buffer is half empty. A blocked stream cannot send, so its unsynced watchers leave the
   // `catch_up_` queue until then.
   void UpdateBlocked(Stream& stream);
+  void RequeueUnsynced(Stream& stream);
   // Returns true if this thread needs a wakeup each time buffered bytes are written to a client.
   // The wakeup is needed while the thread waits for buffer space, either for one stream or for all
   // streams together. It is also needed while the thread is idle. A busy thread runs again soon
@@ -265,7 +278,7 @@ class Shard : public Task {
   // OverByteLimit() is true. Returns true if any stream was failed.
   bool EndStalled();
 
-  // ---- Delivering new events to synced watchers (shard.cc)
+  // ---- Delivering new events to synced watchers (shard_deliver.cc)
   // Reads the newly published revisions from the in-memory EventLog, and sends their events to the
   // synced watchers. Returns false if there are no new revisions.
   bool DrainLog();
@@ -278,6 +291,7 @@ class Shard : public Task {
   // starting at Watcher::resume_at.
   void FlushTouched();
   void FlushWatcher(Watcher& watcher);
+  void ClearPending(Watcher& watcher);
   void Touch(Watcher& watcher);
   // Sends the pending events of the synced watchers. A watcher whose events could not all be sent
   // becomes unsynced, so that it catches up later.
@@ -287,6 +301,8 @@ class Shard : public Task {
   void MarkUnsynced(Watcher& watcher, int64_t cursor);
   void MarkSynced(Watcher& watcher);
   // Cancels the watcher and tells its client that the next revision it needs has been compacted.
+  // If the watcher is in the middle of a revision, ends the stream instead, which destroys its
+  // watchers.
   // REQUIRES: the watcher is unsynced.
   void MarkCompacted(Watcher& watcher, int64_t compact_revision);
   // Moves an unsynced watcher forward, so that `cursor` is the next revision that it needs. Marks
@@ -305,6 +321,20 @@ class Shard : public Task {
   bool DeliverChunk();
   void DeliverTo(const std::vector<Watcher*>& group);
   void SettleCaughtUp(Watcher& watcher);
+
+  // ---- Sending a large revision in parts (shard_parts.cc)
+
+  // Handles a read that found its first revision too large. The watchers that may need the revision
+  // will read it in parts, and the others skip it.
+  void BeginParts(const message::History& message);
+  // Restricts `job` to the next part for `watcher`.
+  void SelectPart(const Watcher& watcher, message::History* job) const;
+  void HandlePart(message::History message);
+  // Sends the events of `batch`. Returns false, without sending, if a compaction has removed data
+  // of the revision.
+  bool SendPart(Watcher& watcher, const LoggedBatch& batch, const message::History& message);
+  // Ends a stream whose watcher cannot complete the revision that it has begun to send.
+  void AbortParts(Stream& stream);
 
   // ---- Progress notifications (shard_catch_up.cc)
   // Returns the revision that a progress notification on `stream` may report now. All of the
@@ -357,6 +387,7 @@ class Shard : public Task {
   int64_t seen_;
   // The watchers that have new matching events, which FlushTouched() will send.
   std::vector<Watcher*> touched_;
+  size_t matches_ = 0;  // The total size of their Watcher::pending.
   // If set, the revision to put in the header of a response with events. It is set to the newest
   // processed revision while unsynced watchers receive past events. If unset, a header has the
   // revision of the response's last event.

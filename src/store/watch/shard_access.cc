@@ -60,7 +60,8 @@ void Shard::RecheckStream(Stream& stream) {
       continue;
     }
     const Error error = AccessTo(stream, watcher->range);
-    if (error == Error::kPermissionDenied) {
+    // A cancel response cannot be sent between the parts of a revision, so the stream ends instead.
+    if (error == Error::kPermissionDenied && !stream.credit.reserved()) {
       denied.push_back(id);
     } else if (error != Error::kOk) {
       return EndStream(stream, error);

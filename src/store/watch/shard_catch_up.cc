@@ -63,6 +63,9 @@ void Shard::MarkSynced(Watcher& watcher) {
 }
 
 void Shard::MarkCompacted(Watcher& watcher, int64_t compact_revision) {
+  if (watcher.next_sub != 0) {
+    return AbortParts(*watcher.stream);
+  }
   MarkSynced(watcher);
   index_.Remove(watcher.range, watcher.index_slot);
   watcher.state = Watcher::State::kCompacted;
@@ -125,7 +128,7 @@ bool Shard::CatchUp() {
 }
 
 bool Shard::ReadLog(const Watcher& chosen) {
-  if (chosen.log_lacks_prev_at == chosen.cursor) {
+  if (chosen.in_parts || chosen.log_lacks_prev_at == chosen.cursor) {
     return false;
   }
   Chunk chunk;
@@ -160,7 +163,11 @@ void Shard::ReadHistory(const Watcher& chosen) {
   job.request = {.from = chosen.cursor,
                  .to = std::min(chosen.cursor + p_.options.chunk_revisions_max - 1, seen_),
                  .bytes_max = p_.options.chunk_bytes_max,
-                 .prev_kv = chosen.prev_kv};
+                 .prev_kv = chosen.prev_kv,
+                 .part = {.bytes_max = p_.options.revision_bytes_max}};
+  if (chosen.in_parts) {
+    SelectPart(chosen, &job);
+  }
   auto work = [&source = p_.history](message::History* out) {
     ErrorOr<HistoryChunk> read = source.Read(out->request);
     if (read.ok()) {
@@ -193,11 +200,18 @@ void Shard::HandleHistory(message::History message) {
     HandleHistoryError(message);
     return;
   }
-  if (message.chunk.last_revision < message.request.from) {
+  const bool is_cut = message.chunk.rest.first_sub != 0;
+  if (message.chunk.last_revision < message.request.from && !is_cut) {
     // The read returned nothing, because the first requested revision is not visible to readers of
     // the MVCC store yet. Try again later.
     retry_at_ = p_.clock.Now() + kRetry;
     return;
+  }
+  if (message.request.part.wanted) {
+    return HandlePart(std::move(message));
+  }
+  if (message.chunk.last_revision < message.request.from) {
+    return BeginParts(message);
   }
   Chunk chunk{.from = message.request.from,
               .last = std::min(message.chunk.last_revision, seen_),
@@ -249,7 +263,7 @@ bool Shard::DeliverChunk() {
   catch_up_.ForEachIn(chunk_->from, chunk_->last, [&](Watcher& watcher) {
     const bool fits = chunk_->from_history ? chunk_->prev_kv || !watcher.prev_kv
                                            : watcher.log_lacks_prev_at != watcher.cursor;
-    if (fits) {
+    if (fits && !watcher.in_parts) {
       group.push_back(&watcher);
     }
     return group.size() < kGroupMax;

@@ -16,11 +16,12 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
                           bool prev_kv) {
   const auto revisions_max = static_cast<size_t>(to - request.from + 1);
   StatusOr<ErrorOr<History>> read =
-      view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
+      view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv, request.part);
   // If the read reports corruption, repeat it once. The damage may have happened in memory, after
   // intact data was read from disk, and then the second read succeeds.
   if (absl::IsDataLoss(read.status())) {
-    read = view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv);
+    read =
+        view.ReadHistory(request.from, to, request.bytes_max, revisions_max, prev_kv, request.part);
   }
   if (!read.ok()) {
     MS_LOG(kError, "failed to read history of the store")
@@ -50,7 +51,9 @@ ErrorOr<HistoryChunk> StoreHistory::Read(const Request& request) {
   if (!read.ok()) {
     return read.error();
   }
-  return HistoryChunk{.batches = std::move(read->batches), .last_revision = read->last_revision};
+  return HistoryChunk{.batches = std::move(read->batches),
+                      .last_revision = read->last_revision,
+                      .rest = std::move(read->rest)};
 }
 
 }  // namespace mainstay::watch

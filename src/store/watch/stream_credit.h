@@ -37,15 +37,19 @@ class StreamCredit {
   }
   // Blocks the stream once it has buffered `limit` bytes, and unblocks it once the buffer has
   // shrunk to half of `limit`. Using two thresholds keeps the state from flipping on every message.
-  // Returns true if blocked() changed.
+  // Returns true if full() changed.
   bool ApplyLimit(size_t limit) {
-    const bool blocked = bytes() >= (blocked_ ? limit / 2 + 1 : limit);
-    return std::exchange(blocked_, blocked) != blocked;
+    const bool full = bytes() >= (full_ ? limit / 2 + 1 : limit);
+    return std::exchange(full_, full) != full;
   }
 
-  // Returns true if the stream has buffered too much to send more. The watchers of a blocked stream
-  // send no events, and catch up after it is unblocked.
-  bool blocked() const { return blocked_; }
+  // Returns true if the stream has buffered too much to send more.
+  bool full() const { return full_; }
+  // Returns true if the stream is full, or if one watcher has reserved it for the parts of a
+  // revision. The watchers of a blocked stream send no events, and catch up after it is unblocked.
+  bool blocked() const { return full_ || reserved_; }
+  bool reserved() const { return reserved_; }
+  void set_reserved(bool reserved) { reserved_ = reserved; }
   // Returns the number of bytes that were queued for sending and have not been written or discarded
   // yet.
   size_t bytes() const { return posted_ - drained_; }
@@ -62,7 +66,8 @@ class StreamCredit {
   std::deque<Posted> messages_;
   size_t posted_ = 0;
   size_t drained_ = 0;
-  bool blocked_ = false;
+  bool full_ = false;
+  bool reserved_ = false;
 };
 
 }  // namespace mainstay::watch

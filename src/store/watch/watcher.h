@@ -74,6 +74,13 @@ struct Watcher {
   // or 0 if there is none. The EventLog's copy of that revision lacks a prev_kv, which the watcher
   // asked for.
   int64_t log_lacks_prev_at = 0;
+
+  // True if the revision `cursor` is so large that the watcher receives it in parts.
+  bool in_parts = false;
+  // The sub-revision at which the next part begins. If it is not 0, the watcher has reserved its
+  // stream.
+  int64_t next_sub = 0;
+  uint64_t unsent_bytes = 0;  // The encoded size of the events from `next_sub` on.
 };
 
 class CatchUpQueue {

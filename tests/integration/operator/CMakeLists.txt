@@ -24,6 +24,8 @@ foreach(name
 endforeach()
 mainstay_script_test(operator_console console_test.py)
 if(MAINSTAY_SANITIZER)
+  set(rss_flags --no-rss)
   set(memory_flags --no-rss --puts=3000)
 endif()
 mainstay_script_test(operator_memory memory_test.py ARGS ${memory_flags})
+mainstay_script_test(operator_large_requests large_requests_test.py ARGS ${rss_flags} TIMEOUT 900)

@@ -166,10 +166,10 @@ class MemoryTest(FastTestCase):
 
     def test_previous_values_queued_after_an_unread_range_count_toward_the_client_budget(self):
         member = self.member_with_large_keys()
-        self.fill(member, 'old', 8, MIB)
-        delete_with_prev_kv = field(1, b'old') + field(2, b'ole') + bytes([3 << 3, 1])
+        member.put({'old': 'v' * (3 * MIB // 2 - 1000)})
+        delete_with_prev_kv = field(1, b'old') + bytes([3 << 3, 1])
         StalledCall(member, 'Txn', field(2, field(1, LARGE_KEYS)) + field(2, field(3, delete_with_prev_kv)))
-        wait_until(lambda: metric(member, 'mainstay_network_memory_bytes') > 8 * MIB, lambda: 'they are not counted')
+        wait_until(lambda: metric(member, 'mainstay_network_memory_bytes') > 3 * MIB // 2, lambda: 'they are not counted')
 
 
 if __name__ == '__main__':

@@ -544,7 +544,7 @@ TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
 
 // Regression test: a transaction with 128 ranges over the whole store once crashed the server,
 // because its response exceeded the maximum length of a gRPC message.
-TEST(ResponseLimitTest, OversizedResponsesFailWithEtcdsError) {
+TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
   TestMember::Config config = TestMember::DefaultConfig();
   config.services.response_bytes_max = 5 << 20;
   TestMember member(config);
@@ -577,7 +577,7 @@ TEST(ResponseLimitTest, OversizedResponsesFailWithEtcdsError) {
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   txn.add_success()->mutable_request_put()->set_key("written");
   outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
-  EXPECT_TRUE(is_refused(outcome)) << outcome;
+  EXPECT_EQ(outcome.text, "etcdserver: request timed out");
   txn.Clear();
   pb::DeleteRangeRequest* remove = txn.add_success()->mutable_request_delete_range();
   remove->set_key("x");
@@ -599,14 +599,14 @@ TEST(ResponseLimitTest, OversizedResponsesFailWithEtcdsError) {
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   remove->set_key("a");
   outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
-  EXPECT_TRUE(is_refused(outcome)) << outcome;
+  EXPECT_EQ(outcome.text, "etcdserver: request timed out");
   for (const char* key : {"a", "b", "c", "d", "e", "f"}) {
     put.set_key(key);
     ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
   }
   pb::DeleteRangeResponse removed;
   outcome = call(*kv, &pb::KV::Stub::DeleteRange, *remove, &removed);
-  EXPECT_TRUE(is_refused(outcome)) << outcome;
+  EXPECT_EQ(outcome.text, "etcdserver: request timed out");
 }
 
 class BigRequestTest : public HttpTest {

@@ -48,12 +48,24 @@ std::string DescribeRange(const RangeResult& range) {
   return out;
 }
 
+std::string DescribePrevious(const std::shared_ptr<const DeferredRange>& deferred) {
+  std::string out;
+  if (deferred != nullptr) {
+    for (RangeCursor cursor = deferred->Open().value(); !cursor.done();) {
+      out += DescribeBuffer(cursor.ReadOne().value());
+    }
+  }
+  return out;
+}
+
 std::string DescribePut(const PutResult& put) {
-  return "put " + (put.prev_kv.empty() ? "" : DescribeBuffer(put.prev_kv));
+  return "put " +
+         (put.prev_kv.empty() ? DescribePrevious(put.deferred) : DescribeBuffer(put.prev_kv));
 }
 
 std::string DescribeDelete(const DeleteResult& result) {
-  std::string out = "del " + std::to_string(result.deleted) + " ";
+  std::string out =
+      "del " + std::to_string(result.deleted) + " " + DescribePrevious(result.deferred);
   for (const Buffer& kv : result.prev_kvs) {
     out += DescribeBuffer(kv);
   }
@@ -265,6 +277,8 @@ class Pair {
       const std::string done = Apply(log_.back(), &txn);
       if (done == "txn") {
         txns.emplace_back(std::move(txn), wanted);
+      } else if (done == "delete") {
+        txns.emplace_back(std::move(txn), "no\n" + wanted + "\n");
       } else {
         ASSERT_EQ(done, wanted);
       }
@@ -424,6 +438,7 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
+                                          .batch_record_bytes_max = 100,
                                           // Allow open ranges very little memory for old versions
                                           // of the key index, so that some must switch to the
                                           // newest one.
@@ -455,7 +470,7 @@ class Pair {
   }
 
   // Applies `change` to the store and describes the result. For a successful transaction, returns
-  // "txn" and stores the result in `txn_result`.
+  // "txn" and stores the result in `txn_result`. A delete is stored there as the only operation.
   std::string Apply(const Change& change, TxnResult* txn_result) {
     WriteContext context{batch_, leases_, lease_changes_};
     if (const auto* put = std::get_if<PutRequest>(&change)) {
@@ -463,7 +478,8 @@ class Pair {
       return out.ok() ? DescribePut(*out) : "error";
     }
     if (const auto* remove = std::get_if<DeleteRangeRequest>(&change)) {
-      return DescribeDelete(store_->DeleteRange(*remove, context));
+      txn_result->responses.push_back({store_->DeleteRange(*remove, context)});
+      return "delete";
     }
     if (const auto* txn = std::get_if<TxnRequest>(&change)) {
       auto out = store_->Txn(*txn, context);

@@ -435,7 +435,7 @@ TEST_F(QuotaMemberTest, AlarmClearsAfterAMinuteBelowTheQuota) {
   EXPECT_EQ(Put("new", "v").error, Error::kOk);
 }
 
-TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
+TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaSucceedsAndRaisesTheAlarm) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
   // Propose all puts before any is applied, so that each passes the quota check at proposal time.
@@ -446,12 +446,9 @@ TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaIsAppliedButReturnsNoSpace) {
         Propose(RequestKind::kPut, PutBytes("k" + std::to_string(i), std::string(200000, 'x'))));
   }
   Run();
-  int rejected = 0;
   for (const uint64_t call : calls) {
-    const Reply reply = Take(call);
-    rejected += reply.error == Error::kNoSpace ? 1 : 0;
+    EXPECT_EQ(Take(call).error, Error::kOk);
   }
-  EXPECT_GT(rejected, 0);
   EXPECT_EQ(Keys().size(), 8u) << "all of them were applied";
   EXPECT_EQ(server_->GetStatus().alarms.size(), 1u);
 }

@@ -494,6 +494,46 @@ TEST_F(WaitingReaderTest, ARangeInsideATxnSeesOnlyTheChangesBeforeItHoweverLongI
   EXPECT_THAT(read, testing::Not(testing::HasSubstr("later")));
 }
 
+TEST_F(WaitingReaderTest, ACompactionAtATxnWaitsForTheRangesInsideIt) {
+  const std::string expected = ReadAll(Open(store_->View(), all_));
+  TxnRequest txn;
+  txn.success.push_back({PutRequest{.key = "a"}});
+  txn.success.push_back({all_});
+  txn.success.push_back({DeleteRangeRequest{.key = "k", .range_end = "l"}});
+  WriteContext context{batch_, leases_, changes_};
+  ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  Compact(result->revision);
+  RemoveCompactedEntries();
+  RangeCursor cursor = *std::get<RangeResult>(result->responses[1].result).deferred->Open();
+  ASSERT_TRUE(cursor.Detach().ok());
+  result->responses.clear();
+  RemoveCompactedEntries();
+  EXPECT_EQ(ReadAll(std::move(cursor)), expected);
+}
+
+TEST_F(StoreTest, ACompactionStepHandlesOnlyOneHugeKey) {
+  for (const char letter : std::string("abcabc")) {
+    Put(std::string(1 << 20, letter), "");
+  }
+  ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
+  Publish();
+  ASSERT_TRUE(store_->CompactSome(batch_));
+  EXPECT_EQ(store_->entries_removed(), 1);
+  Publish();
+}
+
+TEST_F(StoreTest, RangesFindTheLiveKeysBetweenLongRunsOfDeletedKeys) {
+  for (int i = 1000; i < 4000; ++i) {
+    Put(std::to_string(i), "");
+  }
+  Delete("1000", "1500");
+  Delete("1501", "3500");
+  Delete("3502", "4000");
+  EXPECT_EQ(Keys({.key = "0", .range_end = "9", .min_mod_revision = 1}), "1500= 3500= 3501= ");
+  Delete("1200", "3501");
+  EXPECT_EQ(Keys({.key = "0", .range_end = "9"}), "3501= ");
+}
+
 TEST_F(WaitingReaderTest, ACompactionWaitsForAReaderUntilTheStoreHasGrownByTheBudget) {
   RangeCursor cursor = OpenDetached(all_);
   const int64_t revision = Put(Key(99), "second");

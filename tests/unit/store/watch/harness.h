@@ -153,7 +153,19 @@ class FakeStore : public HistorySource {
 // Decodes and stores the responses that the server sends on a watch stream.
 class TestSink : public StreamSink {
  public:
+  void SendPart(BufferChain part, uint64_t bytes_left) override {
+    EXPECT_TRUE(parts.empty() || parts_left == part.size() + bytes_left);
+    parts_left = bytes_left;
+    unwritten += part.size();
+    parts.Append(std::move(part));
+    if (bytes_left == 0) {
+      const size_t counted = unwritten;
+      Send(std::exchange(parts, {}));
+      unwritten = counted;
+    }
+  }
   void Send(BufferChain body) override {
+    EXPECT_TRUE(parts.empty()) << "a message interrupts another one";
     const std::string bytes = body.ToString();
     WatchResponse response;
     ASSERT_TRUE(response.ParseFromString(bytes));
@@ -166,12 +178,16 @@ class TestSink : public StreamSink {
     responses.push_back(std::move(response));
   }
   void Fail(Error error) override { failed = error; }
+  Error CheckAccess(std::string_view, std::string_view) const override { return access; }
 
   std::deque<WatchResponse> responses;
   std::vector<size_t> sizes;
+  BufferChain parts;  // The beginning of an incomplete message.
+  uint64_t parts_left = 0;
   size_t unwritten = 0;
   size_t all_bytes = 0;
   Error failed = Error::kOk;
+  Error access = Error::kOk;
 };
 
 // A work pool that queues its jobs until the test calls RunOne().

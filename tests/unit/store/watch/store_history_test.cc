@@ -3,6 +3,8 @@
 // disabled, so all past events come from the store.
 #include "store/watch/store_history.h"
 
+#include <map>
+
 #include "tests/unit/store/watch/harness.h"
 
 namespace mainstay::watch {
@@ -17,9 +19,10 @@ class AnyLease : public mvcc::LeaseLookup {
 
 class StoreHistoryTest : public testing::Test {
  protected:
-  StoreHistoryTest() {
-    store_ = *mvcc::Store::Open(*backend_, {});
-    hub_ = std::make_unique<Hub>(Hub::Params{.options = {.log_bytes_max = 0},
+  explicit StoreHistoryTest(HubOptions options = {.log_bytes_max = 0},
+                            const mvcc::Store::Options& store_options = {}) {
+    store_ = *mvcc::Store::Open(*backend_, store_options);
+    hub_ = std::make_unique<Hub>(Hub::Params{.options = options,
                                              .header = header_,
                                              .history = history_,
                                              .clock = clock_,
@@ -93,6 +96,91 @@ std::vector<std::string> Joined(const std::vector<WatchResponse>& responses) {
     }
   }
   return out;
+}
+
+class LargeRevisionTest : public StoreHistoryTest {
+ protected:
+  LargeRevisionTest()
+      : StoreHistoryTest({.stream_bytes_max = 2000,
+                          .chunk_bytes_max = 1000,
+                          .revision_bytes_max = 4000,
+                          .matches_max = 15},
+                         {.batch_event_bytes_max = 4000}) {
+    for (int i = 100; i < 200; ++i) {
+      Put(std::to_string(i), std::string(200, 'v'));
+    }
+  }
+  void Create(CreateRequest request) {
+    ASSERT_TRUE(hub_->Create(stream_, std::move(request)));
+    Run();
+  }
+  // Reads the stream like a slow client. Returns the number of events in each response, by watch
+  // ID. Fragments count as one response.
+  std::map<int64_t, std::vector<int>> ReadAll() {
+    for (Run(); sink_->unwritten > 0; Run()) {
+      EXPECT_LT(sink_->unwritten, 5000U);
+      hub_->CheckInvariants();
+      hub_->OnDrained(stream_, std::exchange(sink_->unwritten, 0));
+    }
+    std::map<int64_t, std::vector<int>> counts;
+    int events = 0;
+    for (const WatchResponse& response : sink_->responses) {
+      events += response.events_size();
+      if (events > 0 && !response.fragment()) {
+        counts[response.watch_id()].push_back(std::exchange(events, 0));
+      }
+    }
+    return counts;
+  }
+
+  const std::shared_ptr<TestSink> sink_ = std::make_shared<TestSink>();
+  const StreamId stream_ = *hub_->OpenStream(sink_, {.fragment_bytes = 500});
+};
+
+TEST_F(LargeRevisionTest, EachWatcherGetsItsEventsWithoutInterruption) {
+  Create({.key = "1", .range_end = "2", .prev_kv = true});
+  Create({.key = "1", .range_end = "2", .prev_kv = true, .fragment = true});
+  Create({.key = "15", .range_end = "18"});
+  Create({.key = "199"});
+  Create({.key = "1", .range_end = "2", .no_delete = true});
+  Create({.key = "other"});
+  Delete("1", "2");
+  Run();
+  Put("150", "");
+  Put("other", "");
+  Create({.key = "other", .start_revision = 2});
+  const std::map<int64_t, std::vector<int>> expected{
+      {0, {100, 1}}, {1, {100, 1}}, {2, {30, 1}}, {3, {1}}, {4, {1}}, {5, {1}}, {6, {1}}};
+  EXPECT_EQ(ReadAll(), expected);
+}
+
+TEST_F(LargeRevisionTest, WatchersBeyondTheLimitOfMatchesCatchUp) {
+  for (int i = 0; i < 5; ++i) {
+    Create({.key = "1", .range_end = "2"});
+  }
+  Delete("100", "120");
+  EXPECT_THAT(ReadAll(), testing::AllOf(testing::SizeIs(5),
+                                        testing::Each(testing::Pair(testing::_, ElementsAre(20)))));
+}
+
+TEST_F(LargeRevisionTest, LossOfPermissionInsideAResponseEndsTheStream) {
+  Create({.key = "1", .range_end = "2", .prev_kv = true});
+  Delete("1", "2");
+  Run();
+  sink_->access = Error::kPermissionDenied;
+  hub_->OnAccessChanged();
+  Put("other", "");
+  EXPECT_TRUE(ReadAll().empty());
+  EXPECT_EQ(sink_->failed, Error::kInternal);
+}
+
+TEST_F(LargeRevisionTest, CompactionInsideAResponseEndsTheStream) {
+  Create({.key = "1", .range_end = "2", .prev_kv = true});
+  Delete("1", "2");
+  Run();
+  Compact(store_->revision(), /*physical=*/true);
+  EXPECT_TRUE(ReadAll().empty());
+  EXPECT_EQ(sink_->failed, Error::kInternal);
 }
 
 TEST_F(StoreHistoryTest, FirstStreamOpenedInsideABatchMissesNothing) {
