@@ -121,6 +121,7 @@ nav:
       - internals/raft.md
       - internals/storage-engine.md
       - internals/watch.md
+      - internals/bounded-work.md
       - internals/on-disk-format.md
       - internals/backup-format.md
       - internals/peer-protocol.md
