@@ -39,7 +39,6 @@ constexpr size_t kCopyChunkBytes = 1 << 20;
 struct StoreAndLog {
   std::unique_ptr<backend::Backend> store;
   wal::Contents log;
-  membership::View members;
 };
 
 std::string EtcdDatabaseIn(const std::string& member_dir) {
@@ -113,8 +112,6 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
     MS_LOG(kWarn, "this member has lost entries of its WAL, so acknowledged writes may be missing");
   }
   out.log = std::move(plan.kept);
-  MS_ASSIGN_OR_RETURN(const auto members, server::LastKnownMembers(files, dir, *out.store));
-  out.members = *members;
   return out;
 }
 
@@ -144,7 +141,6 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
       snapshot::ImportSnapshotFile(files, etcd.database, *out.store, import).status());
   MS_RETURN_IF_ERROR(server::ReplaceMembers(*out.store, etcd.cluster));
   out.log = std::move(etcd.log);
-  out.members = std::move(etcd.cluster);
   return out;
 }
 
@@ -272,10 +268,13 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
              .cluster = log.metadata.cluster.value(),
              .commit_index = std::max(log.hard_state.commit, replay->applied()).value(),
              .last_term = log.snapshot.term.value(),
-             .members = std::move(read.members)};
+             .members = *replay->members()};
     for (const raft::Entry& entry : log.entries) {
       MS_RETURN_IF_ERROR(replay->Apply(entry));
       state.last_term = entry.term.value();
+      if (entry.index.value() == state.commit_index) {
+        state.members = *replay->members();
+      }
     }
     state.last_index = replay->applied().value();
     state.revision = replay->revision();

@@ -80,6 +80,7 @@ class StoreReplay : public Replay {
 
   Index applied() const override { return last_.index; }
   int64_t revision() const override { return store_->revision(); }
+  std::shared_ptr<const membership::View> members() const override { return cluster_->view(); }
 
   Status Apply(const raft::Entry& entry) override {
     MS_CHECK_EQ(entry.index, last_.index.Next());

@@ -16,6 +16,10 @@
 #include "raft/types.h"
 #include "store/mvcc/store.h"
 
+namespace mainstay::membership {
+struct View;
+}
+
 namespace mainstay::backup {
 
 // Reads and writes all files through the Environment that Open() was given.
@@ -32,6 +36,8 @@ class Replay {
 
   virtual Index applied() const = 0;
   virtual int64_t revision() const = 0;
+  // Returns the members after all entries applied so far.
+  virtual std::shared_ptr<const membership::View> members() const = 0;
   // Applies one entry.
   // REQUIRES: The entry's index directly follows applied().
   virtual Status Apply(const raft::Entry& entry) = 0;
