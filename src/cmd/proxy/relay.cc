@@ -28,6 +28,8 @@ constexpr size_t kExpectedResponseBytes = 512 << 10;
 // A member delays all reads on a connection once 32 MiB of responses are unread. All clients share
 // the proxy's connection to a member, so without this limit one slow client could stall the others.
 constexpr size_t kStreamsOfConnectionMax = 16;
+// Maximum number of Observe calls on one client connection. gRPC can buffer a whole value for each.
+constexpr size_t kObserversOfConnectionMax = 64;
 // A unary call that can return more values than this is a "large read". gRPC receives a whole response
 // before it reveals the size. So a connection begins with one large read at a time. It then gets as many
 // as fit into kLargeReadBytesMax, judging by its largest response, but at most kLargeReadsMax.
@@ -96,7 +98,7 @@ struct ReadState {
   RangeCache cache;
   bool ordered;
   int64_t revision_seen = 0;  // The highest revision in any response so far.
-  TurnQueues streams{}, large_reads{};
+  TurnQueues streams{}, large_reads{}, observers{};
 };
 
 class RelayedCall : public SingleRequestCall {
@@ -222,6 +224,8 @@ class RelayedCall : public SingleRequestCall {
     const std::string& name = in().method.name();
     if (name == "RangeStream" || name == "Snapshot") {
       WaitForTurn(reads_.streams, kStreamsOfConnectionMax, std::move(request));
+    } else if (name == "Observe") {
+      Observe(std::move(request));
     } else if (values_ > kSmallReadValuesMax) {
       WaitForTurn(reads_.large_reads, 1, std::move(request));
     } else if (values_ > 0 || name == "Leader") {
@@ -231,9 +235,23 @@ class RelayedCall : public SingleRequestCall {
     }
   }
 
+  // An Observe call never ends by itself, so a call beyond the limit fails instead of waiting.
+  void Observe(Buffer request) {
+    if (const auto queue = reads_.observers.find(address());
+        queue != reads_.observers.end() && queue->second.open >= kObserversOfConnectionMax) {
+      return Finish(ResourceExhausted(
+          "grpc-proxy: this connection has too many Observe calls; open another connection"));
+    }
+    WaitForTurn(reads_.observers, kObserversOfConnectionMax, std::move(request));
+  }
+
   void WaitForMemory(const Buffer& request) {
     if (ended()) {
       return;
+    }
+    if (queues_ == &reads_.observers) {
+      // An election may have no leader for a long time, so reserve nothing for the first response.
+      return CallMember(request);
     }
     net::ResponseMemory& memory = in().call.memory();
     const auto read = [this, &memory, request] {

@@ -174,6 +174,15 @@ class ProxyTest(TestCase):
             self.assertEqual(watched_keys(self.follow(port, 'watch', 'k', '--rev=1'), 'k'), ['k'])
             self.assertLess(metric(member.port, started), 450)
 
+    def test_one_connection_cannot_open_unlimited_observe_calls(self):
+        member = self.start()
+        port = self.proxy()
+        with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client:
+            client.sendall(http2.PREFACE + set_window(0) + b''.join(
+                http2.grpc_call(2 * i + 1, '/v3electionpb.Election/Observe', field(1, b'e')) for i in range(100)))
+            wait_until(lambda: re.search(r'ResourceExhausted.*"Observe".* 36\n', http_get(port, '/proxy/metrics')[1]))
+            wait_for_metric(member.port, r'grpc_server_started_total{grpc_method="Observe"\S*', 64)
+
     def test_the_cache_serves_only_serializable_ranges_and_writes_invalidate_it(self):
         member = self.start()
         port = self.proxy()
