@@ -269,13 +269,15 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
              .commit_index = std::max(log.hard_state.commit, replay->applied()).value(),
              .last_term = log.snapshot.term.value(),
              .members = *replay->members()};
-    for (const raft::Entry& entry : log.entries) {
+    const auto apply = [&](const raft::Entry& entry) -> Status {
       MS_RETURN_IF_ERROR(replay->Apply(entry));
       state.last_term = entry.term.value();
       if (entry.index.value() == state.commit_index) {
         state.members = *replay->members();
       }
-    }
+      return absl::OkStatus();
+    };
+    MS_RETURN_IF_ERROR(log.ForEachEntry(apply));
     state.last_index = replay->applied().value();
     state.revision = replay->revision();
     return absl::OkStatus();
