@@ -201,6 +201,9 @@ void Network::NotifyTap(int from,
 bool Network::Admits(Links& to, Links& from) {
   ReportIfUnknown(to, from);
   if (to.cluster != from.cluster) {
+    if (KnowsHistories(from.node)) {
+      from.host->OnHistoryRefused(to.self);
+    }
     return false;
   }
   if (!KnowsHistories(to.node) || !KnowsHistories(from.node)) {

@@ -210,7 +210,13 @@ class RecoveryPlan {
     // --force-new-cluster drops the entries after the commit index, although they may have been acknowledged.
     if (!from_archive_ && first_.last_entry && first_.last_index() == first_.commit_index) {
       Say("2. ", prepare + " and keep a copy:");
-      text_ += fmt::format("\n      cp -aT \"${{DATA_DIR:?}}/member\" {}\n\n", old);
+      // The file force.used would make the server take the flag for a leftover.
+      text_ += fmt::format(R"(
+      cp -aT "${{DATA_DIR:?}}/member" {} &&
+      rm -f "$DATA_DIR/member/force.used"
+
+)",
+                           old);
       Say("3. ", fmt::format("Start {} with --force-new-cluster. Remove that flag from its "
                              "settings once it serves.",
                              name_));

@@ -16,6 +16,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
+#include "member/datadir/history_file.h"
 #include "member/datadir/initial_cluster.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/restore.h"
@@ -121,6 +122,15 @@ Status Restore(const Invocation& in) {
     options.make_snapshot = [&] {
       return ConvertToSnapshot(in.args[0], in.flags.String("source-wal-dir"), options.snapshot);
     };
+  }
+  if (const std::optional<MemberDirectory> source = FindMemberDirectory(in.args[0])) {
+    // The parent history lets the source's former peers recognize the restored cluster.
+    const auto stored = server::ReadHistory(PosixFileSystem(), source->path);
+    if (!stored.ok()) {
+      MS_LOG(kWarn, "ignoring an unreadable history file").Error(Message(stored.status()));
+    }
+    options.parent_history =
+        stored.value_or(std::nullopt).value_or(server::StoredHistory()).history.id;
   }
   MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
   if (options.bump_revision == 0) {

@@ -113,7 +113,7 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
   // A rival that does not list this member never dials it, so HistoryGuard may not know of it.
   for (const Rival& rival : survey.rivals()) {
     for (const auto& [id, member] : own.cluster.members) {
-      if (rival.contact == Contact::kRejected &&
+      if (rival.contact == Contact::kRejected && rival.cluster_id == own.cluster.cluster_id &&
           std::ranges::count(member.peer_urls, rival.url) > 0) {
         p_.history.OnOtherHistory(id, rival.history);
       }

@@ -76,6 +76,22 @@ Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
   return was_forced ? Ruling::kStopAsFormer : Ruling::kContinue;
 }
 
+// Such a rival is a stranger, unless it is a restore of this member's own cluster.
+Ruling RuleOnOtherClusterId(const OwnSide& own,
+                            const Rival& rival,
+                            const membership::Member* place) {
+  if (rival.contact == Contact::kRejected && own.history.id != 0 &&
+      rival.history.parent == own.history.id) {
+    return Ruling::kStopAsFormer;
+  }
+  const bool founded_since = own.position == Position::kAlone &&
+                             own.history.start == HistoryStart::kBootstrapped &&
+                             rival.history.began_ms != 0 && Succeeds(own.history, rival.history);
+  return founded_since && place != nullptr && IsOwnClusterRestored(own, rival, *place)
+             ? Ruling::kStopAsStray
+             : Ruling::kContinue;
+}
+
 }  // namespace
 
 const membership::Member* PlaceOf(const membership::Member& self,
@@ -96,12 +112,7 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival) {
     return Ruling::kContinue;
   }
   if (rival.cluster_id != own.cluster.cluster_id) {
-    const bool founded_since = own.position == Position::kAlone &&
-                               own.history.start == HistoryStart::kBootstrapped &&
-                               rival.history.began_ms != 0 && Succeeds(own.history, rival.history);
-    return founded_since && place != nullptr && IsOwnClusterRestored(own, rival, *place)
-               ? Ruling::kStopAsStray
-               : Ruling::kContinue;
+    return RuleOnOtherClusterId(own, rival, place);
   }
   if (own.position == Position::kForcing) {
     return Ruling::kRefuseForce;

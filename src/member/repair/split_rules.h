@@ -4,8 +4,8 @@
 // Role        start_check.h applies the rules before a member starts, and SplitGuard applies them
 //             while it runs. Both get their facts from a Survey.
 // Invariants  I1 A member that holds data stops only for a rival that has a quorum.
-//             I2 A rival with another cluster ID can stop only a member that has started empty
-//                at the address and under the name of one of the rival's members.
+//             I2 A rival with another cluster ID counts only if it is a recovery of this member's
+//                own cluster.
 //             I3 A member that has peers stops only for a rival at the address of one of them.
 //             I4 No rule discards data.
 // Threads     All functions are pure and thread-safe.
@@ -44,7 +44,7 @@ struct OwnSide {
 enum class Contact : uint8_t {
   kListed,    // The flags or the stored member list name it, and this member has not started yet.
   kCalled,    // It sent Raft traffic, although it is not a member. Anybody can do that.
-  kRejected,  // It has the address of a member, and says that the histories differ.
+  kRejected,  // It has the address of a member, and says that the clusters differ.
   kExpelled,  // It has the address of a member, and says that this member was removed.
 };
 

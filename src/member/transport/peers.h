@@ -147,7 +147,7 @@ class Host {
   // Reports that, according to the member `by`, this member has been removed from the cluster.
   virtual void OnRemoved(MemberId by) = 0;
   // Reports that the server at the address of `peer` has refused a stream, because it belongs to
-  // another history.
+  // another history or has another cluster ID.
   virtual void OnHistoryRefused(MemberId peer) = 0;
   // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the server
   // gave for itself, and `same_cluster` says whether it gave this member's cluster ID.

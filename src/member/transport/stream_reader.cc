@@ -158,7 +158,7 @@ void StreamReader::Refused(const std::string& text) {
   }
   if (SaysRemoved(status_, text)) {
     context_.host.OnRemoved(remote_);
-  } else if (text.starts_with(kHistoryMismatch)) {
+  } else if (text.starts_with(kHistoryMismatch) || text.starts_with(kClusterMismatch)) {
     context_.host.OnHistoryRefused(remote_);
   }
   reason = fmt::format("{} ({})", reason, status_);

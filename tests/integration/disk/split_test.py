@@ -196,6 +196,17 @@ class SplitTest(SplitTestCase):
             self.assertIn('restored or forced without this member', exit_error(member))
         self.assertEqual(founder.contents(), written)
 
+    def test_a_restore_from_a_data_directory_wins_although_the_cluster_id_changes(self):
+        survivor, *others = self.cluster(3).start()
+        written = survivor.put({'old': 'v'})
+        survivor.stop()
+        source = survivor.dir.rename(survivor.cluster.work / 'source')
+        check_output('mainstayutl', 'snapshot', 'restore', source, *survivor.identity_flags(), *initial_cluster(survivor))
+        survivor.start()
+        for member in others:
+            self.assertIn('restored or forced without this member', exit_error(member))
+        self.assertEqual(survivor.contents(), written)
+
     def test_a_forged_history_does_not_separate_the_members(self):
         leader, *followers = self.cluster(3).start()
         claim = {'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60}, 'served': True}

@@ -337,6 +337,9 @@ TEST_F(BootFaultTest, MalformedClaimsAreRejectedAndStrangersDoNotDisplaceAVerdic
   }
   const std::string foreign = EncodeClaim({.history = {.id = 7}});
   EXPECT_THAT(host.AdmitHistory(Id(1), foreign).ToString(), HasSubstr("history IDs differ"));
+  EXPECT_FALSE(host.Refuses(Id(1))) << "the real member is still connected";
+  net_.Cut(Id(1));
+  EXPECT_NE(host.AdmitHistory(Id(1), foreign), Status());
   for (uint64_t stranger = 1; stranger <= 300; ++stranger) {
     EXPECT_NE(host.AdmitHistory(MemberId(stranger), foreign), Status());
   }
