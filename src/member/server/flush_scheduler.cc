@@ -34,11 +34,18 @@ FlushScheduler::FlushScheduler(Params params, const raft::InitialState& log, Mon
       flush_requested_(log.applied),
       flush_at_(now),
       samples_{{log.compacted.index, 0}} {
-  if (!log.entries.empty() && log.entries.back().index > log.applied + kReplayedUnflushedMax) {
+  const uint64_t unloaded = std::max(log.unloaded_to, log.applied) - log.applied;
+  if (!log.entries.empty() &&
+      (unloaded > 0 || log.entries.back().index > log.applied + kReplayedUnflushedMax)) {
     long_replay_end_ = log.entries.back().index;
   }
   for (const raft::Entry& entry : log.entries) {
     recovered_bytes_ += entry.cost_bytes();
+    if (unloaded > 0 && entry.index <= log.unloaded_to) {
+      // The size of these entries is unknown. Assume one segment, which is when a flush becomes
+      // due.
+      recovered_bytes_ += p_.options.wal_segment_bytes / unloaded;
+    }
     Sample({entry.index, recovered_bytes_});
   }
 }
