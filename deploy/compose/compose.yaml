@@ -16,7 +16,7 @@ x-settings: &settings
   ETCD_INITIAL_CLUSTER: m1=https://m1:2380,m2=https://m2:2380,m3=https://m3:2380
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:2381
   ETCD_AUTO_COMPACTION_RETENTION: 1h
-  ETCD_CERTS_DIR: /tls
+  MAINSTAY_CERTS_DIR: /tls
 
 services:
   m1:
@@ -24,7 +24,7 @@ services:
     environment:
       <<: *settings
       ETCD_NAME: m1
-      ETCD_MEMBER_ADDRESS: m1
+      MAINSTAY_MEMBER_ADDRESS: m1
     ports: ["127.0.0.1:2379:2379"]
     volumes: ["m1:/var/lib/etcd", "./certs/m1:/tls:ro"]
   m2:
@@ -32,7 +32,7 @@ services:
     environment:
       <<: *settings
       ETCD_NAME: m2
-      ETCD_MEMBER_ADDRESS: m2
+      MAINSTAY_MEMBER_ADDRESS: m2
     ports: ["127.0.0.1:2381:2379"]
     volumes: ["m2:/var/lib/etcd", "./certs/m2:/tls:ro"]
   m3:
@@ -40,7 +40,7 @@ services:
     environment:
       <<: *settings
       ETCD_NAME: m3
-      ETCD_MEMBER_ADDRESS: m3
+      MAINSTAY_MEMBER_ADDRESS: m3
     ports: ["127.0.0.1:2383:2379"]
     volumes: ["m3:/var/lib/etcd", "./certs/m3:/tls:ro"]
 

@@ -198,6 +198,8 @@ grpc::ChannelArguments Arguments(const Options& options) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 3000);
+  // Follow a member to its new address. gRPC would keep dialing the old one for 30 seconds.
+  args.SetInt(GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, 1000);
   // Turn off gRPC's retries. The Transport class does its own retries, because gRPC does not know
   // which calls are safe to repeat.
   args.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);

@@ -44,25 +44,6 @@ class RandomAccessFile : public rocksdb::FSRandomAccessFile {
 
 // This class inherits RangeSync(), which does nothing. That is faithful, because RocksDB's version
 // for Linux only starts writeback and makes nothing durable.
-class WritableFile : public rocksdb::FSWritableFile {
- public:
-  explicit WritableFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
-  using FSWritableFile::Append;
-  IOStatus Append(const Slice& data, const IOOptions&, Debug*) override {
-    const Status written = file_->WriteAt(size_, backend::FromSlice(data));
-    size_ += written.ok() ? data.size() : 0;
-    return ToIoStatus(written);
-  }
-  IOStatus Sync(const IOOptions&, Debug*) override { return ToIoStatus(file_->DataSync()); }
-  IOStatus Flush(const IOOptions&, Debug*) override { return IOStatus::OK(); }
-  IOStatus Close(const IOOptions&, Debug*) override { return IOStatus::OK(); }
-  uint64_t GetFileSize(const IOOptions&, Debug*) override { return size_; }
-
- private:
-  const std::unique_ptr<File> file_;
-  uint64_t size_ = 0;
-};
-
 class Directory : public rocksdb::FSDirectory {
  public:
   Directory(Disk& disk, std::string path) : disk_(disk), path_(std::move(path)) {}
@@ -93,20 +74,6 @@ class DiskAdapter : public rocksdb::FileSystem {
     }
     *out = std::make_unique<RandomAccessFile>(*std::move(file));
     return IOStatus::OK();
-  }
-  IOStatus NewWritableFile(const std::string& path,
-                           const FileOptions&,
-                           std::unique_ptr<rocksdb::FSWritableFile>* out,
-                           Debug*) override {
-    return ToIoStatus([&] {
-      const bool existed = disk_.Exists(path);
-      MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, disk_.Open(path, OpenMode::kCreateOrOpen));
-      if (existed) {
-        MS_RETURN_IF_ERROR(file->Truncate(0));
-      }
-      *out = std::make_unique<WritableFile>(std::move(file));
-      return absl::OkStatus();
-    }());
   }
   IOStatus NewDirectory(const std::string& path,
                         const IOOptions&,
@@ -173,6 +140,12 @@ class DiskAdapter : public rocksdb::FileSystem {
 
   // The next three methods are never called, because the production wrapper around this class
   // (store/backend/rocksdb_file_system.cc) implements them itself.
+  IOStatus NewWritableFile(const std::string&,
+                           const FileOptions&,
+                           std::unique_ptr<rocksdb::FSWritableFile>*,
+                           Debug*) override {
+    return IOStatus::NotSupported("NewWritableFile");
+  }
   IOStatus NewSequentialFile(const std::string&,
                              const FileOptions&,
                              std::unique_ptr<rocksdb::FSSequentialFile>*,

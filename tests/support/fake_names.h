@@ -13,16 +13,17 @@ namespace mainstay::testing {
 
 class FakeNames : public NameService {
  public:
-  StatusOr<std::string> Address(const std::string& host_port, std::chrono::nanoseconds) override {
+  StatusOr<std::vector<std::string>> Addresses(const std::string& host_port,
+                                               std::chrono::nanoseconds) override {
     ++lookups;
     if (std::isdigit(static_cast<unsigned char>(host_port.front())) != 0) {
-      return host_port;
+      return std::vector{host_port};
     }
     const auto at = hosts.find(host_port);
     if (at == hosts.end()) {
       return NotFound("lookup " + host_port.substr(0, host_port.rfind(':')) + ": no such host");
     }
-    return at->second;
+    return std::vector{at->second};
   }
   StatusOr<std::vector<Service>> Services(const std::string& name) override {
     const auto at = services.find(name);
@@ -34,7 +35,7 @@ class FakeNames : public NameService {
 
   std::map<std::string, std::string> hosts;              // Maps "name:port" to "address:port".
   std::map<std::string, std::vector<Service>> services;  // SRV records by name.
-  int lookups = 0;                                       // Number of calls to Address().
+  int lookups = 0;                                       // Number of calls to Addresses().
 };
 
 }  // namespace mainstay::testing

@@ -311,6 +311,15 @@ LogLine& LogLine::Hex(std::string_view key, uint64_t id) {
 LogLine& LogLine::Duration(std::string_view key, std::chrono::nanoseconds value) {
   return Str(key, GoDuration(value));
 }
+LogLine& LogLine::Strings(std::string_view key, const std::vector<std::string>& values) {
+  std::string items;
+  for (const std::string& value : values) {
+    items += items.empty() ? "" : ",";
+    AppendJsonString(&items, value);
+  }
+  return Raw(key, "[" + items + "]");
+}
+
 LogLine& LogLine::Raw(std::string_view key, std::string_view json) {
   Key(key);
   fields_ += json;

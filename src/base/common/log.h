@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace mainstay {
 
@@ -55,6 +56,8 @@ class LogLine {
   LogLine& Hex(std::string_view key, uint64_t id);
   // Adds a duration in Go's format, such as "1.5s".
   LogLine& Duration(std::string_view key, std::chrono::nanoseconds value);
+  // Adds an array of strings.
+  LogLine& Strings(std::string_view key, const std::vector<std::string>& values);
   // Adds `json` without escaping. It must be one valid JSON value.
   LogLine& Raw(std::string_view key, std::string_view json);
   LogLine& Error(std::string_view text) { return Str("error", text); }

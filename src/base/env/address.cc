@@ -4,9 +4,13 @@
 #include <netdb.h>
 #include <netinet/in.h>
 
+#include <algorithm>
 #include <array>
 #include <cstring>
+#include <fstream>
+#include <sstream>
 
+#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
 namespace mainstay {
@@ -40,12 +44,15 @@ std::string SocketAddress::text() const {
   return {};
 }
 
-StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
-                                                const std::string& port,
-                                                int flags) {
-  if (host.starts_with('[') && host.ends_with(']')) {
-    host = host.substr(1, host.size() - 2);
-  }
+namespace {
+
+std::string PlainHostName(const std::string& name) {
+  return absl::AsciiStrToLower(name.ends_with('.') ? name.substr(0, name.size() - 1) : name);
+}
+
+StatusOr<std::vector<SocketAddress>> GetAddressInfo(const std::string& host,
+                                                    const std::string& port,
+                                                    int flags) {
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = flags;
@@ -63,6 +70,74 @@ StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
   }
   ::freeaddrinfo(found);
   return out;
+}
+
+}  // namespace
+
+std::vector<HostsEntry> ReadHostsFile() {
+  std::vector<HostsEntry> out;
+  std::ifstream file("/etc/hosts");
+  for (std::string line; std::getline(file, line);) {
+    std::istringstream words(line.substr(0, line.find('#')));
+    std::string ip;
+    words >> ip;
+    for (std::string name; words >> name;) {
+      out.push_back({ip, PlainHostName(name)});
+    }
+  }
+  return out;
+}
+
+StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
+                                                const std::string& port,
+                                                int flags) {
+  if (host.starts_with('[') && host.ends_with(']')) {
+    host = host.substr(1, host.size() - 2);
+  }
+  if (const size_t zone = host.find("%25"); zone != host.npos && zone + 3 < host.size()) {
+    host.erase(zone + 1, 2);  // A URL escapes the percent sign, as in [fe80::1%25eth0].
+  }
+  StatusOr<std::vector<SocketAddress>> found = GetAddressInfo(host, port, flags);
+  if ((flags & AI_NUMERICHOST) != 0) {
+    return found;
+  }
+  // The C library finds less in /etc/hosts than Go does. It compares trailing dots, and it stops at
+  // the first matching line unless /etc/host.conf says "multi on".
+  const std::string name = PlainHostName(host);
+  std::vector<SocketAddress> all = found.value_or(std::vector<SocketAddress>());
+  bool uses_file = !found.ok();
+  for (const HostsEntry& entry : ReadHostsFile()) {
+    if (entry.name != name) {
+      continue;
+    }
+    const auto listed = GetAddressInfo(entry.ip, port, AI_NUMERICHOST);
+    if (listed.ok() && std::ranges::count(all, listed->front().text(), &SocketAddress::text) > 0) {
+      uses_file = true;
+    } else if (listed.ok()) {
+      all.push_back(listed->front());
+    }
+  }
+  return uses_file && !all.empty() ? all : found;
+}
+
+int OpenListeningSocket(SocketAddress& address) {
+  constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
+  const std::string text = address.text();
+  const bool any = text.starts_with("0.0.0.0:") || text.starts_with("[::]:");
+  const int fd = any ? ::socket(AF_INET6, kType, 0) : -1;
+  if (fd < 0) {
+    return ::socket(address.storage.ss_family, kType, 0);
+  }
+  const int off = 0;
+  ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
+  sockaddr_in6 both{};
+  both.sin6_family = AF_INET6;
+  // Copy the port from `address`. The cast to the IPv4 struct is also valid for an IPv6 address,
+  // because both structs store the port at the same offset.
+  both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
+  std::memcpy(&address.storage, &both, sizeof both);
+  address.length = sizeof both;
+  return fd;
 }
 
 }  // namespace mainstay

@@ -28,4 +28,17 @@ StatusOr<std::vector<SocketAddress>> LookUpHost(std::string host,
                                                 const std::string& port,
                                                 int flags = 0);
 
+// Opens a TCP socket for `address`. As in Go, both "0.0.0.0" and "[::]" mean all IPv4 and IPv6
+// addresses. For these two, opens a dual-stack socket and changes `address` to "[::]", unless the
+// system lacks IPv6. Returns the non-blocking socket, or -1 with errno set.
+int OpenListeningSocket(SocketAddress& address);
+
+// One name of an IP address in /etc/hosts.
+struct HostsEntry {
+  std::string ip;
+  std::string name;  // In lower case, without a trailing dot.
+};
+// Returns all names and aliases in /etc/hosts, or nothing if the file cannot be read.
+std::vector<HostsEntry> ReadHostsFile();
+
 }  // namespace mainstay

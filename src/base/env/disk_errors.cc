@@ -1,8 +1,10 @@
 #include "base/env/disk_errors.h"
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <initializer_list>
+#include <span>
 #include <system_error>
 #include <thread>
 #include <utility>
@@ -16,6 +18,14 @@ namespace {
 constexpr std::chrono::nanoseconds kRetryPauseMin = std::chrono::milliseconds(1);
 constexpr std::chrono::nanoseconds kRetryPauseMax = std::chrono::milliseconds(100);
 constexpr std::chrono::seconds kRetryWarningInterval{1};
+
+constexpr std::array kUnsupportedCallErrors = {ENOSYS, EOPNOTSUPP, EINVAL, EPERM, EACCES, ESPIPE};
+
+bool EndsWithErrno(std::string_view message, std::span<const int> errno_values) {
+  return std::ranges::any_of(errno_values, [message](int value) {
+    return message.ends_with(std::generic_category().message(value));
+  });
+}
 
 bool MentionsErrno(std::string_view message, std::initializer_list<int> errno_values) {
   return std::any_of(errno_values.begin(), errno_values.end(), [message](int value) {
@@ -54,6 +64,7 @@ class RetryingFile : public File {
   Status Truncate(uint64_t size) override { return file_->Truncate(size); }
   Status Preallocate(uint64_t size) override { return file_->Preallocate(size); }
   const std::string& path() const override { return file_->path(); }
+  bool IsDisplaced() const override { return file_->IsDisplaced(); }
 
  private:
   const std::unique_ptr<File> file_;
@@ -99,6 +110,7 @@ class RetryingFileSystem : public FileSystem {
     return files_.FreeBytes(path);
   }
   void Evict(const std::string& path) override { files_.Evict(path); }
+  std::string Fingerprint(const std::string& path) override { return files_.Fingerprint(path); }
 
  private:
   FileSystem& files_;
@@ -187,6 +199,23 @@ StatusOr<bool> CheckExists(FileSystem& files, const std::string& path) {
   }
   MS_RETURN_IF_ERROR(names.status());
   return std::binary_search(names->begin(), names->end(), trimmed.substr(name_at));
+}
+
+bool IsUnsupportedCall(int error) {
+  return std::ranges::count(kUnsupportedCallErrors, error) > 0;
+}
+
+Status RenameLockedDir(FileSystem& files,
+                       const std::string& from,
+                       const std::string& to,
+                       std::unique_ptr<FileLock>& lock) {
+  Status renamed = files.Rename(from, to);
+  if (lock == nullptr ||
+      !EndsWithErrno(Message(renamed), std::array{EACCES, EPERM, EBUSY, ETXTBSY})) {
+    return renamed;
+  }
+  lock.reset();
+  return files.Rename(from, to);
 }
 
 }  // namespace mainstay

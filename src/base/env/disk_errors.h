@@ -81,4 +81,16 @@ FileSystem& DataFileSystem();
 // a missing file could make the caller overwrite or delete data.
 StatusOr<bool> CheckExists(FileSystem& files, const std::string& path);
 
+// Returns true if the errno value `error` means that the kernel, a sandbox or the file system does
+// not offer a system call. Only such errors of sync_file_range() may be ignored, because it also
+// reports failed writes, which the next sync does not report again.
+bool IsUnsupportedCall(int error);
+
+// Renames the directory `from`, in which the caller holds `lock`. SMB shares refuse that while a
+// file in the directory is open. After such a refusal, releases the lock and tries again.
+Status RenameLockedDir(FileSystem& files,
+                       const std::string& from,
+                       const std::string& to,
+                       std::unique_ptr<FileLock>& lock);
+
 }  // namespace mainstay

@@ -51,6 +51,9 @@ class File {
   virtual StatusOr<uint64_t> Size() const = 0;
   // Returns the path with which the file was opened, even if the file has been renamed since.
   virtual const std::string& path() const = 0;
+  // Returns true if path() is known to lead to another file by now, or to none. Only a file that
+  // was opened with kReadWrite can tell.
+  virtual bool IsDisplaced() const { return false; }
 };
 
 enum class OpenMode : uint8_t {
@@ -105,6 +108,9 @@ class FileSystem {
   // Takes an exclusive advisory lock on `path`, creating the file if necessary. Returns Unavailable
   // if another process holds the lock. The call does not wait for the lock.
   virtual StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) = 0;
+  // Returns a text that tells the file at `path` from its copies, or an empty string if that is
+  // not possible. The text stays the same across writes, renames and reboots.
+  virtual std::string Fingerprint(const std::string& /*path*/) { return {}; }
 };
 
 // Returns the process-wide FileSystem that accesses the real disk.

@@ -15,9 +15,13 @@
 #include <filesystem>
 #include <system_error>
 #include <thread>
+#include <tuple>
+
+#include "fmt/format.h"
 
 #include "base/common/check.h"
 #include "base/common/mutex.h"
+#include "base/env/disk_errors.h"
 #include "base/env/file_system.h"
 #include "base/env/this_thread.h"
 
@@ -154,9 +158,25 @@ void Close(int fd) {
   }
 }
 
+// The major and minor number of a file's device, and its inode number.
+using Inode = std::tuple<uint32_t, uint32_t, uint64_t>;
+
+// Returns the inode at `path`, or nullopt with errno set. It does not ask for the file's times,
+// because NFS would then write the file back, and Linux would update them at the next write.
+std::optional<Inode> InodeAt(const std::string& path) {
+  struct statx info{};
+  if (::statx(AT_FDCWD, path.c_str(), 0, STATX_INO, &info) != 0) {
+    return std::nullopt;
+  }
+  return Inode(info.stx_dev_major, info.stx_dev_minor, info.stx_ino);
+}
+
 class PosixFile : public File {
  public:
-  PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
+  PosixFile(int fd, std::string path, OpenMode mode)
+      : fd_(fd),
+        path_(std::move(path)),
+        inode_(mode == OpenMode::kReadWrite ? InodeAt(path_) : std::nullopt) {}
   PosixFile(const PosixFile&) = delete;
   PosixFile& operator=(const PosixFile&) = delete;
   ~PosixFile() override { Close(fd_); }
@@ -215,14 +235,18 @@ class PosixFile : public File {
   }
   Status Preallocate(uint64_t size) override {
     // Block the CPU profiler's signal, SIGPROF, during the allocation. On tmpfs, any signal
-    // interrupts posix_fallocate() and undoes its work. With a SIGPROF every 10 ms, a large
+    // interrupts fallocate() and undoes its work. With a SIGPROF every 10 ms, a large
     // allocation would never finish.
     sigset_t profiling, before;
     sigemptyset(&profiling);
     sigaddset(&profiling, SIGPROF);
     ::pthread_sigmask(SIG_BLOCK, &profiling, &before);
-    const int error = ::posix_fallocate(fd_, 0, static_cast<off_t>(size));
+    const int error = ::fallocate(fd_, 0, 0, static_cast<off_t>(size)) == 0 ? 0 : errno;
     ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
+    if (IsUnsupportedCall(error) || error == EINTR) {
+      MS_ASSIGN_OR_RETURN(const uint64_t current, Size());
+      return current < size ? Truncate(size) : absl::OkStatus();
+    }
     return error == 0 ? absl::OkStatus() : ErrnoStatus("allocate " + path_, error);
   }
   StatusOr<uint64_t> Size() const override {
@@ -233,6 +257,13 @@ class PosixFile : public File {
     return static_cast<uint64_t>(info.st_size);
   }
   const std::string& path() const override { return path_; }
+  bool IsDisplaced() const override {
+    if (!inode_) {
+      return false;
+    }
+    const std::optional<Inode> now = InodeAt(path_);
+    return now ? now != inode_ : errno == ENOENT || errno == ENOTDIR;
+  }
 
  private:
   Status Fail(std::string_view what) const {
@@ -243,13 +274,15 @@ class PosixFile : public File {
   // write-back does not make the data durable.
   Status WriteBack() {
     unsynced_ = 0;
-    return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0
+    return ::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0 ||
+                   IsUnsupportedCall(errno)
                ? absl::OkStatus()
                : Fail("write");
   }
 
   const int fd_;
   const std::string path_;
+  const std::optional<Inode> inode_;  // No other file can get this inode while `fd_` is open.
   // The number of bytes written since the last DataSync() or WriteBack(). Only the thread that
   // writes the file uses this field.
   uint64_t unsynced_ = 0;
@@ -283,7 +316,7 @@ class Posix : public FileSystem {
     if (fd < 0) {
       return ErrnoStatus("open " + path, errno);
     }
-    return std::make_unique<PosixFile>(fd, path);
+    return std::make_unique<PosixFile>(fd, path, mode);
   }
   Status Rename(const std::string& from, const std::string& to) override {
     return ::rename(from.c_str(), to.c_str()) == 0
@@ -358,6 +391,16 @@ class Posix : public FileSystem {
       ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
       Close(fd);
     }
+  }
+  // A copy often gets the inode number of a deleted original, so the time of creation counts too.
+  std::string Fingerprint(const std::string& path) override {
+    struct statx info{};
+    if (::statx(AT_FDCWD, path.c_str(), 0, STATX_INO | STATX_BTIME, &info) != 0) {
+      return {};
+    }
+    const statx_timestamp created =
+        (info.stx_mask & STATX_BTIME) != 0 ? info.stx_btime : statx_timestamp{};
+    return fmt::format("{} {}.{:09}", info.stx_ino, created.tv_sec, created.tv_nsec);
   }
   Status SyncDir(const std::string& dir) override {
     const int fd = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -348,7 +348,7 @@ int RunBackupCheck(BackupPoller& poller) {
 
 // ---- Commands that use the target from this machine
 
-// The backup target as the flags and the ETCD_BACKUP_* variables describe it.
+// The backup target as the flags and the MAINSTAY_BACKUP_* variables describe it.
 struct LocalBackups {
   backup::Settings settings;
   backup::FrameCodec codec;
@@ -365,7 +365,8 @@ StatusOr<LocalBackups> ReadLocalBackups(const FlagSet& flags) {
       .key_file = FlagOrServerVariable(flags, "backup-key-file"),
       .credentials_file = FlagOrServerVariable(flags, "backup-credentials-file")};
   if (settings.url.empty()) {
-    return InvalidArgument("the backup target is unknown; give --backup-to URL or ETCD_BACKUP_TO");
+    return InvalidArgument(
+        "the backup target is unknown; give --backup-to URL or MAINSTAY_BACKUP_TO");
   }
   MS_ASSIGN_OR_RETURN(backup::FrameCodec codec, backup::FrameCodec::Load(settings.key_file));
   return LocalBackups{settings, std::move(codec), WorkControl(in_time)};
@@ -401,7 +402,7 @@ bool WorksLocally(const FlagSet& flags) {
 constexpr char kLocalBackupsHelp[] =
     "\n\n"
     "With --backup-to or --env-file, the command uses the target from this machine\n"
-    "and needs no cluster. $ETCD_BACKUP_TO has the same effect, unless --endpoints or\n"
+    "and needs no cluster. $MAINSTAY_BACKUP_TO has the same effect, unless --endpoints or\n"
     "$ETCDCTL_ENDPOINTS names a cluster. The output says who has used the target.";
 
 using ClusterBackupRun = int (*)(BackupPoller& poller);

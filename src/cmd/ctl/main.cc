@@ -7,10 +7,12 @@
 #include <string_view>
 #include <vector>
 
+#include "base/env/signals.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/diagnosis.h"
 
 int main(int argc, char** argv) {
+  mainstay::ExitOnStopSignals();
   // Ignore SIGPIPE, so that a connection closed by the server is reported as an error instead of
   // killing the process.
   std::signal(SIGPIPE, SIG_IGN);

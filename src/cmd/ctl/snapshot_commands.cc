@@ -10,8 +10,10 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/common/status.h"
+#include "base/env/disk_errors.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 #include "cmd/utl/commands.h"
@@ -104,8 +106,7 @@ class AtomicFile {
          ::sync_file_range(fd_, old, kWriteBackBytes, SYNC_FILE_RANGE_WAIT_BEFORE) != 0)) {
       // It is not an error if sync_file_range() is unsupported or forbidden, because Commit() syncs
       // the whole file anyway.
-      const bool missing = errno == ENOSYS || errno == EPERM || errno == EINVAL;
-      return missing ? absl::OkStatus() : Failed("write", part_);
+      return IsUnsupportedCall(errno) ? absl::OkStatus() : Failed("write", part_);
     }
     if (old >= 0) {
       // Drop the written data from the page cache. This is only an optimization, so ignore errors.
@@ -171,6 +172,7 @@ int RunSave(Invocation& in) {
   }
   MS_LOG(kInfo, "fetched snapshot")
       .Str("endpoint", endpoints[0])
+      .Str("size", HumanBytes(info->bytes))
       .Unsigned("size-bytes", info->bytes)
       .Duration("took", std::chrono::steady_clock::now() - start)
       .Str("etcd-version", info->version);

@@ -380,7 +380,7 @@ Command UndeleteCommand() {
             {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
             {"at", 0, kString, "", "restore the state at this time, such as -10m"},
             {"revision", 0, kInt, "0", "restore the state at this revision"},
-            {"from", 0, kString, "", "backup URL or snapshot file (default: $ETCD_BACKUP_TO)"},
+            {"from", 0, kString, "", "backup URL or snapshot file (default: $MAINSTAY_BACKUP_TO)"},
             {"drop-leases", 0, kBool, "false",
              "restore keys whose lease has ended, without a lease"},
             {"gap", 0, kDuration, "1s", "longest pause within one deletion of a prefix"},

@@ -6,7 +6,7 @@ find_package(spdlog REQUIRED)
 mainstay_library(main
   SRCS call_recorders.cc component_options.cc config_file.cc default_host.cc diagnostics.cc first_boot.cc flag_table.cc
        flag_values.cc gateway_client.cc host_facts.cc join.cc listen.cc lock_memory.cc log_output.cc login_tokens.cc migration_port.cc
-       obsolete_flags.cc open_files.cc parse.cc peer_links.cc peer_reporter.cc process.cc process_log.cc process_metrics.cc rotating_log.cc
+       obsolete_flags.cc old_variables.cc open_files.cc parse.cc peer_links.cc peer_reporter.cc process.cc process_log.cc process_metrics.cc rotating_log.cc
        running_cluster.cc shorthands.cc start_checks.cc token_discovery.cc validate.cc
   DEPS common env x509 backend mvcc auth membership snapshot takeover net transport backup server rpc http profile release
   LIBS yaml-cpp spdlog::spdlog ZLIB::ZLIB)

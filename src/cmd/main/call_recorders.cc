@@ -68,13 +68,6 @@ std::string CheckTracing(const Config& config) {
     return fmt::format("{}: (tracing sampling rate must be less than {})", kInvalid,
                        rpc::kSamplingRateMax);
   }
-  if (!CollectorUrl(config.tracing_address).ok()) {
-    return fmt::format(
-        "invalid --distributed-tracing-address \"{}\"; expected HOST:PORT without a scheme, such "
-        "as "
-        "localhost:4317, or unix:///PATH",
-        config.tracing_address);
-  }
   return {};
 }
 
@@ -104,15 +97,24 @@ StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegis
   if (!config.audit_log_file.empty()) {
     MS_ASSIGN_OR_RETURN(const Rotation rotation, ParseRotation(config.audit_log_rotation_json));
     auto file = std::make_unique<RotatingLog>(config.audit_log_file, rotation, SystemClock());
-    MS_RETURN_IF_ERROR(file->Open());
+    if (const Status opened = file->Open(); !opened.ok()) {
+      // Each later write tries to open the file again.
+      MS_LOG(kError, "failed to open the audit log")
+          .Error(Message(opened))
+          .Str("advice",
+               "make --audit-log-file writable; until then, records wait in a limited buffer");
+    }
     recorders.push_back(rpc::NewAuditLog(
         {.member_name = config.name, .excluded_users = config.audit_log_excluded_users},
         [file = std::move(file)](std::string_view lines) { return file->Append(lines); }, metrics));
     MS_LOG(kInfo, "writing an audit log").Str("path", config.audit_log_file);
   }
-  if (config.tracing_enabled) {
-    MS_ASSIGN_OR_RETURN(net::Url collector, CollectorUrl(config.tracing_address));
-    recorders.push_back(rpc::NewTracer({.collector = std::move(collector),
+  StatusOr<net::Url> collector = CollectorUrl(config.tracing_address);
+  if (config.tracing_enabled && !collector.ok()) {
+    MS_LOG(kError, "tracing is off, because --distributed-tracing-address is invalid")
+        .Str("advice", "use HOST:PORT without a scheme, such as localhost:4317, or unix:///PATH");
+  } else if (config.tracing_enabled) {
+    recorders.push_back(rpc::NewTracer({.collector = *std::move(collector),
                                         .sampling_rate = config.tracing_sampling_rate,
                                         .resource = TraceResource(config),
                                         .version = std::string(release::kVersion)},

@@ -1,6 +1,7 @@
 // Reads the YAML configuration file, in etcd's format. A top-level key has the name of its flag.
 // The TLS, socket and discovery settings are in nested maps with key names of their own. Durations
-// are integer nanoseconds. Scalars follow YAML 1.1, so `yes` is true and `8e9` is a number.
+// without a unit are nanoseconds. Scalars follow YAML 1.1, so `yes` is true and
+// `8e9` is a number.
 #include <yaml-cpp/yaml.h>
 
 #include <array>
@@ -179,18 +180,15 @@ class YamlLoader {
 
   std::string SetFlag(const FlagRow& row, const YAML::Node& node) {
     std::string text = YamlAsFlagText(node, row.value.type);
-    // As in etcd, a duration in the file must be a number of nanoseconds. The exception is
-    // Mainstay's own backup-* keys, which also accept a unit, such as 1h.
-    const bool has_unit = row.name.starts_with("backup-") && !GoParseInt(text, 0).ok();
-    if (row.value.type == FlagValue::Type::kDuration && !has_unit) {
-      const Parsed<int64_t> count = GoParseInt(text, 0);
-      if (!count.ok()) {
-        return fmt::format(
-            "error unmarshaling JSON: cannot unmarshal \"{}\" into {}; expected a number of "
-            "nanoseconds without a unit, such as 5000000000 for 5s",
-            text, row.name);
-      }
+    if (const Parsed<int64_t> count = GoParseInt(text, 0);
+        count.ok() && row.value.type == FlagValue::Type::kDuration) {
+      const Config::Ns duration(count.value);
       text = fmt::format("{}ns", count.value);
+      if (duration.count() > 0 && duration < std::chrono::milliseconds(1)) {
+        notes_.push_back({true,
+                          "a duration without a unit means nanoseconds; add a unit, as in 5s",
+                          {{"key", std::string(row.name)}, {"value", text}}});
+      }
     }
     if (text.empty() && row.name != "initial-cluster") {
       return {};

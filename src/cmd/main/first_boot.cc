@@ -1,5 +1,6 @@
 #include "cmd/main/first_boot.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -29,11 +30,13 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
   };
   std::map<std::string, std::string> own;  // This member's peer URLs, keyed by resolved address.
   for (const std::string& url : config.initial_advertise_peer_urls) {
-    const auto address = names.Address(std::string(SplitUrlOrAddress(url).location), {});
-    if (!address.ok()) {
-      return address.status();
+    const auto addresses = names.Addresses(std::string(SplitUrlOrAddress(url).location), {});
+    if (!addresses.ok()) {
+      return addresses.status();
     }
-    own[*address] = url;
+    for (const std::string& address : *addresses) {
+      own[address] = url;
+    }
   }
   const auto found = names.Services(fmt::format("_{}._tcp.{}", service, config.discovery_srv));
   if (!found.ok()) {
@@ -44,12 +47,13 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
   int others = 0;
   for (const NameService::Service& record : *found) {
     const std::string host_port = fmt::format("{}:{}", record.host, record.port);
-    const auto address = names.Address(host_port, {});
-    if (!address.ok()) {
-      last = address.status();
+    const auto addresses = names.Addresses(host_port, {});
+    if (!addresses.ok()) {
+      last = addresses.status();
       continue;
     }
-    const auto self = own.find(*address);
+    const auto self = std::ranges::find_if(
+        own, [&](const auto& entry) { return std::ranges::count(*addresses, entry.first) > 0; });
     const std::string name = self == own.end() ? std::to_string(others++) : config.name;
     if (self != own.end() && !self->second.starts_with(scheme + "://")) {
       last = InvalidArgument(fmt::format(

@@ -119,9 +119,6 @@ FlagValue Bytes(FlagValue value) {
   return Expecting("a number of bytes without a unit, such as 8589934592 for 8 GiB",
                    std::move(value));
 }
-FlagValue Milliseconds(FlagValue value) {
-  return Expecting("a number of milliseconds without a unit, such as 1000", std::move(value));
-}
 FlagValue ReadWith(FlagValue value, decltype(FlagValue::set) set) {
   value.set = std::move(set);
   return value;
@@ -207,10 +204,10 @@ const FlagRow kMemberFlags[] = {
      .help = "Number of 64 MB WAL segments to keep, even if the store no longer needs them. 0 "
              "keeps all segments."},
     {.name = "heartbeat-interval",
-     .value = Milliseconds(Into(&Config::heartbeat_ms)),
+     .value = CountOf(std::chrono::milliseconds(1), "milliseconds", Into(&Config::heartbeat_ms)),
      .help = "Time between the leader's heartbeats, in milliseconds."},
     {.name = "election-timeout",
-     .value = Milliseconds(Into(&Config::election_ms)),
+     .value = CountOf(std::chrono::milliseconds(1), "milliseconds", Into(&Config::election_ms)),
      .help = "Time without a heartbeat after which a follower starts an election, in "
              "milliseconds. It must be at least five times --heartbeat-interval and at most "
              "50000."},
@@ -300,7 +297,8 @@ const FlagRow kMemberFlags[] = {
      .value = {FlagValue::Type::kText, SetGates, ShowGates, false,
                "Name=true or Name=false, separated by commas; --help lists the names"},
      .help = "Comma-separated Name=true or Name=false pairs that turn optional features on or "
-             "off. Only InitialCorruptCheck, CompactHashCheck and LeaseCheckpoint have an effect."},
+             "off. Only InitialCorruptCheck, CompactHashCheck, LeaseCheckpoint and "
+             "SetMemberLocalAddr have an effect."},
 };
 
 const FlagRow kClusteringFlags[] = {
@@ -532,8 +530,7 @@ const FlagRow kAuthFlags[] = {
      .value = Into(&Config::bcrypt_cost),
      .help = "The bcrypt cost factor for hashing passwords, from 4 to 31."},
     {.name = "auth-token-ttl",
-     .value = Expecting("a number of seconds without a unit, such as 300",
-                        Into(&Config::auth_token_ttl_s)),
+     .value = CountOf(std::chrono::seconds(1), "seconds", Into(&Config::auth_token_ttl_s)),
      .help = "Time in seconds after which an unused simple token expires."},
 };
 

@@ -28,6 +28,10 @@ struct FlagValue {
   std::string expected{};  // Describes a valid value in error messages, such as "true or false".
 };
 
+// Returns `number`, a flag value that counts `unit`s, extended to accept a duration such as 5s.
+// `units` names the unit in error messages.
+FlagValue CountOf(Config::Ns unit, const std::string& units, FlagValue number);
+
 struct FlagRow {
   std::string_view name;
   FlagValue value;

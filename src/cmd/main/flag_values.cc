@@ -7,6 +7,7 @@
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "cmd/main/config.h"
+#include "cmd/main/flag_table.h"
 
 namespace mainstay::main {
 
@@ -32,6 +33,17 @@ std::string ParseUrls(std::string_view text, std::vector<std::string>* urls) {
   return {};
 }
 
+FlagValue CountOf(Config::Ns unit, const std::string& units, FlagValue number) {
+  number.expected = "a whole number of " + units + ", or a duration such as 5s";
+  number.set = [unit, set = number.set](Config& config, std::string_view text) {
+    const Parsed<Config::Ns> duration = GoParseDuration(text);
+    return duration.ok() && (duration.value % unit).count() == 0
+               ? set(config, std::to_string(duration.value / unit))
+               : set(config, text);
+  };
+  return number;
+}
+
 const std::vector<FeatureGate>& KnownFeatureGates() {
   static const std::vector<FeatureGate> gates = {
       {"StopGRPCServiceOnDefrag", false, "ALPHA", "defragmentation does not block requests"},
@@ -40,7 +52,7 @@ const std::vector<FeatureGate>& KnownFeatureGates() {
       {"TxnModeWriteWithSharedBuffer", true, "BETA", "Mainstay does not use bbolt"},
       {"LeaseCheckpoint", false, "ALPHA"},
       {"LeaseCheckpointPersist", false, "ALPHA", "checkpoints are always stored"},
-      {"SetMemberLocalAddr", false, "ALPHA", "the system chooses the source address"},
+      {"SetMemberLocalAddr", false, "ALPHA"},
       {"FastLeaseKeepAlive", true, "BETA", "there is only one way to renew a lease"},
       {"PriorityRequest", false, "ALPHA", "it does not change which requests are admitted"},
   };

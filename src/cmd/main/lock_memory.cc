@@ -19,12 +19,16 @@ Status LockMemory() {
     return absl::OkStatus();
   }
   // Test whether this process is privileged to exceed the limit on locked memory, by mapping more
-  // memory than the limit allows. An unprivileged process must fail now. It would otherwise crash
-  // later, when an allocation reaches the limit.
+  // memory than the limit allows. An unprivileged process must give up now. It would otherwise
+  // crash later, when an allocation reaches the limit.
   const size_t size = limit.rlim_cur + 1;
   void* const probe = ::mmap(nullptr, size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (probe == MAP_FAILED) {
-    return errno == EAGAIN ? FailedPrecondition(kAdvice) : absl::OkStatus();
+    if (errno != EAGAIN) {
+      return absl::OkStatus();
+    }
+    ::munlockall();
+    return FailedPrecondition(kAdvice);
   }
   ::munmap(probe, size);
   return absl::OkStatus();

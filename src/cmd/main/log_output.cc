@@ -210,7 +210,11 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
           MS_ASSIGN_OR_RETURN(const Rotation rotation,
                               ParseRotation(config.log_rotation_config_json));
           const auto sink = std::make_shared<RotatingSink>(output, rotation);
-          MS_RETURN_IF_ERROR(sink->Open());
+          if (const Status opened = sink->Open(); !opened.ok()) {
+            // As in etcd, this does not stop the member. Each line tries to open the file again.
+            MS_LOG(kError, "failed to open the log file; check --log-outputs")
+                .Error(Message(opened));
+          }
           sinks.push_back(sink);
         } else {
           sinks.push_back(std::make_shared<spdlog::sinks::basic_file_sink_mt>(output));

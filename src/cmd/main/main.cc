@@ -11,6 +11,7 @@
 
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
+#include "base/env/signals.h"
 #include "cmd/main/config.h"
 #include "cmd/main/failpoint_server.h"
 #include "cmd/main/log_output.h"
@@ -129,5 +130,7 @@ const char* malloc_conf =
 }
 
 int main(int argc, char** argv) {
+  mainstay::ExitOnStopSignals();
+  mainstay::IgnoreStraySignals();
   return mainstay::main::Main(argc, argv);
 }

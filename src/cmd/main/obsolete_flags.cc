@@ -45,7 +45,7 @@ Replacement ReplaceExperimental(std::string_view name, std::string_view value) {
       return {"feature-gates", std::string(gate) + "=" + std::string(value)};
     }
   }
-  static constexpr std::array<std::string_view, 17> kSame = {"corrupt-check-time",
+  static constexpr std::array<std::string_view, 18> kSame = {"corrupt-check-time",
                                                              "compact-hash-check-time",
                                                              "compaction-batch-limit",
                                                              "compaction-sleep-interval",
@@ -54,6 +54,7 @@ Replacement ReplaceExperimental(std::string_view name, std::string_view value) {
                                                              "warning-unary-request-duration",
                                                              "bootstrap-defrag-threshold-megabytes",
                                                              "memory-mlock",
+                                                             "max-learners",
                                                              "snapshot-catchup-entries",
                                                              "downgrade-check-time",
                                                              "peer-skip-client-san-verification",

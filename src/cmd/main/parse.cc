@@ -1,4 +1,4 @@
-// Parses the command line and the ETCD_* environment variables. The syntax and the error messages
+// Parses the command line and the environment variables. The syntax and the error messages
 // follow etcd, which uses Go's flag package.
 #include <algorithm>
 #include <set>
@@ -6,9 +6,11 @@
 #include "fmt/format.h"
 
 #include "base/common/go_text.h"
+#include "base/common/variables.h"
 #include "base/release/release.h"
 #include "cmd/main/config.h"
 #include "cmd/main/flag_table.h"
+#include "cmd/main/old_variables.h"
 #include "member/state/version.h"
 
 namespace mainstay::main {
@@ -33,8 +35,7 @@ constexpr std::string_view kUsage =
     "  mainstay -h | --help\n    Show this help and every flag.\n\n"
     "  mainstay --config-file\n    Path of a configuration file. Other flags and the environment "
     "are then ignored.\n"
-    "    Durations in the file are whole nanoseconds; heartbeat-interval and election-timeout are "
-    "milliseconds.\n";
+    "    Durations in the file take a unit, as in 5s.\n";
 
 std::string AllFlags() {
   std::string out;
@@ -72,8 +73,8 @@ class Parser {
                                   ? "; a boolean flag takes its value as --name=value"
                                   : "; `mainstay --help` lists the flags"));
     }
-    const std::string file =
-        !out_.config.config_file.empty() ? out_.config.config_file : FromEnvironment("CONFIG_FILE");
+    const std::string file = !out_.config.config_file.empty() ? out_.config.config_file
+                                                              : FromEnvironment("ETCD_CONFIG_FILE");
     if (!file.empty()) {
       return RunFile(file);
     }
@@ -197,15 +198,9 @@ class Parser {
     return true;
   }
 
-  static std::string EnvironmentName(std::string_view flag) {
-    std::string name = "ETCD_";
-    for (const char c : flag) {
-      name.push_back(c == '-' ? '_' : static_cast<char>(c >= 'a' && c <= 'z' ? c - 32 : c));
-    }
-    return name;
-  }
-  std::string FromEnvironment(std::string_view suffix) const {
-    const std::string prefix = "ETCD_" + std::string(suffix) + "=";
+  // Returns the value of the variable `name`, or an empty string if it is not set.
+  std::string FromEnvironment(const std::string& name) const {
+    const std::string prefix = name + "=";
     for (const std::string& entry : environment_) {
       if (entry.starts_with(prefix)) {
         return entry.substr(prefix.size());
@@ -214,14 +209,13 @@ class Parser {
     return {};
   }
 
-  // Applies the ETCD_* environment variables. Returns an error message, or an empty string on
-  // success.
+  // Applies the environment variables. Returns an error message, or an empty string on success.
   std::string ParseEnvironment() {
     std::set<std::string> known = {"ETCD_VERSION", "ETCD_HELP", "ETCD_CONFIG_FILE",
                                    "ETCD_UNSUPPORTED_ARCH"};
     const Config from_flags = out_.config;
     for (const FlagRow& row : FlagTable()) {
-      const std::string name = EnvironmentName(row.name);
+      const std::string name = VariableOfFlag(row.name);
       known.insert(name);
       const auto entry =
           std::find_if(environment_.begin(), environment_.end(),
@@ -248,7 +242,29 @@ class Parser {
            "recognized and used environment variable",
            {{"variable-name", name}, {"variable-value", row.value.get(out_.config)}}});
     }
-    return ParseOtherVariables(known);
+    const std::map<std::string, std::string> old = ReadOtherPrefix(&known);
+    const std::string error = ParseOtherVariables(known);
+    return error.empty() ? ApplyOldVariables(old, &out_.config, &out_.notes) : error;
+  }
+
+  // Looks for each flag's variable with the wrong one of the two prefixes. Returns the values for
+  // Mainstay's own flags by flag name, and adds those variables to `known`. Warns of the others.
+  std::map<std::string, std::string> ReadOtherPrefix(std::set<std::string>* known) {
+    std::map<std::string, std::string> old;
+    for (const FlagRow& row : FlagTable()) {
+      const bool own = IsOwnFlag(row.name);
+      const std::string name = VariableWithPrefix(own ? "ETCD_" : "MAINSTAY_", row.name);
+      known->insert(name);
+      const std::string value = FromEnvironment(name);
+      if (!value.empty() && own) {
+        old[std::string(row.name)] = value;
+      } else if (!value.empty()) {
+        out_.notes.push_back({true,
+                              "unrecognized environment variable",
+                              {{"environment-variable", name}, {"use", VariableOfFlag(row.name)}}});
+      }
+    }
+    return old;
   }
 
   // Handles the ETCD_* variables that match no current flag. If an ETCD_EXPERIMENTAL_* variable
@@ -258,6 +274,10 @@ class Parser {
     for (const std::string& entry : environment_) {
       const size_t equals = entry.find('=');
       const std::string name = entry.substr(0, equals);
+      if (name.starts_with("MAINSTAY_") && !known.contains(name)) {
+        out_.notes.push_back(
+            {true, "unrecognized environment variable", {{"environment-variable", name}}});
+      }
       if (!name.starts_with("ETCD_") || known.contains(name) || equals == std::string::npos) {
         continue;
       }
@@ -277,7 +297,7 @@ class Parser {
         out_.config.set[now.flag] = true;
         out_.notes.push_back({true,
                               "this variable was removed in etcd 3.7; using its replacement",
-                              {{"variable-name", name}, {"use", EnvironmentName(now.flag)}}});
+                              {{"variable-name", name}, {"use", VariableOfFlag(now.flag)}}});
         continue;
       }
       if (IsIgnoredFlag(flag)) {

@@ -6,6 +6,7 @@
 
 #include "base/common/log.h"
 #include "base/common/url.h"
+#include "base/x509/names.h"
 #include "cmd/main/listen.h"
 
 namespace mainstay::main {
@@ -49,6 +50,21 @@ net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool s
   out.min_version = config.tls_min_version;
   out.max_version = config.tls_max_version;
   return out;
+}
+
+// Returns the first IP address in the advertised peer URLs that is neither a loopback nor a wildcard
+// address. Returns an empty string if there is none.
+std::string MemberLocalAddress(const Config& config) {
+  for (const std::string& url : config.initial_advertise_peer_urls) {
+    const std::optional<std::string> ip = x509::CanonicalAddress(SplitUrl(url).host);
+    if (ip && !ip->starts_with("127.") && ip != "::1" && ip != "0.0.0.0" && ip != "::") {
+      MS_LOG(kInfo, "setting member local address").Str("LocalAddr", *ip);
+      return *ip;
+    }
+  }
+  MS_LOG(kWarn, "unable to set a member local address due to lack of suitable local addresses")
+      .Strings("advertise-peer-urls", config.initial_advertise_peer_urls);
+  return {};
 }
 
 void WarnOfUnusedTls(const std::string& url, const TlsConfig& tls) {
@@ -98,6 +114,7 @@ StatusOr<transport::NetworkOptions> PeerNetworkOptions(const Config& config) {
   out.read_timeout = std::max(config.raft_read_timeout, shortest);
   out.write_timeout = std::max(config.raft_write_timeout, shortest);
   out.reuse_port = config.listeners.reuse_port;
+  out.source_ip = config.gate("SetMemberLocalAddr") ? MemberLocalAddress(config) : "";
   return out;
 }
 
@@ -121,13 +138,14 @@ net::ClientTlsOptions JoinTls(const Config& config) {
   return out;
 }
 
-UrlCaller UrlCallerWith(net::ClientTlsOptions tls) {
+UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip) {
   // CallUrl() reads the TLS files anew each time, so they need not be watched for changes.
   tls.watch = {};
-  return [tls = std::move(tls)](const std::string& url, const transport::Call& call,
-                                std::chrono::nanoseconds timeout) {
-    return transport::CallUrl(url, call, tls, timeout);
-  };
+  return
+      [tls = std::move(tls), source_ip = std::move(source_ip)](
+          const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout) {
+        return transport::CallUrl(url, call, tls, timeout, source_ip);
+      };
 }
 
 }  // namespace mainstay::main

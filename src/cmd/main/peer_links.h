@@ -24,6 +24,7 @@ net::ClientTlsOptions DiscoveryTls(const Config& config);
 net::ClientTlsOptions JoinTls(const Config& config);
 
 // Returns a function that sends one HTTP request to a URL, using the TLS options `tls`.
-UrlCaller UrlCallerWith(net::ClientTlsOptions tls);
+// It connects from `source_ip`, unless that is empty.
+UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip = {});
 
 }  // namespace mainstay::main

@@ -33,6 +33,7 @@
 #include "base/env/name_service.h"
 #include "base/env/random.h"
 #include "base/env/record_lock.h"
+#include "base/env/signals.h"
 #include "base/env/systemd.h"
 #include "base/profile/heap.h"
 #include "base/release/release.h"
@@ -64,6 +65,7 @@
 #include "net/server/server.h"
 #include "net/tls/tls_monitor.h"
 #include "store/backend/backend.h"
+#include "store/backend/rocks_environment.h"
 #include "store/membership/member.h"
 
 namespace mainstay::main {
@@ -112,8 +114,6 @@ constexpr StartStep kLoadTls{
     "failed to set up TLS", "check the certificate, key, CA and CRL files and the other TLS flags"};
 constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
                                    "check --auth-token and the key files that it names"};
-constexpr StartStep kSetUpBackups{"failed to set up backups",
-                                  "check the --backup-* flags and the files that they name"};
 constexpr StartStep kOpenAuditLog{"failed to open the audit log", "check the --audit-log-* flags"};
 constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
 constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
@@ -406,15 +406,12 @@ class Process {
         .status();
   }
 
-  // Loads the client TLS files and the auth token keys. Also checks the files given in the
-  // --backup-* flags. The peer TLS files are loaded later, by BindPeerPort().
+  // Loads the client TLS files and the auth token keys. BindPeerPort() loads the peer TLS files.
   Status LoadFiles(server::Options* options) {
     step_ = kLoadTls;
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
     step_ = kLoadTokenKeys;
-    MS_RETURN_IF_ERROR(SetLoginTokens(config_, PosixFileSystem(), options));
-    step_ = kSetUpBackups;
-    return backup::CheckFiles(config_.backups);
+    return SetLoginTokens(config_, PosixFileSystem(), options);
   }
 
   Status BindClientPorts() {
@@ -498,6 +495,7 @@ class Process {
   OpenFileShares open_files_;
   std::unique_ptr<net::ConnectionLimit> connections_;
   std::unique_ptr<MetricRegistry> metrics_;
+  backend::RocksEnvironment store_disk_ = backend::SystemRocksEnvironment();
   std::unique_ptr<WorkPool> read_pool_;
   std::unique_ptr<WorkPool> long_response_pool_;
   std::unique_ptr<WorkPool> maintenance_pool_;
@@ -524,7 +522,7 @@ class Process {
     if (network.server_tls) {
       network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
     }
-    call_peer_ = UrlCallerWith(network.client_tls);
+    call_peer_ = UrlCallerWith(network.client_tls, network.source_ip);
     MS_ASSIGN_OR_RETURN(peers_,
                         transport::NewNetwork(std::move(network), {SystemClock(), *snapshot_pool_,
                                                                    *metrics_, PosixFileSystem()}));
@@ -579,6 +577,8 @@ class Process {
   StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
     FileSystem& files = DataFileSystem();
     backend::RocksOptions rocks;
+    store_disk_.sync_seconds = &AddBackendCommitMetric(*metrics_);
+    rocks.environment = &store_disk_;
     rocks.open_files_max = open_files_.store;
     rocks.synchronous_check_bytes_max = kCheckedAtStartBytesMax;
     const server::BackendFactory open = StoreOpener(rocks);
@@ -713,7 +713,7 @@ std::optional<int> RunMember(const Config& config,
     return LogStartFailure(config, step, built);
   }
   process->Start();
-  // Wait until the member is ready. The signal handlers are installed only after this loop, so
+  // Wait until the member is ready. A clean shutdown is set up only after this loop, so
   // SIGTERM kills the process immediately here. That is safe, because the member has not
   // acknowledged any request yet.
   while (!process->ready() && !process->failed()) {
@@ -733,8 +733,7 @@ std::optional<int> RunMember(const Config& config,
     }
     if (may_restart && IsRestartNeeded(status) && g_signal.load() == 0) {
       MS_LOG(kWarn, "restarting the member").Error(Message(status));
-      std::signal(SIGTERM, SIG_DFL);
-      std::signal(SIGINT, SIG_DFL);
+      ExitOnStopSignals();
       return std::nullopt;
     }
     const int code = LogFatalError("the member cannot continue", status);
@@ -765,7 +764,7 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     EnableProfiles();
   }
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
-    return LogFatalError("failed to lock memory", locked);
+    MS_LOG(kError, "failed to lock memory; it may be swapped out").Error(Message(locked));
   }
   Config next = config;
   for (int restarts = 0;;) {

@@ -158,4 +158,10 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
   gate("AllBeta", "BETA");
 }
 
+Histogram& AddBackendCommitMetric(MetricRegistry& metrics) {
+  return metrics.AddHistogram("etcd_disk_backend_commit_duration_seconds",
+                              "The latency distributions of commit called by backend.",
+                              ExponentialBuckets(0.001, 2, 14));
+}
+
 }  // namespace mainstay::main

@@ -12,4 +12,8 @@ void AddProcessMetrics(MetricRegistry& metrics);
 // etcd_server_version and mainstay_build_info.
 void AddBuildMetrics(MetricRegistry& metrics, const Config& config);
 
+// Adds etcd's histogram of backend commits, and returns it. It must receive only the store's syncs.
+// Writes to memory are far more frequent, and would keep a slow disk out of every percentile.
+Histogram& AddBackendCommitMetric(MetricRegistry& metrics);
+
 }  // namespace mainstay::main

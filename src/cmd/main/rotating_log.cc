@@ -17,14 +17,17 @@
 
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "base/env/disk_errors.h"
 
 namespace mainstay::main {
 namespace {
 
 // Makes the file accessible only to its owner, because the server log may contain the names of keys
-// and users.
+// and users. Does nothing on a file system without permissions.
 Status MakePrivate(const std::string& path) {
-  return ::chmod(path.c_str(), 0600) == 0 ? absl::OkStatus() : ErrnoStatus("chmod " + path, errno);
+  return ::chmod(path.c_str(), 0600) == 0 || IsUnsupportedCall(errno)
+             ? absl::OkStatus()
+             : ErrnoStatus("chmod " + path, errno);
 }
 
 Status RemoveIfPresent(const std::string& path) {

@@ -104,16 +104,24 @@ StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& run
   std::map<std::string, MemberId> out;
   for (const membership::Member& member : running.members) {
     Status differs;
-    const auto match = std::find_if(cluster.begin(), cluster.end(), [&](const auto& named) {
-      differs = server::CompareUrls(member.peer_urls, named.second, names);
-      return differs.ok();
+    // Prefer identical URLs, because the names of several members can share an address.
+    auto match = std::ranges::find_if(cluster, [&](const auto& named) {
+      return std::ranges::is_permutation(member.peer_urls, named.second);
     });
+    if (match == cluster.end()) {
+      match = std::ranges::find_if(cluster, [&](const auto& named) {
+        differs = server::CompareUrls(member.peer_urls, named.second, names);
+        return differs.ok();
+      });
+    }
     if (match == cluster.end()) {
       return FailedPrecondition(fmt::format(
           "PeerURLs: no match found for existing member ({:x}, [{}]), last resolver error ({})",
           member.id.value(), fmt::join(member.peer_urls, " "), Message(differs)));
     }
-    out[match->first] = member.id;
+    if (!out.emplace(match->first, member.id).second) {
+      return FailedPrecondition("the peer URLs of " + match->first + " match several members");
+    }
   }
   return out;
 }

@@ -85,7 +85,9 @@ Status CheckDirectoryAccess(std::string_view flag, const std::string& path) {
         fmt::format("{} {}: {} is not a directory", flag, path, existing.string()));
   }
   const int needed = existing == path ? R_OK | W_OK | X_OK : W_OK | X_OK;
-  if (::faccessat(AT_FDCWD, existing.c_str(), needed, AT_EACCESS) != 0) {
+  // Older container runtimes forbid this call, which says nothing about the directory.
+  if (::faccessat(AT_FDCWD, existing.c_str(), needed, AT_EACCESS) != 0 && errno != EPERM &&
+      errno != EOPNOTSUPP) {
     const std::string reason = std::generic_category().message(errno);
     return FailedPrecondition(fmt::format(
         "{} {}: {}: {} belongs to user {} and has mode {:04o}, and this process runs as user {}",

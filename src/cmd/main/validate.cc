@@ -393,6 +393,30 @@ void FillDefaults(Config* c, Notes* notes) {
   }
 }
 
+// Warns of a retention that etcd accepts too, but with which the store is never compacted.
+void WarnOfUselessRetention(const Config& c, Notes* notes) {
+  const std::string& text = c.auto_compaction_retention;
+  const bool is_number = GoParseInt(text, 10).ok();
+  const server::AutoCompactionMode mode = c.member.auto_compaction_mode;
+  std::string advice;
+  if (text.starts_with('-')) {
+    advice = "a negative value turns compaction off; use a positive one";
+  } else if (mode == server::AutoCompactionMode::kRevision && !is_number) {
+    advice = fmt::format(
+        "in revision mode it means {} revisions; give a number, or use "
+        "--auto-compaction-mode=periodic",
+        c.member.auto_compaction_revisions);
+  } else if (mode == server::AutoCompactionMode::kPeriodic && is_number &&
+             c.member.auto_compaction_retention >= std::chrono::hours(1000)) {
+    advice = "in periodic mode it means hours; add a unit, or use --auto-compaction-mode=revision";
+  } else {
+    return;
+  }
+  notes->push_back({true,
+                    "--auto-compaction-retention is probably a mistake",
+                    {{"auto-compaction-retention", text}, {"advice", advice}}});
+}
+
 void WarnOfSettingsWithoutEffect(const Config& c, Notes* notes) {
   const auto warn = [notes](std::string kind, std::string_view name, std::string_view reason) {
     notes->push_back({true,
@@ -448,6 +472,7 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
            "LeaseCheckpoint";
   }
   FillDefaults(config, notes);
+  WarnOfUselessRetention(*config, notes);
   WarnOfSettingsWithoutEffect(*config, notes);
   return {};
 }

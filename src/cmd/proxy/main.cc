@@ -1,7 +1,10 @@
 // The entry point of the mainstay-proxy binary.
+#include "base/env/signals.h"
 #include "cmd/proxy/commands.h"
 
 int main(int argc, char** argv) {
+  mainstay::ExitOnStopSignals();
+  mainstay::IgnoreStraySignals();
   return mainstay::cli::RunCommandLine("mainstay", mainstay::proxy::ProxyRoot(),
                                        {argv + (argc > 0 ? 1 : 0), argv + argc});
 }

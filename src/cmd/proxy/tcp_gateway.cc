@@ -10,6 +10,7 @@
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -22,6 +23,7 @@
 #include "base/common/url.h"
 #include "cmd/proxy/commands.h"
 #include "net/http/url.h"
+#include "net/io/dial.h"
 #include "net/io/resolver.h"
 #include "net/io/socket_io.h"
 
@@ -99,9 +101,7 @@ class GatewaySocket : public net::Pollable {
 // it is destroyed together with that socket.
 class Tunnel {
  public:
-  explicit Tunnel(GatewayState& gateway) : gateway_(gateway), timeout_(gateway.loop) {
-    --gateway_.tunnels_left;
-  }
+  explicit Tunnel(GatewayState& gateway) : gateway_(gateway) { --gateway_.tunnels_left; }
   ~Tunnel() { ++gateway_.tunnels_left; }
 
   static void Open(GatewayState& gateway, int fd) {
@@ -135,65 +135,46 @@ class Tunnel {
     if (remote_ == nullptr) {
       return Close();
     }
-    gateway_.resolver.Resolve(remote_->url.host,
-                              [this](const StatusOr<std::vector<SocketAddress>>& found) {
-                                if (found.ok()) {
-                                  addresses_.assign(found->rbegin(), found->rend());
-                                }
-                                DialNextAddress(found.status());
-                              });
+    gateway_.resolver.Resolve(
+        remote_->url.host, [this](StatusOr<std::vector<SocketAddress>> found) {
+          if (!found.ok()) {
+            return OnRemoteFailed(found.status());
+          }
+          for (SocketAddress& address : *found) {
+            address.set_port(remote_->url.port);
+          }
+          dial_.emplace(gateway_.loop, *std::move(found), net::DialOptions{kGatewayDialTimeout},
+                        [this](const net::DialResult& result) { OnDialed(result); });
+        });
   }
 
-  void DialNextAddress(const Status& last_error) {
-    timeout_.Cancel();
-    gateway_.loop.Remove(std::exchange(member_, nullptr));
-    if (addresses_.empty()) {
-      if (remote_->inactive_until <= gateway_.loop.now()) {
-        remote_->inactive_until = gateway_.loop.now() + gateway_.retry_delay;
-        MS_LOG(kWarn, "deactivated endpoint")
-            .Str("address", remote_->url.authority())
-            .Duration("interval", gateway_.retry_delay)
-            .Error(Message(last_error));
-      }
-      return DialNextRemote();
+  void OnRemoteFailed(const Status& error) {
+    if (remote_->inactive_until <= gateway_.loop.now()) {
+      remote_->inactive_until = gateway_.loop.now() + gateway_.retry_delay;
+      MS_LOG(kWarn, "deactivated endpoint")
+          .Str("address", remote_->url.authority())
+          .Duration("interval", gateway_.retry_delay)
+          .Error(Message(error));
     }
-    SocketAddress address = addresses_.back();
-    addresses_.pop_back();
-    address.set_port(remote_->url.port);
-    const int fd =
-        ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-      return DialNextAddress(ErrnoStatus("socket", errno));
-    }
-    const int error =
-        ::connect(fd, address.get(), address.length) == 0 || errno == EINPROGRESS ? 0 : errno;
-    member_ =
-        GatewaySocket::Add(gateway_.loop, fd, [this] { connected_ ? Copy() : OnConnectResult(); });
-    if (error != 0 || member_ == nullptr) {
-      return DialNextAddress(ErrnoStatus("connect", error != 0 ? error : ENOMEM));
-    }
-    timeout_.Set(kGatewayDialTimeout,
-                 [this] { DialNextAddress(ErrnoStatus("connect", ETIMEDOUT)); });
+    DialNextRemote();
   }
 
-  void OnConnectResult() {
-    int error = 0;
-    socklen_t length = sizeof error;
-    MS_CHECK(::getsockopt(member_->fd(), SOL_SOCKET, SO_ERROR, &error, &length) == 0);
-    if (error != 0) {
-      return DialNextAddress(ErrnoStatus("connect", error));
+  void OnDialed(const net::DialResult& result) {
+    if (result.fd >= 0) {
+      member_ = GatewaySocket::Add(gateway_.loop, result.fd, [this] { Copy(); });
     }
-    timeout_.Cancel();
+    if (member_ == nullptr) {
+      return OnRemoteFailed(ErrnoStatus("connect", result.error != 0 ? result.error : ENOMEM));
+    }
     if (std::exchange(remote_->inactive_until, {}) != MonoTime{}) {
       MS_LOG(kInfo, "activated").Str("address", remote_->url.authority());
     }
-    connected_ = true;
     Copy();
   }
 
   void Copy() {
-    if (connected_ && !(client_->CopyFrom(*member_, gateway_.loop) &&
-                        member_->CopyFrom(*client_, gateway_.loop))) {
+    if (member_ != nullptr && !(client_->CopyFrom(*member_, gateway_.loop) &&
+                                member_->CopyFrom(*client_, gateway_.loop))) {
       Close();
     }
   }
@@ -208,10 +189,7 @@ class Tunnel {
   GatewaySocket* member_ = nullptr;
   GatewayState::Remote* remote_ = nullptr;
   std::set<GatewayState::Remote*> tried_;
-  // The IP addresses of `remote_` that have not been tried yet. The next one to try is at the back.
-  std::vector<SocketAddress> addresses_;
-  net::LoopTimer timeout_;
-  bool connected_ = false;
+  std::optional<net::Dial> dial_;
 };
 
 // Accepts pending client connections. While the gateway is at its connection limit, new connections
@@ -265,7 +243,7 @@ Status RunTcpGateway(const ProxySetup& setup) {
   if (!listen_url.ok()) {
     return InvalidArgument("failed to validate listen address: " + listen);
   }
-  const std::vector<SocketAddress> own = LookUpNow(*listen_url);
+  std::vector<SocketAddress> own = LookUpNow(*listen_url);
   if (own.empty()) {
     return InvalidArgument("failed to resolve listen host: " + listen_url->host);
   }
@@ -286,7 +264,7 @@ Status RunTcpGateway(const ProxySetup& setup) {
       }
     }
   }
-  const int fd = ::socket(own[0].storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  const int fd = OpenListeningSocket(own[0]);
   if (fd < 0) {
     return ErrnoStatus("socket", errno);
   }

@@ -24,7 +24,8 @@ constexpr int64_t kShortlyBeforeMs = 60'000;
 constexpr int kCompactionRetriesMax = 3;
 constexpr char kStoreHistory[] = "the store's history";
 constexpr char kBackupsAdvice[] =
-    "give --from URL or set ETCD_BACKUP_TO, with --backup-key-file if they are encrypted, or give "
+    "give --from URL or set MAINSTAY_BACKUP_TO, with --backup-key-file if they are encrypted, or "
+    "give "
     "the member's settings with --env-file";
 
 // The deletion of one key.

@@ -2,6 +2,7 @@
 
 #include <zip.h>
 #include <zlib.h>
+#include <zstd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -23,6 +24,9 @@ namespace {
 
 constexpr std::string_view kGzipMagic = "\x1f\x8b";
 constexpr std::string_view kZipFileMagic = "PK\x03\x04";
+constexpr std::string_view kZstdMagic = "\x28\xb5\x2f\xfd";
+constexpr std::string_view kZstdSkippableMagic = "\x50\x2a\x4d\x18";  // pzstd writes this first.
+constexpr size_t kMagicBytesMax = 512;
 constexpr size_t kUnpackChunkBytes = 1 << 20;
 // Allowance for unused space at the end of a snapshot, because bbolt grows its file in advance.
 constexpr uint64_t kDatabaseSlackBytes = 64 << 20;
@@ -40,7 +44,7 @@ Status DamagedArchive(std::string_view why) {
 std::string MagicOf(const std::string& path) {
   const auto file = PosixFileSystem().Open(path, OpenMode::kRead);
   std::string magic;
-  return file.ok() && (*file)->ReadAt(0, kZipFileMagic.size(), &magic).ok() ? magic : "";
+  return file.ok() && (*file)->ReadAt(0, kMagicBytesMax, &magic).ok() ? magic : "";
 }
 
 StatusOr<ChunkReader> OpenGzipFile(const std::string& path) {
@@ -55,6 +59,76 @@ StatusOr<ChunkReader> OpenGzipFile(const std::string& path) {
     const char* const why = gzerror(file.get(), &code);
     return code == Z_OK ? StatusOr<std::string>(std::move(chunk)) : DamagedArchive(why);
   };
+}
+
+bool IsZstd(std::string_view magic) {
+  return magic.starts_with(kZstdMagic) || magic.starts_with(kZstdSkippableMagic);
+}
+
+// Returns the program that unpacks a file of a format that is not supported here, or "".
+std::string_view OtherUnpackerFor(std::string_view magic) {
+  struct Format {
+    size_t offset;
+    std::string_view magic, program;
+  };
+  constexpr Format kFormats[] = {{1, "7zXZ", "xz"},
+                                 {0, "BZh", "bzip2"},
+                                 {0, "\x04\x22\x4d\x18", "lz4"},
+                                 {0, "7z\xbc\xaf", "7z"},
+                                 {257, "ustar", "tar"}};
+  for (const Format& format : kFormats) {
+    if (magic.substr(std::min(format.offset, magic.size())).starts_with(format.magic)) {
+      return format.program;
+    }
+  }
+  return {};
+}
+
+// Decompresses a zstd file, which may have several frames.
+class ZstdFileReader {
+ public:
+  explicit ZstdFileReader(std::unique_ptr<File> file) : file_(std::move(file)) {}
+
+  // Returns the next chunk, as a ChunkReader does.
+  StatusOr<std::string> Next() {
+    std::string chunk(kUnpackChunkBytes, '\0');
+    ZSTD_outBuffer out{chunk.data(), chunk.size(), 0};
+    while (out.pos < out.size) {
+      if (in_.pos == in_.size) {
+        MS_RETURN_IF_ERROR(file_->ReadAt(offset_, kUnpackChunkBytes, &input_));
+        offset_ += input_.size();
+        in_ = {input_.data(), input_.size(), 0};
+      }
+      if (input_.empty() && !inside_frame_) {
+        break;
+      }
+      const size_t before = out.pos;
+      const size_t result = ZSTD_decompressStream(context_.get(), &out, &in_);
+      if (ZSTD_isError(result) != 0) {
+        return DamagedArchive(fmt::format("zstd: {}", ZSTD_getErrorName(result)));
+      }
+      inside_frame_ = result != 0;
+      if (input_.empty() && inside_frame_ && out.pos == before) {
+        return DamagedArchive("zstd: unexpected end of file");
+      }
+    }
+    chunk.resize(out.pos);
+    return chunk;
+  }
+
+ private:
+  const std::unique_ptr<File> file_;
+  const std::unique_ptr<ZSTD_DCtx, size_t (*)(ZSTD_DCtx*)> context_{ZSTD_createDCtx(),
+                                                                    ZSTD_freeDCtx};
+  uint64_t offset_ = 0;
+  std::string input_;
+  ZSTD_inBuffer in_{};
+  bool inside_frame_ = false;
+};
+
+StatusOr<ChunkReader> OpenZstdFile(const std::string& path) {
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, PosixFileSystem().Open(path, OpenMode::kRead));
+  return [reader = std::make_shared<ZstdFileReader>(std::move(file))] { return reader->Next(); };
 }
 
 // Converts an error of libzip to a Status.
@@ -104,9 +178,15 @@ StatusOr<ChunkReader> OpenZipEntry(const std::shared_ptr<zip_t>& archive, zip_ui
 StatusOr<std::vector<std::function<StatusOr<ChunkReader>()>>> ListArchiveEntries(
     const std::string& path) {
   std::vector<std::function<StatusOr<ChunkReader>()>> entries;
-  if (MagicOf(path).starts_with(kGzipMagic)) {
-    entries.emplace_back([path] { return OpenGzipFile(path); });
+  const std::string magic = MagicOf(path);
+  if (magic.starts_with(kGzipMagic) || IsZstd(magic)) {
+    entries.emplace_back(std::bind_front(IsZstd(magic) ? OpenZstdFile : OpenGzipFile, path));
     return entries;
+  }
+  if (!magic.starts_with(kZipFileMagic)) {
+    return InvalidArgument(
+        fmt::format("it is compressed or archived with {0}; unpack it with {0} first",
+                    OtherUnpackerFor(magic)));
   }
   MS_ASSIGN_OR_RETURN(const std::shared_ptr<zip_t> archive, OpenZipArchive(path));
   const zip_int64_t count = zip_get_num_entries(archive.get(), 0);
@@ -172,7 +252,8 @@ bool IsCompressedSnapshot(const std::string& path) {
   // Return false if the file cannot be read. The caller then opens it as an uncompressed snapshot,
   // and reports the read error at that point.
   const std::string magic = MagicOf(path);
-  return magic.starts_with(kGzipMagic) || magic == kZipFileMagic;
+  return magic.starts_with(kGzipMagic) || magic.starts_with(kZipFileMagic) || IsZstd(magic) ||
+         !OtherUnpackerFor(magic).empty();
 }
 
 Status UnpackSnapshot(const std::string& path, const std::string& output) {

@@ -1,7 +1,8 @@
-// Extracts a snapshot from a gzip or zip file, such as those that k3s, RKE2 and RKE write.
+// Extracts a snapshot from a gzip, zstd or zip file, such as those that k3s, RKE2 and RKE write.
 //
 // Threads     The functions block the calling thread and share no state.
-// Limits      Extraction uses a few MiB of memory. To stop decompression bombs, the output is
+// Limits      Extraction uses a few MiB of memory, and up to 128 MiB for the window of a zstd file.
+//             To stop decompression bombs, the output is
 //             limited to twice the size that the snapshot's bbolt header declares, plus 64 MiB.
 //             Extraction also fails before it would fill the disk.
 #pragma once
@@ -12,11 +13,12 @@
 
 namespace mainstay::cli {
 
-// Returns true if the file starts with the magic number of gzip or zip. The file name is ignored.
+// Returns true if the file has the magic number of a well-known compression or archive format.
 bool IsCompressedSnapshot(const std::string& path);
 
-// Extracts the snapshot from the gzip or zip file `path` into the new file `output`. A zip file
-// must contain exactly one snapshot, but may contain other files too.
+// Extracts the snapshot from the compressed file `path` into the new file `output`. A zip file
+// must contain exactly one snapshot, but may contain other files too. A format other than gzip,
+// zstd and zip results in InvalidArgument.
 //
 // Returns DataLoss if the file is damaged or truncated, InvalidArgument if it contains no snapshot
 // or several, and ResourceExhausted if the output is too large or the disk is too full. After an

@@ -36,11 +36,11 @@ constexpr std::string_view kSourceHelp =
     "\n\n"
     "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
     "or directory of a backup target. You can also give it with --from. The default\n"
-    "is $ETCD_BACKUP_TO. The command reads the newest state of the source, unless\n"
+    "is $MAINSTAY_BACKUP_TO. The command reads the newest state of the source, unless\n"
     "--at, --revision or --backup selects an earlier one.";
 
 // Returns a Command::run function that calls `run`. It first inserts the source into the arguments
-// if --from gives it, or if they lack it and ETCD_BACKUP_TO is set. `others` is the number of required arguments that follow the source.
+// if --from gives it, or if they lack it and MAINSTAY_BACKUP_TO is set. `others` is the number of required arguments that follow the source.
 std::function<int(Invocation&)> WithDefaultSource(size_t others,
                                                   std::function<int(Invocation&)> run) {
   return [others, run = std::move(run)](Invocation& in) {
@@ -169,7 +169,7 @@ std::string_view GroupOf(std::string_view key, size_t from, uint64_t depth) {
 Status RunLs(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
     return InvalidArgument(
-        "snapshot ls requires a source or ETCD_BACKUP_TO, optionally followed by a prefix");
+        "snapshot ls requires a source or MAINSTAY_BACKUP_TO, optionally followed by a prefix");
   }
   if (in.flags.Bool("backups")) {
     return ListBackups(in);
@@ -254,7 +254,7 @@ StatusOr<pb::RangeResponse> FindKeys(const Invocation& in) {
         "snapshot get no longer writes to a cluster; use `mainstayctl undelete KEY --from SOURCE`");
   }
   if (in.args.size() != 2) {
-    return InvalidArgument("snapshot get requires a source or ETCD_BACKUP_TO, and a key");
+    return InvalidArgument("snapshot get requires a source or MAINSTAY_BACKUP_TO, and a key");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   MS_ASSIGN_OR_RETURN(const std::string path,
@@ -280,7 +280,7 @@ int RunSnapshotGet(Invocation& in) {
 
 Status RunDiff(const Invocation& in) {
   if (in.args.empty() || in.args.size() > 2) {
-    return InvalidArgument("snapshot diff requires one or two sources, or ETCD_BACKUP_TO");
+    return InvalidArgument("snapshot diff requires one or two sources, or MAINSTAY_BACKUP_TO");
   }
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(in.flags.String("scratch-dir")));
   struct Side {
@@ -323,7 +323,7 @@ Status RunDiff(const Invocation& in) {
 
 Status RunUnpack(const Invocation& in) {
   if (in.args.size() != 2) {
-    return InvalidArgument("snapshot unpack requires a URL or ETCD_BACKUP_TO, and a file name");
+    return InvalidArgument("snapshot unpack requires a URL or MAINSTAY_BACKUP_TO, and a file name");
   }
   FileSystem& files = PosixFileSystem();
   const std::string& path = in.args[1];
@@ -420,15 +420,16 @@ Command SnapshotUnpackCommand() {
   // `unpack` has no --scratch-dir. Its temporary file must be in the directory of the output file,
   // so that it can be renamed into place.
   std::erase_if(flags, [](const FlagSpec& flag) { return flag.name == "scratch-dir"; });
-  return {.name = "unpack",
-          .arguments = "[URL] <filename>",
-          .summary = "Converts backups into an etcd snapshot file",
-          .description =
-              "Reads the backup target at URL, --from or $ETCD_BACKUP_TO, and writes its newest\n"
-              "state to the new file <filename>. Use --at, --revision or --backup for an\n"
-              "earlier state. Both etcdutl and mainstayutl can restore the file.",
-          .flags = std::move(flags),
-          .run = WithDefaultSource(1, [](Invocation& in) { return ExitWith(RunUnpack(in)); })};
+  return {
+      .name = "unpack",
+      .arguments = "[URL] <filename>",
+      .summary = "Converts backups into an etcd snapshot file",
+      .description =
+          "Reads the backup target at URL, --from or $MAINSTAY_BACKUP_TO, and writes its newest\n"
+          "state to the new file <filename>. Use --at, --revision or --backup for an\n"
+          "earlier state. Both etcdutl and mainstayutl can restore the file.",
+      .flags = std::move(flags),
+      .run = WithDefaultSource(1, [](Invocation& in) { return ExitWith(RunUnpack(in)); })};
 }
 
 }  // namespace mainstay::cli

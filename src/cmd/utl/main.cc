@@ -5,10 +5,12 @@
 #include <vector>
 
 #include "base/common/log.h"
+#include "base/env/signals.h"
 #include "cmd/session/diagnosis.h"
 #include "cmd/utl/commands.h"
 
 int main(int argc, char** argv) {
+  mainstay::ExitOnStopSignals();
   std::string_view name = argc > 0 ? argv[0] : "mainstayutl";
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);

@@ -330,7 +330,7 @@ Command SnapshotRestoreCommand() {
           "Creates the data directory for one member of a new cluster from a snapshot file.\n"
           "Run the command for each member with the same file, --initial-cluster and\n"
           "--initial-cluster-token, and then start all members.\n\n"
-          "The file may be compressed with gzip or zip. You can also give the data\n"
+          "The file may be compressed with gzip, zstd or zip. You can give the data\n"
           "directory of a stopped member instead of a file. The command then includes the\n"
           "writes in that member's WAL, and does not modify its directory.",
       .flags = {{"data-dir", 0, FlagType::kString, "",

@@ -106,7 +106,7 @@ std::string ChooseClusterToken(const FlagSet& flags) {
   return token.empty() ? kDefaultClusterToken : token;
 }
 
-// Fails if ETCD_MEMBER_ADDRESS is set and none of the member's peer URLs has its host.
+// Fails if MAINSTAY_MEMBER_ADDRESS is set and none of the member's peer URLs has its host.
 Status CheckMemberAddress(const FlagSet& flags,
                           const std::string& name,
                           const std::vector<std::string>& urls) {
@@ -121,7 +121,7 @@ Status CheckMemberAddress(const FlagSet& flags,
     return absl::OkStatus();
   }
   return FailedPrecondition(
-      fmt::format("member {} has the peer URL {}, but ETCD_MEMBER_ADDRESS is {}", name,
+      fmt::format("member {} has the peer URL {}, but MAINSTAY_MEMBER_ADDRESS is {}", name,
                   Join(urls, ","), address));
 }
 

@@ -18,6 +18,7 @@
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/text.h"
+#include "base/common/variables.h"
 #include "base/env/file_system.h"
 #include "cmd/cli/table.h"
 #include "cmd/utl/env_file.h"
@@ -75,7 +76,7 @@ StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string
 Command WithEnvFile(Command command) {
   command.flags.push_back(
       {"env-file", 0, FlagType::kString, "",
-       "file with the server's ETCD_* and AWS_* variables, such as /etc/default/mainstay"});
+       "file with the server's environment variables, such as /etc/default/mainstay"});
   command.run = [run = std::move(command.run)](Invocation& in) {
     if (in.flags.Changed("env-file")) {
       MS_RETURN_IF_FAILED(ExitWith(LoadEnvFile(in.flags.String("env-file"))));
@@ -90,9 +91,9 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
   flags.insert(
       flags.end(),
       {{"backup-key-file", 0, kString, "",
-        "file with the backups' encryption key (default: $ETCD_BACKUP_KEY_FILE)"},
+        "file with the backups' encryption key (default: $MAINSTAY_BACKUP_KEY_FILE)"},
        {"backup-credentials-file", 0, kString, "",
-        "file with the S3 credentials (default: $ETCD_BACKUP_CREDENTIALS_FILE)"},
+        "file with the S3 credentials (default: $MAINSTAY_BACKUP_CREDENTIALS_FILE)"},
        {"history", 0, kString, "",
         "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
        {"cluster-id", 0, kString, "", "consider only histories with this hexadecimal cluster ID"},
@@ -118,12 +119,14 @@ std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name) {
   if (flags.Has(name) && flags.Changed(name)) {
     return flags.String(name);
   }
-  std::string variable = "ETCD_";
-  for (const char c : name) {
-    variable += c == '-' ? '_' : static_cast<char>(std::toupper(c));
+  // Up to version 0.2.0, every variable had the prefix ETCD_.
+  for (const std::string& variable : {VariableOfFlag(name), VariableWithPrefix("ETCD_", name)}) {
+    const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
+    if (value != nullptr && *value != '\0') {
+      return value;
+    }
   }
-  const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
-  return value == nullptr ? "" : value;
+  return {};
 }
 
 StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {
@@ -136,7 +139,7 @@ StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {
   }
   std::string url = FlagOrServerVariable(flags, "backup-to");
   if (url.empty()) {
-    return NotFound(fmt::format("the backup target is unknown; give {} or set ETCD_BACKUP_TO",
+    return NotFound(fmt::format("the backup target is unknown; give {} or set MAINSTAY_BACKUP_TO",
                                 flags.Has("from") ? "--from URL" : "its URL"));
   }
   return url;

@@ -19,7 +19,7 @@ namespace mainstay::cli {
 
 // The flag with which a command takes the backup target. FindBackupUrl() reads it.
 inline constexpr FlagSpec kBackupUrlFlag{"from", 0, FlagType::kString, "",
-                                         "URL of the backup target (default: $ETCD_BACKUP_TO)"};
+                                         "URL of the backup target (default: $MAINSTAY_BACKUP_TO)"};
 
 // Returns `flags` plus the flags that all commands for reading backups share. The added flags give
 // the credentials, select the cluster whose backups are read, and set the directory for temporary
@@ -34,12 +34,12 @@ std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 Command WithEnvFile(Command command);
 
 // Returns the value of the string flag `name` if it was given, even if it is empty. Otherwise returns
-// the variable from which the server reads the same flag, such as ETCD_BACKUP_KEY_FILE for
+// the variable from which the server reads the same flag, such as MAINSTAY_BACKUP_KEY_FILE for
 // "backup-key-file". Returns an empty string if that is not set either. The command need not have
 // the flag.
 std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name);
 // Returns the backup target: --from if the command has that flag and it was given, or else
-// ETCD_BACKUP_TO. Returns NotFound if neither is set, and InvalidArgument if --from is empty.
+// MAINSTAY_BACKUP_TO. Returns NotFound if neither is set, and InvalidArgument if --from is empty.
 StatusOr<std::string> FindBackupUrl(const FlagSet& flags);
 // Parses a time such as 2026-05-17T09:30:00Z into milliseconds since 1970, which are positive.
 // Parses a negative duration such as -10m into its length in milliseconds, which is zero or
@@ -60,8 +60,8 @@ struct OpenedBackups {
   }
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog. The
-// key file and the credentials file come from their flags, or else from ETCD_BACKUP_KEY_FILE and
-// ETCD_BACKUP_CREDENTIALS_FILE.
+// key file and the credentials file come from their flags, or else from MAINSTAY_BACKUP_KEY_FILE and
+// MAINSTAY_BACKUP_CREDENTIALS_FILE.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
 // Reads --history and --cluster-id. A backup location can hold the backups of several clusters, and
 // these flags select one. `snapshot diff` passes "to-" as `flag_prefix` for its second source, so

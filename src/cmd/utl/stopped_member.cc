@@ -24,6 +24,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/history_file.h"
+#include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/takeover/etcd_dir.h"
@@ -103,7 +104,9 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   // PlanLogSalvage() does not modify the WAL.
   dir.wal = wal_dir;
   MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
-  if (!plan.damage.empty()) {
+  if (!plan.damage.empty() && server::MayBeLiveCopy(files, member_dir, plan)) {
+    server::WarnOfLiveCopy(plan);
+  } else if (!plan.damage.empty()) {
     return DataLoss(plan.damage +
                     "; use the directory of another member, or run `mainstayutl log repair` to "
                     "continue without the lost entries");

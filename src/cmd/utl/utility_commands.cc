@@ -161,7 +161,7 @@ Command SnapshotStatusCommand() {
           .description =
               "Prints the hash, revision, number of keys, size and storage version of a\n"
               "snapshot file. It checks every page of the file, and the SHA-256 digest at its\n"
-              "end if there is one. The file may be compressed with gzip or zip. You can also\n"
+              "end if there is one. The file may be compressed with gzip, zstd or zip. You can\n"
               "give the data directory of a stopped member instead of a file.",
           .flags = {kSourceWalDirFlag, kScratchDirFlag},
           .run = RunSnapshotStatus};

@@ -283,7 +283,6 @@ void Applier::WarnOfSlowApply(const DecodedEntry& entry,
 
 void Applier::Commit() {
   if (last_.index != written_.index || !batch_.empty()) {
-    const MonoTime start = p_.clock.Now();
     if (!compactions_begun_.empty()) {
       MS_FAILPOINT(compactBeforeCommitScheduledCompact);
     }
@@ -296,7 +295,6 @@ void Applier::Commit() {
     if (!compactions_begun_.empty()) {
       MS_FAILPOINT(compactAfterCommitScheduledCompact);
     }
-    metrics_.backend_commit.Observe(Seconds(p_.clock.Now() - start));
     batch_.Clear();
     batch_entries_ = 0;
     written_ = last_;
@@ -435,6 +433,9 @@ void Applier::CompactStep(MonoTime now) {
         std::max(next_compaction_step_, end + p_.options.compaction_sleep_interval);
   }
   if (!compacting_) {
+    MS_LOG(kInfo, "finished scheduled compaction")
+        .Num("compact-revision", p_.state.store.compact_revision())
+        .Duration("took", end - compaction_began_);
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
         std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow()).count()));

@@ -153,6 +153,8 @@ void Applier::Install(PreparedStore& prepared) {
   p_.shared.installs.fetch_add(1, std::memory_order_release);
   p_.shared.timer.Wake();
   MS_LOG(kInfo, "applied snapshot")
+      .Unsigned("incoming-leader-snapshot-index", last_.index.value())
+      .Unsigned("incoming-leader-snapshot-term", last_.term.value())
       .Unsigned("applied-index", last_.index.value())
       .Num("revision", p_.state.store.revision());
 }

@@ -21,9 +21,6 @@ ApplyMetrics::ApplyMetrics(MetricRegistry& r)
           "etcd_server_slow_apply_total",
           "The total number of slow apply requests (likely overloaded from slow disk).")),
       slow_lines(r),
-      backend_commit(r.AddHistogram("etcd_disk_backend_commit_duration_seconds",
-                                    "The latency distributions of commit called by backend.",
-                                    ExponentialBuckets(0.001, 2, 14))),
       ranges(r.AddCounter("etcd_mvcc_range_total", "Total number of ranges seen by this member.")),
       puts(r.AddCounter("etcd_mvcc_put_total", "Total number of puts seen by this member.")),
       deletes(

@@ -35,7 +35,6 @@ class ApplyMetrics {
   Gauge& is_learner;
   Counter& slow_applies;
   SlowLineLimit slow_lines;
-  Histogram& backend_commit;
   // Adds the ranges, puts and deletes of one request to their counters. As in etcd, a request with
   // more than one operation also counts as a transaction.
   void Count(const mvcc::Store::Counts& counts);

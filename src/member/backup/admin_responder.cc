@@ -13,16 +13,26 @@ namespace mainstay::backup {
 
 AdminResponder::AdminResponder(Settings settings,
                                bool archives_wal,
-                               FrameCodec codec,
+                               StatusOr<FrameCodec> codec,
                                Environment env)
     : settings_(std::move(settings)),
       archives_wal_(archives_wal),
-      codec_(std::move(codec)),
       env_(std::move(env)),
-      activity_(env_.clock) {}
+      activity_(env_.clock),
+      codec_(std::move(codec)) {}
 
 AdminResponder::~AdminResponder() {
   stopping_ = true;
+}
+
+void AdminResponder::SetCodec(StatusOr<FrameCodec> codec) {
+  MutexLock lock(mu_);
+  codec_ = std::move(codec);
+}
+
+StatusOr<FrameCodec> AdminResponder::CurrentCodec() {
+  MutexLock lock(mu_);
+  return codec_;
 }
 
 void AdminResponder::Respond(const BackupPartRequest& request, MemberBackups& out) {
@@ -34,7 +44,8 @@ void AdminResponder::Respond(const BackupPartRequest& request, MemberBackups& ou
     *out.mutable_job() = Poll(request.check().request_id(), request);
   }
   out.set_target(LegibleText(PrintableUrl(settings_)));
-  out.set_encrypted(codec_.encrypts());
+  const StatusOr<FrameCodec> codec = CurrentCodec();
+  out.set_encrypted(!codec.ok() || codec->encrypts());
   out.set_interval_ms(WholeMilliseconds(settings_.every));
   out.set_log_interval_ms(WholeMilliseconds(settings_.log_every));
   out.set_archives_wal(archives_wal_);
@@ -110,16 +121,17 @@ StatusOr<BackupJob> AdminResponder::Run(const Job& job) {
   if (abandoned()) {
     return absl::CancelledError();
   }
+  MS_ASSIGN_OR_RETURN(const FrameCodec codec, CurrentCodec());
   BackupJob out;
   if (job.request.has_list()) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<Target> target,
                         env_.open_target(settings_.url, settings_.credentials_file, control));
     MS_ASSIGN_OR_RETURN(*out.mutable_listing(),
-                        ReadListing(*target, codec_, clock, activity_.directory(),
+                        ReadListing(*target, codec, clock, activity_.directory(),
                                     job.request.list().current_only()));
   } else {
     MS_ASSIGN_OR_RETURN(*out.mutable_check(),
-                        CheckTarget(env_, settings_, codec_, activity_.directory(), control));
+                        CheckTarget(env_, settings_, codec, activity_.directory(), control));
   }
   out.set_state(BackupJob::DONE);
   return out;

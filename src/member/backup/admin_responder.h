@@ -34,11 +34,13 @@ class AdminResponder {
   static constexpr std::chrono::seconds kJobLifetime{15};
 
   // Everything that `env` refers to must outlive this object.
-  AdminResponder(Settings settings, bool archives_wal, FrameCodec codec, Environment env);
+  AdminResponder(Settings settings, bool archives_wal, StatusOr<FrameCodec> codec, Environment env);
   ~AdminResponder();
 
   // Returns the record that the scheduler keeps up to date.
   Activity& activity() { return activity_; }
+  // Replaces the codec. While it is an error, listings and checks fail with that error.
+  void SetCodec(StatusOr<FrameCodec> codec);
   // Fills in `out`, whose ID the caller has set. Starts the work for `request` if its ID is new.
   void Respond(const BackupPartRequest& request, MemberBackups& out);
 
@@ -52,6 +54,7 @@ class AdminResponder {
 
   // Returns the state of the job `id`, and queues the job if it is new.
   BackupJob Poll(uint64_t id, const BackupPartRequest& request);
+  StatusOr<FrameCodec> CurrentCodec();
   // Runs the oldest waiting job. Returns the time at which to call this method again.
   MonoTime RunNextJob();
   // Does the work of `job`. Returns Cancelled if nobody waits for the result any more.
@@ -59,12 +62,12 @@ class AdminResponder {
 
   const Settings settings_;
   const bool archives_wal_;
-  const FrameCodec codec_;
   const Environment env_;
   Activity activity_;
   std::atomic<bool> stopping_{false};
   TimedTask task_{[this] { return RunNextJob(); }};
   Mutex mu_;
+  StatusOr<FrameCodec> codec_ ABSL_GUARDED_BY(mu_);
   std::list<Job> jobs_ ABSL_GUARDED_BY(mu_);  // Oldest first. Only the task removes a running job.
   std::unique_ptr<TaskHandle> handle_;        // Set under `mu_`, and destroyed first.
 };

@@ -68,14 +68,8 @@ struct Session {
 
 class RunningScheduler : public Scheduler {
  public:
-  RunningScheduler(SchedulerParams params,
-                   const BackupMetrics& metrics,
-                   FrameCodec codec,
-                   Retention retention)
-      : p_(std::move(params)),
-        codec_(std::move(codec)),
-        retention_(std::move(retention)),
-        metrics_(metrics) {
+  RunningScheduler(SchedulerParams params, const BackupMetrics& metrics, Retention retention)
+      : p_(std::move(params)), retention_(std::move(retention)), metrics_(metrics) {
     metrics_.interval.Set(Seconds(p_.settings.every));
     metrics_.log_interval.Set(archives_wal() ? Seconds(p_.settings.log_every) : 0);
   }
@@ -91,12 +85,23 @@ class RunningScheduler : public Scheduler {
     backup_handle_.reset();
   }
 
-  Status OpenTargets() {
+  // Loads the key and prepares the backup target, unless that has succeeded before. Nothing is
+  // written until it succeeds, so a missing key never results in unencrypted backups.
+  Status SetUp() {
+    if (placement_) {
+      return absl::OkStatus();
+    }
     const Settings& s = p_.settings;
+    StatusOr<FrameCodec> codec = FrameCodec::Load(s.key_file);
+    if (!codec.ok()) {
+      codec = FailedPrecondition("--backup-key-file: " + std::string(Message(codec.status())));
+    }
+    responder_->SetCodec(codec);
+    MS_ASSIGN_OR_RETURN(codec_, std::move(codec));
     MS_ASSIGN_OR_RETURN(log_target_, p_.env.open_target(s.url, s.credentials_file, log_control_));
-    placement_.emplace(*log_target_, codec_, *p_.member, p_.cluster, p_.env, s.log_every);
     MS_ASSIGN_OR_RETURN(backup_target_,
                         p_.env.open_target(s.url, s.credentials_file, backup_control_));
+    placement_.emplace(*log_target_, codec_, *p_.member, p_.cluster, p_.env, s.log_every);
     return absl::OkStatus();
   }
 
@@ -175,6 +180,10 @@ class RunningScheduler : public Scheduler {
   // writes backups. Then catches up with the cluster, and renews or tries to take the backup lease.
   // If this member holds the backup lease, it also archives the new WAL entries.
   Status Round() {
+    if (const Status ready = SetUp(); !ready.ok()) {
+      activity_.RecordObstacle(ready);
+      return ready;
+    }
     MS_RETURN_IF_ERROR(session_ ? absl::OkStatus() : FindDestination());
     if (!session_) {
       activity_.RecordObstacle(FailedPrecondition(
@@ -639,7 +648,6 @@ class RunningScheduler : public Scheduler {
 
   // These fields are not reassigned after Start().
   const SchedulerParams p_;
-  const FrameCodec codec_;
   const Retention retention_;
   const WorkControl log_control_{[this](size_t) {
     return Now() < stop_at_.load() ? absl::OkStatus() : absl::CancelledError();
@@ -648,8 +656,8 @@ class RunningScheduler : public Scheduler {
       [this](size_t) { return stopping() ? absl::CancelledError() : absl::OkStatus(); }};
   const WorkControl backup_control_{[this](size_t) { return CheckBackupMayContinue(); }};
   BackupMetrics metrics_;
-  const std::shared_ptr<AdminResponder> responder_ =
-      std::make_shared<AdminResponder>(p_.settings, archives_wal(), codec_, p_.env);
+  const std::shared_ptr<AdminResponder> responder_ = std::make_shared<AdminResponder>(
+      p_.settings, archives_wal(), Unavailable("the key is not loaded yet"), p_.env);
   Activity& activity_ = responder_->activity();
   TimedTask log_task_{[this] { return RunRoundIfDue(); }};
   TimedTask backup_task_{[this] { return RunBackupIfDue(); }};
@@ -693,6 +701,7 @@ class RunningScheduler : public Scheduler {
   Label attempted_;
 
   // These fields are shared between the tasks.
+  FrameCodec codec_;  // SetUp() assigns it before the first backup.
   Mutex mu_;
   Destination destination_ ABSL_GUARDED_BY(mu_);
   std::optional<Label> newest_ ABSL_GUARDED_BY(mu_);
@@ -721,12 +730,16 @@ StatusOr<std::unique_ptr<Scheduler>> Scheduler::Open(SchedulerParams params) {
   if (params.settings.url.empty()) {
     return std::unique_ptr<Scheduler>();
   }
-  MS_ASSIGN_OR_RETURN(FrameCodec codec, FrameCodec::Load(params.settings.key_file));
   MS_ASSIGN_OR_RETURN(Retention retention,
                       ParseRetention(params.settings.keep, params.settings.keep_log));
-  auto scheduler = std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(codec),
-                                                      std::move(retention));
-  MS_RETURN_IF_ERROR(scheduler->OpenTargets());
+  auto scheduler =
+      std::make_unique<RunningScheduler>(std::move(params), metrics, std::move(retention));
+  if (const Status ready = scheduler->SetUp(); !ready.ok()) {
+    MS_LOG(kError, "failed to set up backups")
+        .Error(Message(ready))
+        .Str("advice",
+             "check the files that the --backup-* flags name; backups then start by themselves");
+  }
   return scheduler;
 }
 

@@ -44,8 +44,9 @@ struct SchedulerParams {
 
 class Scheduler {
  public:
-  // Creates a scheduler without contacting the backup target. Fails if the key file or the CA file
-  // is unusable. If no backup URL is configured, only registers the metrics and returns null.
+  // Creates a scheduler without contacting the backup target. Fails only if the settings are
+  // invalid. While a file that they name is unusable, backups fail and the file is read again.
+  // If no backup URL is configured, only registers the metrics and returns null.
   static StatusOr<std::unique_ptr<Scheduler>> Open(SchedulerParams params);
   // Cancels any running full backup and stops the tasks. Also spends up to half a second on
   // archiving the last WAL entries, unless the last attempt to update the backup target failed.

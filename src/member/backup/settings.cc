@@ -6,7 +6,6 @@
 
 #include "fmt/format.h"
 
-#include "member/backup/frame_codec.h"
 #include "member/backup/retention.h"
 #include "member/backup/target.h"
 
@@ -30,14 +29,6 @@ std::string CheckSettings(const Settings& settings) {
         kNamesMax / 2);
   }
   return std::string(Message(retention.status()));
-}
-
-Status CheckFiles(const Settings& settings) {
-  if (settings.url.empty()) {
-    return absl::OkStatus();
-  }
-  MS_RETURN_IF_ERROR(FrameCodec::Load(settings.key_file).status());
-  return OpenTarget(settings.url, settings.credentials_file, {}).status();
 }
 
 std::string PrintableUrl(const Settings& settings) {

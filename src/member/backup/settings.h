@@ -22,10 +22,6 @@ struct Settings {
 // Returns a message that describes the first invalid flag, or an empty string if all are valid.
 // Does not open any file.
 std::string CheckSettings(const Settings& settings);
-// Returns an error if the key file, the backup target's CA file or the AWS settings cannot be used.
-// It writes nothing, and contacts neither the target nor a credential service, so that their outage
-// cannot keep a member from starting.
-Status CheckFiles(const Settings& settings);
 // Returns the backup URL for use in a log line. Returns "(hidden)" for an invalid URL, because such
 // a URL may contain a password.
 std::string PrintableUrl(const Settings& settings);

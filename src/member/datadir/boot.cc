@@ -11,6 +11,7 @@
 #include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/first_entries.h"
+#include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/request/request_kinds.h"
@@ -208,6 +209,13 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
+  if ((!plan.has_other_voters || options.force_new_cluster) && IsLiveCopy(boot.env.files, plan)) {
+    // The operator has gone back to a copy, and no other member can supply the later entries.
+    WarnOfLiveCopy(plan);
+    MS_RETURN_IF_ERROR(RebuildLog(boot.env.files, options, plan));
+    out.dir.log_incomplete = out.dir.log_incomplete || plan.has_other_voters;
+    return RecoverLog(boot, out);
+  }
   std::vector<MemberId> others = plan.members->Voters();
   const size_t quorum = others.size() / 2 + 1;
   std::erase(others, plan.kept.metadata.member);
@@ -378,6 +386,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   }
   if (out.log_fault.empty()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
+    RecordFingerprint(boot.env.files, out.dir.member);
   }
   MS_RETURN_IF_ERROR(LoadHistory(boot, log.hard_state.term > Term(1), out));
   if (options.force_new_cluster && !out.dir.is_new) {

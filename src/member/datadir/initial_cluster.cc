@@ -21,29 +21,44 @@ std::string Quoted(const std::vector<std::string>& urls) {
   return urls.empty() ? "[]" : fmt::format("[\"{}\"]", fmt::join(urls, "\" \""));
 }
 
-// Returns `url` with its host name replaced by an IP address. Unix sockets and "localhost" are left
-// unchanged.
-StatusOr<std::string> Resolve(const std::string& url, NameService& names) {
+// All the URLs that one URL stands for after its host name has been resolved.
+using ResolvedUrl = std::vector<std::string>;
+
+// Returns `url` once for each IP address of its host. A Unix socket's URL is left unchanged.
+StatusOr<ResolvedUrl> Resolve(const std::string& url, NameService& names) {
   const UrlParts parts = SplitUrl(url);
-  if (parts.is_unix() || !parts.has_authority || parts.location.starts_with("localhost:")) {
-    return url;
+  if (parts.is_unix() || !parts.has_authority) {
+    return ResolvedUrl{url};
   }
-  const StatusOr<std::string> address = names.Address(std::string(parts.location), kResolveTimeout);
-  if (!address.ok()) {
+  if (parts.location.starts_with("localhost:")) {
+    return ResolvedUrl{url, fmt::format("{}://127.0.0.1:{}", parts.scheme, parts.port),
+                       fmt::format("{}://[::1]:{}", parts.scheme, parts.port)};
+  }
+  StatusOr<ResolvedUrl> out = names.Addresses(std::string(parts.location), kResolveTimeout);
+  if (!out.ok()) {
     return InvalidArgument(
-        fmt::format("failed to resolve \"{}\" ({})", url, Message(address.status())));
+        fmt::format("failed to resolve \"{}\" ({})", url, Message(out.status())));
   }
-  return parts.scheme + "://" + *address;
+  for (std::string& address : *out) {
+    address.insert(0, parts.scheme + "://");
+  }
+  return out;
 }
 
-StatusOr<std::vector<std::string>> ResolveAll(const std::vector<std::string>& urls,
+StatusOr<std::vector<ResolvedUrl>> ResolveAll(const std::vector<std::string>& urls,
                                               NameService& names) {
-  std::vector<std::string> out;
+  std::vector<ResolvedUrl> out;
   for (const std::string& url : urls) {
     MS_ASSIGN_OR_RETURN(out.emplace_back(), Resolve(url, names));
   }
   std::sort(out.begin(), out.end());
   return out;
+}
+
+bool SharesAddress(const ResolvedUrl& url, const std::vector<ResolvedUrl>& others) {
+  return std::ranges::any_of(others, [&](const ResolvedUrl& other) {
+    return std::ranges::find_first_of(url, other) != url.end();
+  });
 }
 
 std::vector<std::string> Without(std::vector<std::string> urls,
@@ -142,12 +157,15 @@ Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameS
   if (a == b) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(a, ResolveAll(a, names));
-  MS_ASSIGN_OR_RETURN(b, ResolveAll(b, names));
-  const auto [left, right] = std::mismatch(a.begin(), a.end(), b.begin());
-  return left == a.end()
-             ? absl::OkStatus()
-             : InvalidArgument(fmt::format("resolved urls: \"{}\" != \"{}\"", *left, *right));
+  MS_ASSIGN_OR_RETURN(const auto left, ResolveAll(a, names));
+  MS_ASSIGN_OR_RETURN(const auto right, ResolveAll(b, names));
+  for (size_t i = 0; i < left.size(); ++i) {
+    if (!SharesAddress(left[i], right) || !SharesAddress(right[i], left)) {
+      return InvalidArgument(
+          fmt::format("resolved urls: \"{}\" != \"{}\"", left[i][0], right[i][0]));
+    }
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace mainstay::server

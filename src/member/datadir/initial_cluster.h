@@ -35,8 +35,8 @@ Status CheckNewCluster(const std::string& name,
 // --initial-cluster) must list this member's `name`, and no URL may appear twice.
 Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 
-// Returns OK if both lists of URLs resolve to the same addresses, and otherwise an error that
-// describes the difference.
+// Returns OK if the lists are equally long and each URL shares an address with a URL of the other
+// list. Otherwise returns an error that describes the difference.
 Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameService& names);
 
 }  // namespace mainstay::server

@@ -223,21 +223,15 @@ Status MakeMember(FileSystem& files,
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, paths));
   MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
-  MS_RETURN_IF_ERROR(files.SyncDir(paths.part));
-  return PublishMemberDir(files, paths.data_dir);
+  return files.SyncDir(paths.part);
 }
 
 void LogInitialMembers(const NewMember& who) {
   for (const membership::Member& member : who.initial_members) {
-    std::string urls;
-    for (const std::string& url : member.peer_urls) {
-      urls += urls.empty() ? "" : ",";
-      AppendJsonString(&urls, url);
-    }
     MS_LOG(kInfo, "added member")
         .Hex("cluster-id", who.ids.cluster.value())
         .Hex("added-peer-id", member.id.value())
-        .Raw("added-peer-peer-urls", "[" + urls + "]")
+        .Strings("added-peer-peer-urls", member.peer_urls)
         .Bool("added-peer-is-learner", member.is_learner);
   }
 }
@@ -253,9 +247,11 @@ void LogRestorePaths(std::string_view message,
 
 }  // namespace
 
-Status PublishMemberDir(FileSystem& files, const std::string& data_dir) {
+Status PublishMemberDir(FileSystem& files,
+                        const std::string& data_dir,
+                        std::unique_ptr<FileLock>& lock) {
   const std::string part = data_dir + kRestoringDir, member = data_dir + "/member";
-  MS_RETURN_IF_ERROR(files.Rename(part, member));
+  MS_RETURN_IF_ERROR(RenameLockedDir(files, part, member, lock));
   Status synced = files.SyncDir(data_dir);
   if (const Status undone = synced.ok() ? Status() : files.Rename(member, part); !undone.ok()) {
     MS_LOG(kWarn, "failed to withdraw a member directory that may not be durable")
@@ -276,9 +272,13 @@ Status RestoreMember(FileSystem& files,
   who.ids.instance = SystemRandom().Next64();
   MS_ASSIGN_OR_RETURN(const RestorePaths paths, FindRestorePaths(files, options.member));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.part));
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));
   LogRestorePaths("restoring snapshot", options, paths);
-  if (Status made = MakeMember(files, open_backend, options, who, paths); !made.ok()) {
+  Status made = MakeMember(files, open_backend, options, who, paths);
+  if (made.ok()) {
+    made = PublishMemberDir(files, paths.data_dir, lock);
+  }
+  if (!made.ok()) {
     if (const Status removed = UndoRestore(files, paths); !removed.ok()) {
       MS_LOG(kWarn, "failed to remove the files of the incomplete restore").Error(Message(removed));
     }

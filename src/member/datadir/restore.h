@@ -50,7 +50,10 @@ struct RestoreOptions {
 
 // Durably renames the finished directory <data_dir>/member.part to <data_dir>/member. If the rename
 // cannot be made durable, reverses it and returns the error, so that the caller can clean up.
-Status PublishMemberDir(FileSystem& files, const std::string& data_dir);
+// `lock` is the caller's lock in that directory, or null. RenameLockedDir() may release it.
+Status PublishMemberDir(FileSystem& files,
+                        const std::string& data_dir,
+                        std::unique_ptr<FileLock>& lock);
 
 // Returns the error with which RestoreMember() would reject the data_dir or wal_dir of `member`, or
 // OK. Changes no file.

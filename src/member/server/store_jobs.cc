@@ -199,7 +199,7 @@ void StoreJobs::Defragment(Responder responder) {
     const auto took = p_.clock.Now() - start;
     defrag_seconds_.Observe(Seconds(took));
     if (status.ok()) {
-      MS_LOG(kInfo, "finished defragmenting").Str("path", dir).Duration("took", took);
+      MS_LOG(kInfo, "finished defragmenting directory").Str("path", dir).Duration("took", took);
       return CurrentReply(p_.shared);
     }
     if (canceled.load()) {

@@ -65,7 +65,9 @@ void VersionMonitor::OnResponse(uint64_t round,
                                 const StatusOr<transport::CallResponse>& response) {
   const std::optional<Version> version = response.ok() ? ReadVersion(*response) : std::nullopt;
   if (!version) {
-    MS_LOG(kWarn, "failed to get version").Hex("remote-member-id", from.value());
+    MS_LOG(kWarn, "failed to get version")
+        .Hex("remote-member-id", from.value())
+        .Error(response.ok() ? "the response has no version" : Message(response.status()));
   }
   MutexLock lock(mu_);
   if (round == round_ && open_) {

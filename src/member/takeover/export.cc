@@ -16,6 +16,7 @@
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/history_file.h"
+#include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
 #include "member/datadir/restore.h"
@@ -242,7 +243,8 @@ Status ExportTo(FileSystem& files,
   const std::string part = output_dir + server::kRestoringDir;
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
   MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
-  return RemovePartsOnError(server::PublishMemberDir(files, output_dir), files, part,
+  std::unique_ptr<FileLock> no_lock;
+  return RemovePartsOnError(server::PublishMemberDir(files, output_dir, no_lock), files, part,
                             part + "/wal");
 }
 
@@ -278,7 +280,8 @@ Status PutOwnFilesAside(FileSystem& files,
         plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
         name == wal::kSyncedMarkFile || name == server::kOriginFile ||
         name == server::kHistoryFile || name == server::kSplitFile ||
-        name == server::kForceUsedFile || name == kKeptSnapDir) {
+        name == server::kForceUsedFile || name == server::kFingerprintFile ||
+        name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }

@@ -42,14 +42,14 @@ class Takeover {
   // next to etcd's files, and then renames etcd's snap directory. That rename is the point of no
   // return.
   Status Convert(V2Data v2_data) {
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, LockOutEtcd());
+    MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, LockOutEtcd());
     MS_RETURN_IF_ERROR(CheckNothingIsKept());
     MS_LOG(kInfo, "taking over the data directory of etcd")
         .Str("data-dir", options_.data_dir)
         .Str("wal-dir", dir_.wal);
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
     etcd.log.metadata.instance = tools_.random.Next64();
-    if (Status status = MakeAndCommit(etcd); !status.ok()) {
+    if (Status status = MakeAndCommit(etcd, lock); !status.ok()) {
       // Clean up the new files, unless etcd's snap directory has already been renamed. That rename
       // is the last step of MakeAndCommit(), and it can take effect even if it reports an error.
       // After the rename, the new files are needed to finish the takeover.
@@ -169,7 +169,7 @@ class Takeover {
   // Builds the new WAL and store, and then renames etcd's snap directory, which makes the takeover
   // irreversible. Every step that needs disk space comes before that rename, so a full disk cannot
   // leave the takeover stuck halfway.
-  Status MakeAndCommit(const EtcdMember& etcd) {
+  Status MakeAndCommit(const EtcdMember& etcd, std::unique_ptr<FileLock>& lock) {
     MS_RETURN_IF_ERROR(Clear());
     MS_RETURN_IF_ERROR(files_.MakeDirs(new_member_));
     MS_RETURN_IF_ERROR(wal::Writer::Rebuild(
@@ -187,7 +187,8 @@ class Takeover {
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.wal));
     // Read the new WAL and member.id back. After the rename, Finish() cannot do without them.
     MS_RETURN_IF_ERROR(CheckWalDir());
-    return files_.Rename(snap_, kept_snap_);
+    // If the lock has to be released, the fence still keeps etcd from starting.
+    return RenameLockedDir(files_, snap_, kept_snap_, lock);
   }
 
   Status MakeStore(const EtcdMember& etcd) {

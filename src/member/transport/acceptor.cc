@@ -59,7 +59,10 @@ class Acceptor::MessageSink : public net::StreamSink {
     const LinkContext& context = acceptor_.links_->context();
     StatusOr<raft::Message> message = raft::DecodeMessage(body_.Flatten());
     if (!message.ok()) {
-      MS_LOG(kWarn, "failed to unmarshal Raft message").Str("remote-addr", stream_.peer().address);
+      MS_LOG(kWarn, "failed to unmarshal Raft message")
+          .Hex("local-member-id", context.identity.self.value())
+          .Error(Message(message.status()))
+          .Str("remote-addr", stream_.peer().address);
       return Fail(kHttpBadRequest, "error unmarshalling raft message");
     }
     if (const SnapshotReceiver::Refusal refusal = acceptor_.CheckMessage(*message);
@@ -223,6 +226,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
 SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) const {
   if (links_->IsRemoved(message.from)) {
     MS_LOG(kWarn, "rejected Raft message from removed member")
+        .Hex("local-member-id", links_->context().identity.self.value())
         .Hex("removed-member-id", message.from.value());
     return {kHttpForbidden, "cannot process message from removed member"};
   }
@@ -303,17 +307,22 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   }
   if (links_->IsRemoved(from)) {
     MS_LOG(kWarn, "rejected stream from remote peer because it was removed")
+        .Hex("local-member-id", identity.self.value())
         .Hex("remote-peer-id-from", from.value());
     return refuse(kHttpGone, "removed member");
   }
   Link* const link = links_->FindMember(from);
   if (link == nullptr) {
-    MS_LOG(kWarn, "failed to find remote peer in cluster").Hex("remote-peer-id-from", from.value());
+    MS_LOG(kWarn, "failed to find remote peer in cluster")
+        .Hex("local-member-id", identity.self.value())
+        .Hex("cluster-id", identity.cluster.value())
+        .Hex("remote-peer-id-from", from.value());
     return refuse(kHttpNotFound, "error sender not found");
   }
   const std::string_view to = stream.head().headers.Get("x-raft-to");
   if (to != HexId(identity.self.value())) {
     MS_LOG(kWarn, "ignored streaming request; ID mismatch")
+        .Hex("cluster-id", identity.cluster.value())
         .Hex("local-member-id", identity.self.value())
         .Str("remote-peer-id-header", to)
         .Hex("remote-peer-id-from", from.value());

@@ -118,7 +118,8 @@ void Caller::SendCall(MemberId to,
 StatusOr<UrlResponse> CallUrl(const std::string& url,
                               const Call& call,
                               const net::ClientTlsOptions& tls,
-                              std::chrono::nanoseconds timeout) {
+                              std::chrono::nanoseconds timeout,
+                              const std::string& source_ip) {
   MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
   std::unique_ptr<net::TlsDialer> dialer;
   if (parsed.tls) {
@@ -146,7 +147,8 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   };
   loop.Post([&] {
     work.client = std::make_unique<net::Client>(
-        loop, net::ClientOptions{.tls = dialer.get(), .dial_timeout = timeout});
+        loop,
+        net::ClientOptions{.tls = dialer.get(), .dial_timeout = timeout, .source_ip = source_ip});
     work.call = std::make_unique<OutgoingCall>(loop, *work.client, std::vector{parsed}, call,
                                                RequestHeaders{}, timeout, finish);
   });

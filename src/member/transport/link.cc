@@ -145,9 +145,9 @@ std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stre
   return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(id_, stream);
 }
 
-void Link::OnStreamUp(const char* what) {
+void Link::OnStreamUp(const char* field, const char* what) {
   MS_LOG(kInfo, "established TCP streaming connection with remote peer")
-      .Str("stream-type", what)
+      .Str(field, what)
       .Hex("local-member-id", context_.identity.self.value())
       .Hex("remote-peer-id", id_.value());
   refused_ = 0;
@@ -157,9 +157,9 @@ void Link::OnStreamUp(const char* what) {
   context_.host.OnConnected(id_);
 }
 
-void Link::OnStreamDown(const char* what, const std::string& reason) {
+void Link::OnStreamDown(const char* field, const char* what, const std::string& reason) {
   MS_LOG(kWarn, "lost TCP streaming connection with remote peer")
-      .Str("stream-type", what)
+      .Str(field, what)
       .Hex("local-member-id", context_.identity.self.value())
       .Hex("remote-peer-id", id_.value())
       .Error(reason);
@@ -213,7 +213,9 @@ void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
     }
     metrics_->received_failures.Add();
     if (dropped_inbound_++ % 1000 == 0) {
-      MS_LOG(kWarn, "dropped internal Raft message since receiving buffer is full")
+      MS_LOG(kWarn,
+             "dropped internal Raft message since receiving buffer is full (overloaded network)")
+          .Hex("local-member-id", context_.identity.self.value())
           .Hex("remote-peer-id", id_.value())
           .Unsigned("dropped", dropped_inbound_);
     }

@@ -58,8 +58,8 @@ class Link : private StreamEvents, private ReaderEvents {
 
  private:
   struct Metrics;
-  void OnStreamUp(const char* what) override;
-  void OnStreamDown(const char* what, const std::string& reason) override;
+  void OnStreamUp(const char* field, const char* what) override;
+  void OnStreamDown(const char* field, const char* what, const std::string& reason) override;
   void OnSent(size_t bytes) override;
   void OnDropped(size_t count) override;
   void OnMessages(std::vector<raft::Message> messages, size_t bytes) override;

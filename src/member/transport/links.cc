@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/common/coding.h"
 #include "base/common/log.h"
 
 namespace mainstay::transport {
@@ -29,7 +30,9 @@ void Links::SetMembers(const Members& members) {
                                    [id](const PeerInfo& member) { return member.id == id; });
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
-      MS_LOG(kInfo, "removed remote peer").Hex("removed-remote-peer-id", id.value());
+      MS_LOG(kInfo, "removed remote peer")
+          .Hex("local-member-id", context_.identity.self.value())
+          .Hex("removed-remote-peer-id", id.value());
     }
     return gone;
   });
@@ -42,7 +45,10 @@ void Links::SetMembers(const Members& members) {
       link->SetUrls(member.peer_urls);
       continue;
     }
-    MS_LOG(kInfo, "added remote peer").Hex("remote-peer-id", member.id.value());
+    MS_LOG(kInfo, "added remote peer")
+        .Hex("local-member-id", context_.identity.self.value())
+        .Strings("remote-peer-urls", member.peer_urls)
+        .Str("remote-peer-id", HexId(member.id.value()));  // Hex() would add the URLs again.
     link = std::make_unique<Link>(context_, member.id, member.peer_urls, Link::Kind::kMember);
   }
 }
@@ -68,7 +74,9 @@ void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
   if (static_cast<size_t>(remotes) >= kRemotesMax) {
     return;
   }
-  MS_LOG(kInfo, "added new remote peer").Hex("remote-peer-id", id.value());
+  MS_LOG(kInfo, "added new remote peer")
+      .Hex("local-member-id", context_.identity.self.value())
+      .Hex("remote-peer-id", id.value());
   links_[id] = std::make_unique<Link>(context_, id, std::move(urls), Link::Kind::kRemote);
 }
 

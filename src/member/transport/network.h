@@ -61,6 +61,8 @@ struct NetworkOptions {
   size_t memory_bytes_max = 256 << 20;  // Memory budget for requests on the peer port.
   // The process-wide limit on connections, or null for no limit. It must outlive the Network.
   net::ConnectionLimit* connections = nullptr;
+  // The local IP address of outgoing connections. If it is empty, the kernel chooses.
+  std::string source_ip{};
 };
 
 struct NetworkParams {
@@ -88,13 +90,15 @@ struct UrlResponse {
 };
 // Sends one request to the server at `url`, such as "https://10.0.0.1:2380", and blocks until the
 // response arrives or `timeout` expires. This function does not need a running Network, so a
-// starting member uses it for GET /members and GET /version. It is thread-safe.
+// starting member uses it for GET /members and GET /version. It is thread-safe. For `source_ip`, see
+// NetworkOptions.
 //
 // Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
 // be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.
 StatusOr<UrlResponse> CallUrl(const std::string& url,
                               const Call& call,
                               const net::ClientTlsOptions& tls,
-                              std::chrono::nanoseconds timeout);
+                              std::chrono::nanoseconds timeout,
+                              const std::string& source_ip = {});
 
 }  // namespace mainstay::transport

@@ -97,7 +97,9 @@ void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
   if (!failure.empty()) {
     if (reached && failure != logged_) {
       logged_ = failure;
-      MS_LOG(kError, "request sent was ignored by peer")
+      MS_LOG(kError, failure.starts_with(kClusterMismatch)
+                         ? "request sent was ignored due to cluster ID mismatch"
+                         : "request sent was ignored by peer")
           .Hex("remote-peer-id", remote_.value())
           .Error(failure);
     }

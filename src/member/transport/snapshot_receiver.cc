@@ -96,6 +96,7 @@ void SnapshotReceiver::ReadMessage() {
   }
   sink_ = *std::move(sink);
   MS_LOG(kInfo, "receiving database snapshot")
+      .Hex("local-member-id", context->identity.self.value())
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value());
   state_ = State::kSnapshotData;

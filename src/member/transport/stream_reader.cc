@@ -116,7 +116,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   logged_.clear();
   refusals_.Reset();
   ArmReadTimeout();
-  events_.OnStreamUp(NameOf(type_));
+  events_.OnStreamUp("stream-reader-type", NameOf(type_));
 }
 
 void StreamReader::OnBody(std::string_view bytes) {
@@ -161,22 +161,24 @@ void StreamReader::Refused(const std::string& text) {
   } else if (text.starts_with(kHistoryMismatch) || text.starts_with(kClusterMismatch)) {
     context_.host.OnHistoryRefused(remote_);
   }
-  reason = fmt::format("{} ({})", reason, status_);
-  if (reason != logged_) {
-    logged_ = reason;
-    if (text.starts_with(kClusterMismatch)) {
-      reason += fmt::format(": {}", kClusterMismatchAdvice);
-    }
-    MS_LOG(kWarn, text.starts_with(kClusterMismatch)
-                      ? "request sent was ignored by remote peer due to cluster ID mismatch"
-                  : text.starts_with(kIncompatibleVersion)
-                      ? "request sent was ignored by remote peer due to server version "
-                        "incompatibility"
-                      : "request sent was ignored by remote peer")
-        .Hex("remote-peer-id", remote_.value())
+  if (const std::string refusal = fmt::format("{} ({})", reason, status_);
+      std::exchange(logged_, refusal) != refusal && LogEnabled(LogLevel::kWarn)) {
+    const bool other_cluster = text.starts_with(kClusterMismatch);
+    const std::string cause = other_cluster ? " due to cluster ID mismatch"
+                              : text.starts_with(kIncompatibleVersion)
+                                  ? " due to server version incompatibility"
+                                  : "";
+    LogLine line(LogLevel::kWarn, __FILE__, __LINE__,
+                 "request sent was ignored by remote peer" + cause);
+    // Start scripts compare the error with etcd's text, so additions need their own fields.
+    line.Hex("remote-peer-id", remote_.value())
         .Hex("local-member-id", context_.identity.self.value())
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
-        .Error(reason);
+        .Error(reason)
+        .Num("http-status", status_);
+    if (other_cluster) {
+      line.Str("advice", kClusterMismatchAdvice);
+    }
   }
   // Wait before reconnecting. Use a shorter minimum wait after status 404, because 404 usually
   // means that the peer has not yet learned of this member.
@@ -190,7 +192,7 @@ void StreamReader::Lost(const std::string& reason) {
     if (context_.loop.now() - up_since_ > kRedialMax) {
       next_step_ = {};
     }
-    events_.OnStreamDown(NameOf(type_), reason);
+    events_.OnStreamDown("stream-reader-type", NameOf(type_), reason);
   }
   DialStepwise();
 }

@@ -89,13 +89,13 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();
   stream_ = &stream;
-  events_.OnStreamUp(NameOf(type_));
+  events_.OnStreamUp("stream-writer-type", NameOf(type_));
   if (replaced) {
     // Report a possible loss, because messages already written to the old stream may not have
     // arrived. The argument counts only messages dropped from the queue. It is 0, because the
     // queued messages will be sent on the new stream.
     events_.OnDropped(0);
-    events_.OnStreamDown(NameOf(type_), "the peer has opened a new stream");
+    events_.OnStreamDown("stream-writer-type", NameOf(type_), "the peer has opened a new stream");
   }
   Flush();
   return sink;
@@ -147,7 +147,8 @@ void StreamWriter::Lost() {
   // Report a loss even if the queue was empty, because messages in the socket's buffers may not
   // have arrived.
   events_.OnDropped(lost);
-  events_.OnStreamDown(NameOf(type_), "the peer closed the stream, or the connection broke");
+  events_.OnStreamDown("stream-writer-type", NameOf(type_),
+                       "the peer closed the stream, or the connection broke");
 }
 
 }  // namespace mainstay::transport

@@ -26,9 +26,10 @@ class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
   // Reports that a stream has been established. `what` names the stream type for the log.
-  virtual void OnStreamUp(const char* what) = 0;
+  // `field` is the name of the log field for `what`, which differs for readers and writers.
+  virtual void OnStreamUp(const char* field, const char* what) = 0;
   // Reports that a stream has ended. It is called once for each OnStreamUp().
-  virtual void OnStreamDown(const char* what, const std::string& reason) = 0;
+  virtual void OnStreamDown(const char* field, const char* what, const std::string& reason) = 0;
   virtual void OnSent(size_t bytes) = 0;
   // Reports that outgoing messages may have been lost. `count` is the number of messages dropped
   // from the queue. It excludes messages lost in a broken connection, so it can be 0.

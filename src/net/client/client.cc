@@ -47,11 +47,10 @@ class Exchange::Connection : public Pollable {
   }
   ~Connection() override = default;
 
-  // Assigns a request to this new connection, and starts the timeout for connecting.
-  void Dial(Exchange& user) {
+  // Assigns a request to this new connection. The socket's first event starts the work.
+  void Assign(Exchange& user) {
     user_ = &user;
     user.connection_ = this;
-    deadline_.Set(client_.options_.dial_timeout, [this] { Fail(ETIMEDOUT, "i/o timeout"); });
   }
   // Assigns a request to this connection, and sends the request.
   void Serve(Exchange& user);
@@ -106,8 +105,8 @@ class Exchange::Connection : public Pollable {
   void Read();
   void Feed(std::string_view input);
   void Complete();
-  // Closes this connection because connecting has failed. The request then tries the server's next
-  // IP address.
+  // Closes this connection because the TLS handshake has failed. The request then tries the
+  // server's other IP addresses.
   void Fail(int error, std::string reason);
   // Closes this established connection after an error. Retries the current request if a retry is
   // safe. Otherwise ends the request with `kind` and `reason`.
@@ -158,7 +157,7 @@ void Exchange::Connection::Fail(int error, std::string reason) {
   Exchange* const user = user_;
   Close();
   if (user != nullptr) {
-    user->DialFailed(error, fmt::format("dial {}: {}", peer_, reason));
+    user->HandshakeFailed(error, fmt::format("dial {}: {}", peer_, reason));
   }
 }
 
@@ -197,12 +196,6 @@ void Exchange::Connection::Advance() {
 }
 
 void Exchange::Connection::Connected() {
-  int error = 0;
-  socklen_t length = sizeof error;
-  ::getsockopt(io_.fd(), SOL_SOCKET, SO_ERROR, &error, &length);
-  if (error != 0) {
-    return Fail(error, "connect: " + ErrorText(error));
-  }
   if (!user_->url_.tls) {
     return Opened();
   }
@@ -463,7 +456,7 @@ void Exchange::Begin() {
       return End(Ended::Kind::kNotReached, std::string(Message(address.status())));
     }
     addresses_ = {*address};
-    return DialNext();
+    return Connect();
   }
   lookup_ =
       client_.resolver_.Resolve(url_.host, [this](StatusOr<std::vector<SocketAddress>> found) {
@@ -471,22 +464,33 @@ void Exchange::Begin() {
           return End(Ended::Kind::kNotReached, std::string(Message(found.status())));
         }
         addresses_ = *std::move(found);
-        next_address_ = 0;
-        DialNext();
+        for (SocketAddress& address : addresses_) {
+          address.set_port(url_.port);
+        }
+        Connect();
       });
 }
 
-void Exchange::DialNext() {
-  if (next_address_ == addresses_.size()) {
-    return End(all_refused_ ? Ended::Kind::kRefused : Ended::Kind::kNotReached, last_failure_);
+void Exchange::Connect() {
+  dial_.emplace(client_.loop_, addresses_,
+                DialOptions{client_.options_.dial_timeout, client_.options_.source_ip},
+                [this](const DialResult& result) { OnDialed(result); });
+}
+
+void Exchange::OnDialed(const DialResult& result) {
+  const std::string address = result.address.text();
+  const std::string peer = url_.unix_socket ? "unix " + url_.host : "tcp " + address;
+  const int fd = result.fd;
+  if (fd < 0 && !handshake_failure_.empty()) {
+    return End(Ended::Kind::kNotReached, handshake_failure_);
   }
-  SocketAddress address = addresses_[next_address_++];
-  address.set_port(url_.port);
-  const std::string peer = url_.unix_socket ? "unix " + url_.host : "tcp " + address.text();
-  const int fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) {
-    return DialFailed(errno, fmt::format("dial {}: socket: {}", peer, ErrorText(errno)));
+    return End(result.refused() ? Ended::Kind::kRefused : Ended::Kind::kNotReached,
+               fmt::format("dial {}: {}", peer,
+                           result.error == ETIMEDOUT ? "i/o timeout"
+                                                     : "connect: " + ErrorText(result.error)));
   }
+  std::erase_if(addresses_, [&](const SocketAddress& each) { return each.text() == address; });
   if (!url_.unix_socket) {
     SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     SetOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
@@ -499,35 +503,33 @@ void Exchange::DialNext() {
       SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(limit.count()));
     }
   }
-  if (::connect(fd, address.get(), address.length) != 0 && errno != EINPROGRESS) {
-    const int error = errno;
-    ::close(fd);
-    return DialFailed(error, fmt::format("dial {}: connect: {}", peer, ErrorText(error)));
-  }
   auto connection = std::make_unique<Connection>(client_, fd, url_.target(), peer);
   Connection* const raw = connection.get();
-  raw->Dial(*this);
+  raw->Assign(*this);
   if (!client_.loop_.Add(std::move(connection))) {
     // Loop::Add() destroys the connection when it fails, so remove the dangling pointers to it.
     connection_ = nullptr;
     std::erase(client_.all_, raw);
-    DialFailed(ENOMEM, fmt::format("dial {}: cannot watch the socket", peer));
+    End(Ended::Kind::kNotReached, fmt::format("dial {}: cannot watch the socket", peer));
   }
 }
 
-void Exchange::DialFailed(int error, std::string reason) {
+void Exchange::HandshakeFailed(int error, std::string reason) {
   if (error == EPROTO) {
     client_.backoff_.Failed(url_.target(), reason, client_.loop_.clock().Now());
   }
-  all_refused_ = all_refused_ && (error == ECONNREFUSED || error == ENOENT);
-  last_failure_ = std::move(reason);
-  DialNext();
+  if (addresses_.empty()) {
+    return End(Ended::Kind::kNotReached, std::move(reason));
+  }
+  handshake_failure_ = std::move(reason);
+  Connect();
 }
 
 void Exchange::End(Ended::Kind kind, std::string reason) {
   client_.resolver_.Cancel(lookup_);
   deadline_.Cancel();
   begin_.Cancel();
+  dial_.reset();
   if (connection_ != nullptr) {
     connection_->Close();
   }
@@ -537,7 +539,7 @@ void Exchange::End(Ended::Kind kind, std::string reason) {
 // ---- Client
 
 Client::Client(Loop& loop, ClientOptions options)
-    : loop_(loop), options_(options), resolver_(loop) {}
+    : loop_(loop), options_(std::move(options)), resolver_(loop) {}
 
 Client::~Client() {
   while (!all_.empty()) {

@@ -1,7 +1,7 @@
 // net::Client is an asynchronous HTTP/1.1 client that runs on an event loop. A member uses it to
 // reach its peers and the backup target.
 //
-// Role        The client resolves the host name in the background, tries each address in turn,
+// Role        The client resolves the host name in the background, connects (net/io/dial.h),
 //             performs the TLS handshake, and sends the request. It streams the response to a
 //             ResponseSink, so a response may be of unlimited length.
 // Threads     Create, use and destroy all objects on the loop's thread.
@@ -19,6 +19,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -28,6 +29,7 @@
 #include "net/http/http.h"
 #include "net/http/url.h"
 #include "net/io/backoff.h"
+#include "net/io/dial.h"
 #include "net/io/loop.h"
 #include "net/io/loop_timer.h"
 #include "net/io/resolver.h"
@@ -48,6 +50,7 @@ struct ClientOptions {
   // Closes a connection if sent data stays unacknowledged for this long (TCP_USER_TIMEOUT). 0 keeps
   // the system default.
   std::chrono::nanoseconds unacked_timeout{0};
+  std::string source_ip{};  // See DialOptions::source_ip.
 };
 
 struct ClientRequest {
@@ -126,8 +129,9 @@ class Exchange {
   Exchange(Client& client, Url url, ClientRequest request, ResponseSink& sink);
   void Begin();
   void Queue(const Buffer& bytes);
-  void DialNext();
-  void DialFailed(int error, std::string reason);
+  void Connect();
+  void OnDialed(const DialResult& result);
+  void HandshakeFailed(int error, std::string reason);
   void End(Ended::Kind kind, std::string reason);
 
   Client& client_;
@@ -136,10 +140,9 @@ class Exchange {
   ResponseSink& sink_;
   Connection* connection_ = nullptr;
   uint64_t lookup_ = 0;
-  std::vector<SocketAddress> addresses_;
-  size_t next_address_ = 0;
-  bool all_refused_ = true;
-  std::string last_failure_ = "no address";
+  std::vector<SocketAddress> addresses_;  // The addresses that have not accepted a connection yet.
+  std::optional<Dial> dial_;
+  std::string handshake_failure_;  // Why the last TLS handshake failed, or empty.
   LoopTimer deadline_;
   LoopTimer begin_;
 };

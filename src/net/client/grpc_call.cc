@@ -16,6 +16,7 @@
 #include "base/common/coding.h"
 #include "base/common/text.h"
 #include "base/env/clock.h"
+#include "net/io/dial.h"
 #include "net/io/socket_io.h"
 #include "net/io/unix_address.h"
 #include "net/server/http2_fields.h"
@@ -27,11 +28,11 @@ namespace {
 class BlockingGrpcCall {
  public:
   // Takes ownership of `fd`, a non-blocking socket.
-  BlockingGrpcCall(int fd, std::chrono::milliseconds timeout)
-      : io_(fd), deadline_(SystemClock().Now() + timeout) {}
+  explicit BlockingGrpcCall(int fd) : io_(fd) {}
 
   // Returns Unavailable if the connection cannot be established.
-  Status Connect(const SocketAddress& address) {
+  Status Connect(const SocketAddress& address, MonoTime deadline) {
+    deadline_ = deadline;
     if (::connect(io_.fd(), address.get(), address.length) != 0 && errno != EINPROGRESS) {
       return Broken("connect", errno);
     }
@@ -45,7 +46,9 @@ class BlockingGrpcCall {
 
   StatusOr<std::string> Run(std::string_view authority,
                             std::string_view path,
-                            std::string_view request) {
+                            std::string_view request,
+                            MonoTime deadline) {
+    deadline_ = deadline;
     request_.assign(kPrefixBytes, '\0');
     StoreBE32(&request_[1], static_cast<uint32_t>(request.size()));
     request_ += request;
@@ -197,7 +200,7 @@ class BlockingGrpcCall {
   }
 
   SocketIo io_;
-  const MonoTime deadline_;
+  MonoTime deadline_{};
   std::unique_ptr<nghttp2_session, void (*)(nghttp2_session*)> session_{nullptr,
                                                                         nghttp2_session_del};
   OutQueue out_;
@@ -228,17 +231,21 @@ StatusOr<std::string> CallGrpc(const Url& server,
     return Unavailable(Message(addresses.status()));
   }
   Status failure;
-  for (const SocketAddress& address : *addresses) {
-    const int fd =
-        ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-      failure = Unavailable(Message(ErrnoStatus("socket", errno)));
-      continue;
-    }
-    BlockingGrpcCall call(fd, timeout);
-    failure = call.Connect(address);
-    if (failure.ok()) {
-      return call.Run(server.authority(), path, request);
+  // Try each address briefly at first, so that a silent one does not delay every call.
+  for (const auto patience : {std::min(kNextAddressDelay, timeout), timeout}) {
+    for (const SocketAddress& address : *addresses) {
+      const int fd =
+          ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+      if (fd < 0) {
+        failure = Unavailable(Message(ErrnoStatus("socket", errno)));
+        continue;
+      }
+      BlockingGrpcCall call(fd);
+      const MonoTime began = SystemClock().Now();
+      failure = call.Connect(address, began + patience);
+      if (failure.ok()) {
+        return call.Run(server.authority(), path, request, began + timeout);
+      }
     }
   }
   return failure;

@@ -3,7 +3,6 @@
 #include <netdb.h>
 
 #include <algorithm>
-#include <array>
 #include <map>
 #include <string_view>
 #include <utility>
@@ -14,6 +13,7 @@
 #include "base/common/mutex.h"
 #include "base/common/text.h"
 #include "base/env/address.h"
+#include "base/env/name_service.h"
 #include "base/x509/names.h"
 #include "net/io/detached_thread.h"
 
@@ -35,14 +35,8 @@ std::vector<SocketAddress> AddressesOf(const std::string& name, int flags) {
 // `dns_names`. Blocks until the system's resolver responds.
 bool MatchesDnsNames(const std::string& host, const std::vector<std::string>& dns_names) {
   const std::vector<SocketAddress> self = AddressesOf(host, AI_NUMERICHOST);
-  std::array<char, NI_MAXHOST> name{};
-  if (!self.empty() && ::getnameinfo(self[0].get(), self[0].length, name.data(), name.size(),
-                                     nullptr, 0, NI_NAMEREQD) == 0) {
-    std::string_view own(name.data());
-    if (own.ends_with('.')) {
-      own.remove_suffix(1);
-    }
-    if (std::any_of(dns_names.begin(), dns_names.end(), [own](const std::string& dns) {
+  for (const std::string& own : LookUpNames(host)) {
+    if (std::any_of(dns_names.begin(), dns_names.end(), [&own](const std::string& dns) {
           return dns.starts_with("*.") ? own.ends_with(std::string_view(dns).substr(1))
                                        : own == dns;
         })) {

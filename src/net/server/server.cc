@@ -324,28 +324,6 @@ Status BindUnix(const ListenerOptions& listener, int* fd) {
   return absl::OkStatus();
 }
 
-// Opens a TCP socket for `address`. As in Go, both "0.0.0.0" and "[::]" mean all IPv4 and IPv6
-// addresses. For these two, opens a dual-stack socket and changes `address` to "[::]", unless the
-// system lacks IPv6.
-int OpenListeningSocket(SocketAddress& address) {
-  constexpr int kType = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
-  const std::string text = address.text();
-  const bool any = text.starts_with("0.0.0.0:") || text.starts_with("[::]:");
-  const int fd = any ? ::socket(AF_INET6, kType, 0) : -1;
-  if (fd < 0) {
-    return ::socket(address.storage.ss_family, kType, 0);
-  }
-  SetOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
-  sockaddr_in6 both{};
-  both.sin6_family = AF_INET6;
-  // Copy the port from `address`. The cast to the IPv4 struct is also valid for an IPv6 address,
-  // because both structs store the port at the same offset.
-  both.sin6_port = reinterpret_cast<const sockaddr_in&>(address.storage).sin_port;
-  std::memcpy(&address.storage, &both, sizeof both);
-  address.length = sizeof both;
-  return fd;
-}
-
 Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* port) {
   const size_t colon = listener.address.rfind(':');
   // Check the port's range here, because getaddrinfo() silently truncates it to 16 bits.

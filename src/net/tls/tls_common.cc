@@ -1,6 +1,7 @@
 #include "net/tls/tls_common.h"
 
 #include <openssl/err.h>
+#include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <cstring>
@@ -133,8 +134,33 @@ StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
   return std::shared_ptr<SSL_CTX>(ctx, SSL_CTX_free);
 }
 
+// Makes OpenSSL treat the key of `leaf` as fit for signing. Under TLS 1.2, OpenSSL refuses an ECDSA
+// certificate whose key usage lacks digitalSignature, and has no setting for that. Go ignores the
+// key usage of a leaf.
+//
+// OpenSSL decodes the extensions only once. This function sets the bit during that decoding and then
+// restores it, so the certificate's bytes stay the same. It has no effect on a certificate that has
+// been examined before. REQUIRES: No other thread uses `leaf`.
+void AllowSigning(X509* leaf) {
+  X509_EXTENSION* const usage = X509_get_ext(leaf, X509_get_ext_by_NID(leaf, NID_key_usage, -1));
+  ASN1_OCTET_STRING* const der = usage != nullptr ? X509_EXTENSION_get_data(usage) : nullptr;
+  constexpr int kBitsAt = 3;  // After the tag, the length and the number of unused bits.
+  if (der == nullptr || der->length <= kBitsAt ||
+      (der->data[kBitsAt] & KU_DIGITAL_SIGNATURE) != 0) {
+    return;
+  }
+  const unsigned char original = der->data[kBitsAt];
+  der->data[kBitsAt] |= KU_DIGITAL_SIGNATURE;
+  X509_get_key_usage(leaf);
+  der->data[kBitsAt] = original;
+}
+
 Status UsePair(SSL_CTX* ctx, const x509::KeyPair& pair, const std::string& cert_file) {
-  bool ok = SSL_CTX_use_certificate(ctx, pair.chain[0].get()) == 1 &&
+  const x509::Certificate leaf(X509_dup(pair.chain[0].get()), X509_free);
+  if (leaf != nullptr) {
+    AllowSigning(leaf.get());
+  }
+  bool ok = SSL_CTX_use_certificate(ctx, leaf.get()) == 1 &&
             SSL_CTX_use_PrivateKey(ctx, pair.key.get()) == 1;
   for (size_t i = 1; ok && i < pair.chain.size(); ++i) {
     ok = SSL_CTX_add1_chain_cert(ctx, pair.chain[i].get()) == 1;
@@ -209,6 +235,9 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   std::vector<x509::Certificate> presented;
   for (int i = 0; i < sk_X509_num(sent); ++i) {
     X509_up_ref(presented.emplace_back(sk_X509_value(sent, i), X509_free).get());
+  }
+  if (SSL_is_server(ssl) == 0 && !presented.empty()) {
+    AllowSigning(presented[0].get());
   }
   const x509::Verdict verdict =
       x509::Verify(state.loaded->policy, presented, state.server_name, state.Now());

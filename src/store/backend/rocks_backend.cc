@@ -225,10 +225,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // order.
     o.max_background_flushes = 1;
     o.max_background_compactions = 1;
-    // Write table files to disk in small steps. Otherwise a sync of the Raft WAL could have to wait
-    // for a large write of table data.
-    o.bytes_per_sync = 256 << 10;
-    o.strict_bytes_per_sync = true;
     // Keep the read and write buffers small to save memory. A RocksDB compaction allocates one
     // buffer for each file that it reads or writes.
     o.compaction_readahead_size = 256 << 10;

@@ -38,6 +38,36 @@ IOStatus RetryIo(DiskRetry& retry, const Call& call) {
   return result;
 }
 
+// A file that RocksDB writes. File::WriteAt() starts the write-back in small steps, so that a sync
+// of the WAL never waits for a whole table.
+class WrittenFile : public rocksdb::FSWritableFile {
+ public:
+  WrittenFile(std::unique_ptr<File> file, Histogram* sync_seconds)
+      : file_(std::move(file)), sync_seconds_(sync_seconds) {}
+  using FSWritableFile::Append;
+  IOStatus Append(const rocksdb::Slice& data, const IOOptions&, IODebugContext*) override {
+    const Status written = file_->WriteAt(size_, FromSlice(data));
+    size_ += written.ok() ? data.size() : 0;
+    return ToIoStatus(written);
+  }
+  IOStatus Sync(const IOOptions&, IODebugContext*) override {
+    const auto began = std::chrono::steady_clock::now();
+    const Status synced = file_->DataSync();
+    if (sync_seconds_ != nullptr) {
+      sync_seconds_->Observe(Seconds(std::chrono::steady_clock::now() - began));
+    }
+    return ToIoStatus(synced);
+  }
+  IOStatus Flush(const IOOptions&, IODebugContext*) override { return IOStatus::OK(); }
+  IOStatus Close(const IOOptions&, IODebugContext*) override { return IOStatus::OK(); }
+  uint64_t GetFileSize(const IOOptions&, IODebugContext*) override { return size_; }
+
+ private:
+  const std::unique_ptr<File> file_;
+  Histogram* const sync_seconds_;
+  uint64_t size_ = 0;
+};
+
 class TableFile : public rocksdb::FSRandomAccessFileOwnerWrapper {
  public:
   TableFile(std::unique_ptr<rocksdb::FSRandomAccessFile> file, DiskRetry& retry)
@@ -176,6 +206,7 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       : FileSystemWrapper(environment.rocksdb_files),
         files_(environment.files),
         retry_(environment.retry),
+        sync_seconds_(environment.sync_seconds),
         sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 
@@ -183,9 +214,9 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
   // that sync fails. Writing a table file makes RocksDB entries durable, and the value log records
   // that they point to must be durable first.
   IOStatus NewWritableFile(const std::string& path,
-                           const rocksdb::FileOptions& options,
+                           const rocksdb::FileOptions&,
                            std::unique_ptr<rocksdb::FSWritableFile>* out,
-                           IODebugContext* debug) override {
+                           IODebugContext*) override {
     // RocksDB truncates an existing file of this name.
     MS_CHECK_MSG(IsDisposableByRocksDb(path), path);
     if (path.ends_with(".sst") && !MS_FAULT(kSkipValueSync)) {
@@ -193,7 +224,22 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
         return ToIoStatus(synced);
       }
     }
-    return RetryIo(retry_, [&] { return target()->NewWritableFile(path, options, out, debug); });
+    return ToIoStatus([&] {
+      MS_ASSIGN_OR_RETURN(std::unique_ptr<File> file, files_.Open(path, OpenMode::kCreateOrOpen));
+      MS_ASSIGN_OR_RETURN(const uint64_t old_size, file->Size());
+      if (old_size > 0) {
+        MS_RETURN_IF_ERROR(file->Truncate(0));
+      }
+      *out = std::make_unique<WrittenFile>(std::move(file), sync_seconds_);
+      return absl::OkStatus();
+    }());
+  }
+  // RocksDB reopens a file only to free preallocated space, of which a WrittenFile has none.
+  IOStatus ReopenWritableFile(const std::string&,
+                              const rocksdb::FileOptions&,
+                              std::unique_ptr<rocksdb::FSWritableFile>*,
+                              IODebugContext*) override {
+    return IOStatus::NotSupported("ReopenWritableFile");
   }
   IOStatus NewRandomAccessFile(const std::string& path,
                                const rocksdb::FileOptions& options,
@@ -244,6 +290,7 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
  private:
   mainstay::FileSystem& files_;
   DiskRetry& retry_;
+  Histogram* const sync_seconds_;
   const std::function<Status()> sync_values_;
 };
 

@@ -1,4 +1,4 @@
-// The file system that RocksDB uses to access the disk. It differs from RocksDB's default in five
+// The file system that RocksDB uses to access the disk. It differs from RocksDB's default in six
 // ways:
 //
 // - The value log is synced before a table file is created, because tables point to its records.
@@ -6,6 +6,7 @@
 // - MANIFEST and other sequentially read files are read twice, to detect a bad read.
 // - MANIFEST ends before a record that a power cut has torn. RocksDB would report corruption.
 // - The disk space of deleted files is freed gradually. Freeing it at once can stall WAL syncs.
+// - Syncs are timed, and writes need no optional system calls, such as fstatfs().
 #pragma once
 
 #include <functional>

@@ -204,7 +204,6 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   s.finished = s.job_to;
   s.job_to = -1;
   backend::PutBucketEntry(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));
-  MS_LOG(kInfo, "finished scheduled compaction").Num("compact-revision", s.finished);
   return true;
 }
 

@@ -295,6 +295,15 @@ Status Writer::Sync() {
       return Fail(std::move(s));
     }
   }
+  // The next startup looks for these files by name. If that fails, the records are not durable.
+  for (const File* file : {file_.get(), mark_file_.get()}) {
+    if (file != nullptr && file->IsDisplaced()) {
+      return Fail(FailedPrecondition(fmt::format(
+          "wal: {} was removed or replaced while the member was running, so further writes would "
+          "be lost; put the right data directory in place and start the member again",
+          file->path())));
+    }
+  }
   if (offset_ >= options_.segment_bytes) {
     return Cut();
   }

@@ -123,7 +123,7 @@ class DirectoryTest(CommandsTest):
     def test_list_and_check_work_without_a_cluster_and_test_the_key(self):
         member, = self.start(1)
         name = report(member, 'now')[1]['name']
-        variables = {'ETCD_BACKUP_TO': self.c.url, 'ETCD_BACKUP_KEY_FILE': str(self.c.key_file)}
+        variables = {'MAINSTAY_BACKUP_TO': self.c.url, 'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file)}
         self.assertIn('Read by: member m1', backup(member, 'list', **variables).stdout)
         self.assertIn('Read by: this machine', backup(member, 'list', '--backup-to', self.c.url).stdout)
         self.assertEqual(backup(member, 'check', '--backup-key-file', self.c.key_file).returncode, 128)

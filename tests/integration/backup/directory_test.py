@@ -227,7 +227,9 @@ class OneMemberTest(TestCase):
         with replaced(c.key_file, b'11' * 32):
             self.assertIn('needs a key that is not in the key file', c.restore_error())
         with replaced(c.key_file, b'password'):
-            self.assertIn('must be 64 hex digits', self.m.startup_error())
+            self.m.start()
+            self.m.expect_log('must be 64 hex digits')
+            self.m.stop()
         c.key_file.write_text('11' * 32 + '\n' + c.key_file.read_text())
         self.start()
         self.assertEqual(self.save({'b': '2'}), c.restored_state())
@@ -376,7 +378,7 @@ class OneMemberTest(TestCase):
         self.assertIn('choose one with --history ID', self.c.restore_error())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
         self.assertEqual(self.c.restored_state('--cluster-id', f'{cluster_id:x}'), ours)
-        with unittest.mock.patch.dict(os.environ, ETCD_BACKUP_TO='s3://user:hunter2@bucket'):
+        with unittest.mock.patch.dict(os.environ, MAINSTAY_BACKUP_TO='s3://user:hunter2@bucket'):
             other.launch()
         self.assertFalse(other.wait_ready())
         self.assertIn('must not hold credentials', other.log())

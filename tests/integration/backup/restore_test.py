@@ -28,7 +28,7 @@ class RestoreTestCase(TestCase):
         self.c = self.enterContext(BackupCluster(self.size))
         self.m = self.c.members[0]
         self.c.configure(self.c.url, access=('--backup-key-file', self.c.key_file))
-        self.variables = {'ETCD_BACKUP_TO': self.c.url, 'ETCD_BACKUP_KEY_FILE': str(self.c.key_file)}
+        self.variables = {'MAINSTAY_BACKUP_TO': self.c.url, 'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file)}
         self.c.wait_until_archived(self.c.start()[0])
 
     def save(self, pairs):
@@ -80,18 +80,18 @@ class SourceTest(RestoreTestCase):
         self.assertIn('added', self.utl('snapshot', 'diff', '--revision=1'))
         self.assertIn('Unpacked revision 2', self.utl('snapshot', 'unpack', 'db'))
         self.utl('drill')
-        self.utl('drill', '--from', c.url, *c.access, ETCD_BACKUP_TO='file:///missing', ETCD_BACKUP_KEY_FILE='/missing')
+        self.utl('drill', '--from', c.url, *c.access, MAINSTAY_BACKUP_TO='file:///missing', MAINSTAY_BACKUP_KEY_FILE='/missing')
         self.assertIn('needs --backup-key-file', self.error('drill', '--backup-key-file='))
-        self.assertIn('/missing', self.error('drill', ETCD_BACKUP_TO='s3://bucket', ETCD_BACKUP_CREDENTIALS_FILE='/missing'))
+        self.assertIn('/missing', self.error('drill', MAINSTAY_BACKUP_TO='s3://bucket', MAINSTAY_BACKUP_CREDENTIALS_FILE='/missing'))
         self.assertIn('--from must be', self.error('drill', '--from='))
-        self.assertIn('give --from URL or set ETCD_BACKUP_TO', self.error('drill', ETCD_BACKUP_TO=''))
+        self.assertIn('give --from URL or set MAINSTAY_BACKUP_TO', self.error('drill', MAINSTAY_BACKUP_TO=''))
         self.assertIn('and a file name', self.error('snapshot', 'unpack', c.url))
 
     def test_the_snapshot_commands_take_their_source_from_the_flag(self):
         before = self.save({'/p/a': 'old'})[0]
         self.m.call('kv/compaction', {'revision': before})
         self.save({'/p/a': 'new'})
-        self.variables['ETCD_BACKUP_TO'] = 'file:///missing'
+        self.variables['MAINSTAY_BACKUP_TO'] = 'file:///missing'
         for arguments, expected in ((('ls',), '/p/'), (('ls', '/p/'), '/p/a'), (('ls', '--backups'), 'REVISION'), (('get', '/p/a'), 'new'),
                                     (('diff', '--revision', str(before)), 'changed'), (('unpack', 'db'), 'Unpacked')):
             done = self.attempt('snapshot', *arguments, '--from', self.c.url)
@@ -113,9 +113,9 @@ class SourceTest(RestoreTestCase):
         for value, name in (('a key&more ', 'a key&more'), (" 'b\\ '\r", 'b\\ '), (r'c\ d\ ', 'c d '), (r'"e\"\f\$"', r'e"\f$'),
                             ('g\\\nh"i"', 'gh"i"'), ('"j\\\nk\nl" m', 'jk\nlm')):
             shutil.copy(self.c.key_file, self.c.work / name)
-            path = self.env_file(self.m, '# A comment="', '', f' ETCD_BACKUP_KEY_FILE ={value}')
-            self.assertEqual(self.utl('snapshot', 'get', 'k', '--env-file', path, ETCD_BACKUP_KEY_FILE='/missing'), 'k\nv\n')
-        for line, code in ('hunter2', 0), ('=hunter2', 0), ('export ETCD_BACKUP_KEY_FILE=hunter2', 0), ('A="hunter2', 1):
+            path = self.env_file(self.m, '# A comment="', '', f' MAINSTAY_BACKUP_KEY_FILE ={value}')
+            self.assertEqual(self.utl('snapshot', 'get', 'k', '--env-file', path, MAINSTAY_BACKUP_KEY_FILE='/missing'), 'k\nv\n')
+        for line, code in ('hunter2', 0), ('=hunter2', 0), ('export MAINSTAY_BACKUP_KEY_FILE=hunter2', 0), ('A="hunter2', 1):
             done = self.attempt('snapshot', 'get', 'k', '--env-file', self.env_file(self.m, line))
             self.assertEqual((done.returncode, 'line 3 of' in done.stderr, 'hunter2' in done.stderr), (code, True, False), done.stderr)
         self.assertIn('/missing', self.error('restore', '--env-file', '/missing'))
@@ -196,13 +196,13 @@ class OneMemberTest(RestoreTestCase):
         self.m.start()
 
     def test_a_machine_with_another_name_or_address_must_list_the_members(self):
-        for variables in ({'ETCD_NAME': 'other'}, {'ETCD_MEMBER_ADDRESS': '10.0.0.1'},
+        for variables in ({'ETCD_NAME': 'other'}, {'MAINSTAY_MEMBER_ADDRESS': '10.0.0.1'},
                           {'ETCD_INITIAL_ADVERTISE_PEER_URLS': 'http://10.0.0.1:2380'}):
             self.assertIn('list the new members in --initial-cluster', self.error('restore', '--data-dir=new', **variables))
             self.assertFalse((self.c.work / 'new').exists())
         self.assertIn('other at http://10.0.0.1:2380', self.utl('restore', '--initial-cluster=other=http://10.0.0.1:2380',
                                                                 '--data-dir=new',
-                                                                ETCD_NAME='other', ETCD_MEMBER_ADDRESS='10.0.0.1:2379'))
+                                                                ETCD_NAME='other', MAINSTAY_MEMBER_ADDRESS='10.0.0.1:2379'))
 
     def test_a_learner_is_left_out(self):
         self.m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})

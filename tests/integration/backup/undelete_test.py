@@ -251,10 +251,10 @@ class KeysTest(UndeleteTestCase):
             self.c.wait_for_backup(self.m)
         for moment in ((), ('--revision', first)):
             self.assertRegex(self.refusal('/a', *moment), f'^Error: the store was compacted at revision {self.revision()}[,;].* '
-                             'give --from URL or set ETCD_BACKUP_TO.* --backup-key-file .* --env-file')
+                             'give --from URL or set MAINSTAY_BACKUP_TO.* --backup-key-file .* --env-file')
         for moment, value in (((), b'last'), (('--revision', first), b'first')):
             self.assertNotIn('"level"', self.attempt('/a', *moment, '--dry-run', '--from', self.c.url).stderr)
-            self.assertIn('the backups', self.undelete('/a', *moment, ETCD_BACKUP_TO=self.c.url)['source'])
+            self.assertIn('the backups', self.undelete('/a', *moment, MAINSTAY_BACKUP_TO=self.c.url)['source'])
             self.assertEqual(self.values(), {'/a': value})
             self.delete('/a')
         self.assertEqual(self.undelete('/a', '--at', between[:22] + '9Z', '--from', self.c.url)['revision'], first)
@@ -437,7 +437,7 @@ class KubernetesTest(UndeleteTestCase):
             self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
             self.compact()
             self.finish_deletion()
-            self.assertIn('set ETCD_BACKUP_TO', self.refusal('--namespace', 'shop'))
+            self.assertIn('set MAINSTAY_BACKUP_TO', self.refusal('--namespace', 'shop'))
             self.undelete('--namespace', 'shop', '--from', self.c.url)
             self.assert_shop_is_back()
 

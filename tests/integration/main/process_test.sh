@@ -75,8 +75,8 @@ start_member 1
 unlocked=$(resident_mib)
 stop m1
 ETCD_MEMORY_MLOCK=true launch_member 1
-wait_for_log m1 'ready to serve client requests\|failed to lock memory'
-if has_logged m1 'ready to serve'; then
+wait_for_log m1 'ready to serve client requests'
+if ! has_logged m1 'failed to lock memory'; then
   check "--memory-mlock locks only the memory that is in use" $(($(resident_mib) < unlocked + 50)) 1
 else
   has_logged m1 'needs CAP_IPC_LOCK'; check "--memory-mlock names the missing capability" $? 0

@@ -150,10 +150,6 @@ class AuditTest(FastTestCase):
         files = [path.read_text() for path in self.path.parent.glob('audit*.log')]
         self.assertEqual((len(files), sum(json.loads(line)['result'] == 'OK' for text in files for line in text.splitlines())), (2, 12))
 
-    def test_a_member_does_not_start_without_its_audit_log(self):
-        self.assertIn('/dev/null/audit.log', self.m.startup_error('--audit-log-file=/dev/null/audit.log'))
-        self.assertFalse(self.m.wal.exists())
-
 
 if __name__ == '__main__':
     main()

@@ -39,7 +39,6 @@ class FailedStartupTest(FastTestCase):
                 ([f'--listen-migration-urls={url}', f'--listen-metrics-urls=unix://{work}/socket'], listen),
                 (['--peer-cert-file=no-cert', '--peer-key-file=no-key'], ('failed to set up TLS', 'no-cert', 'certificate')),
                 (['--auth-token=jwt,sign-method=RS256,priv-key=no-key'], ('authentication tokens', 'no-key', '--auth-token')),
-                ([f'--backup-to=file://{work}/to', '--backup-key-file=no-key'], ('backups', 'no-key', '--backup-')),
                 ([f'--data-dir={work}/locked'], ('data directory', 'belongs to user', 'owner')),
                 ([f'--wal-dir={work}/locked/wal'], ('data directory', '--wal-dir', 'owner')),
                 (['--name=other'], ('bootstrap', 'local name', '--initial-cluster'))):

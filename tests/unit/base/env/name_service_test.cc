@@ -107,9 +107,9 @@ TEST(NameServiceTest, TruncatedResponseIsDataLoss) {
 }
 
 TEST(NameServiceTest, AddressesAreNumeric) {
-  EXPECT_EQ(*SystemNames().Address("127.0.0.1:2380", {}), "127.0.0.1:2380");
-  EXPECT_EQ(*SystemNames().Address("[::1]:2380", {}), "[::1]:2380");
-  EXPECT_EQ(SystemNames().Address("127.0.0.1", {}).status().code(),
+  EXPECT_EQ(SystemNames().Addresses("127.0.0.1:2380", {})->at(0), "127.0.0.1:2380");
+  EXPECT_EQ(SystemNames().Addresses("[::1]:2380", {})->at(0), "[::1]:2380");
+  EXPECT_EQ(SystemNames().Addresses("127.0.0.1", {}).status().code(),
             absl::StatusCode::kInvalidArgument);
 }
 

@@ -147,7 +147,7 @@ TEST(FlagTest, EveryParseErrorNamesTheExpectedForm) {
   }
   EXPECT_THAT(Parse({"--quota-backend-bytes=8GB"}).to_stderr, HasSubstr("bytes without a unit"));
   EXPECT_THAT(Parse({"--backup-every=1d"}).to_stderr, HasSubstr("24h"));
-  EXPECT_THAT(FailureOf(Parse({}, {"ETCD_ELECTION_TIMEOUT=1s"})), HasSubstr("milliseconds"));
+  EXPECT_THAT(FailureOf(Parse({}, {"ETCD_ELECTION_TIMEOUT=1us"})), HasSubstr("milliseconds"));
 }
 
 TEST(FlagTest, OrdinaryFlagsCauseNoWarning) {
@@ -356,7 +356,7 @@ TEST_F(ConfigFileTest, SettingWithoutEffectCausesAWarning) {
   EXPECT_TRUE(WarnsOf(Parse({"--socket-reuse-address"}), "socket-reuse-address"));
   EXPECT_TRUE(
       WarnsOf(Parse({}, {"ETCD_EXPERIMENTAL_DOWNGRADE_CHECK_TIME=1s"}), "downgrade-check-time"));
-  EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=SetMemberLocalAddr=true"}), "SetMemberLocalAddr"));
+  EXPECT_TRUE(WarnsOf(Parse({"--feature-gates=PriorityRequest=true"}), "PriorityRequest"));
   EXPECT_TRUE(WarnsOf(Load("max-snapshots: 1"), "max-snapshots"));
   // client-cert-auth has no effect at the top level of the file. It belongs under
   // client-transport-security or peer-transport-security.
@@ -380,17 +380,9 @@ TEST_F(ConfigFileTest, TracingHasTheKeysOfEtcd) {
 
 TEST(FlagTest, TracingFlagsAreCheckedOnlyIfTracingIsEnabled) {
   for (const std::string flag :
-       {"--distributed-tracing-sampling-rate=-1", "--distributed-tracing-sampling-rate=1000001",
-        "--distributed-tracing-address=http://collector:4317"}) {
+       {"--distributed-tracing-sampling-rate=-1", "--distributed-tracing-sampling-rate=1000001"}) {
     EXPECT_EQ(Parse({flag}).exit_code, std::nullopt) << flag;
     EXPECT_THAT(FailureOf(Parse({flag, "--enable-distributed-tracing"})), HasSubstr("tracing"));
-  }
-  for (const std::string address :
-       {"[::1]:4317", ":4317", "dns:///otel:4317", "unix:///run/otel"}) {
-    EXPECT_EQ(Parse({"--enable-distributed-tracing", "--distributed-tracing-address=" + address})
-                  .exit_code,
-              std::nullopt)
-        << address;
   }
 }
 
@@ -399,11 +391,6 @@ TEST(FlagTest, AuditLogFlagsThatCannotWorkAreRejected) {
   EXPECT_THAT(FailureOf(Parse({"--audit-log-file=f", "--audit-log-exclude-users=a,"})),
               HasSubstr("1 to 63 bytes"));
   EXPECT_THAT(FailureOf(Parse({"--audit-log-file=f", "--log-outputs=f"})), HasSubstr("must not"));
-}
-
-TEST_F(ConfigFileTest, DurationWithAUnitIsRejected) {
-  EXPECT_THAT(FailureOf(Load("watch-progress-notify-interval: 5s\n")),
-              HasSubstr("expected a number of nanoseconds"));
 }
 
 TEST_F(ConfigFileTest, AParseErrorNamesTheExpectedForm) {

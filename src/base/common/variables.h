@@ -1,0 +1,37 @@
+// Names the environment variables of the server's flags. The flags that etcd does not have use the
+// prefix MAINSTAY_, because provisioning scripts export many ETCD_* variables for their own use.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <string>
+#include <string_view>
+
+namespace mainstay {
+
+// Returns true if etcd does not have the server flag `flag`, which is given without "--".
+inline bool IsOwnFlag(std::string_view flag) {
+  constexpr std::array kBeginnings = {"audit-log-",   "backup-",        "certs-dir",
+                                      "client-cost-", "emergency-",     "force-new-cluster-",
+                                      "force-vote",   "join",           "listen-migration-",
+                                      "max-client-",  "member-address", "protected-",
+                                      "raise-",       "replace"};
+  return std::ranges::any_of(kBeginnings,
+                             [flag](const char* own) { return flag.starts_with(own); });
+}
+
+// Returns `prefix` followed by `flag` in capitals, with underscores in place of hyphens.
+inline std::string VariableWithPrefix(std::string prefix, std::string_view flag) {
+  for (const char c : flag) {
+    prefix += c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
+  }
+  return prefix;
+}
+
+// Returns the variable of a server flag, such as ETCD_DATA_DIR or MAINSTAY_BACKUP_TO.
+inline std::string VariableOfFlag(std::string_view flag) {
+  return VariableWithPrefix(IsOwnFlag(flag) ? "MAINSTAY_" : "ETCD_", flag);
+}
+
+}  // namespace mainstay

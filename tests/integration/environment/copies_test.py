@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Tests data directories that are copied, moved or removed under a running member, and packed snapshots."""
+import bz2
+import http.client
+import lzma
+import pathlib
+import shutil
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TestCase, encode, main, run  # noqa: E402
+
+WARNING = 'this directory seems to be a copy of a running member; later writes are missing'
+
+
+def live_copy(member):
+    """Copies the member's directory as a slow `cp -r` does, with a write between the WAL and the sync mark."""
+    member.pause()  # Otherwise a temporary file could vanish during the copy.
+    copy = shutil.copytree(member.dir, member.cluster.work / 'copy')
+    member.resume()
+    member.put({'during the copy': 'v'})
+    shutil.copy(member.dir / 'member/log.synced', copy / 'member')
+    for each in member.cluster.members:
+        each.kill()
+    return copy
+
+
+class CopyTest(TestCase):
+    def setUp(self):
+        self.m, = self.cluster(1).start()
+        self.written = self.m.put({'before': 'v'})
+
+    def restore(self, source):
+        """Returns a new member, and the result of restoring `source` for it."""
+        member, = self.cluster(1).members
+        return member, run('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags())
+
+    def test_a_single_member_starts_on_a_live_copy_and_names_the_missing_entries(self):
+        copy = live_copy(self.m)
+        shutil.rmtree(self.m.dir)
+        shutil.copytree(copy, self.m.dir)
+        self.m.start()
+        self.assertEqual(self.m.contents(), self.written)
+        warning = self.m.wait_for_entry(WARNING)
+        self.assertLess(warning['last-kept-index'], warning['last-known-index'])
+
+    def test_a_new_cluster_can_be_forced_from_a_live_copy(self):
+        member = self.cluster(2).start()[0]
+        written = member.put({'k': 'v'})
+        member.put(written)  # This also saves the commit index of the first write, which the flag needs.
+        member.dir = live_copy(member)
+        member.start('--force-new-cluster')
+        self.assertEqual(member.contents(), written)
+
+    def test_a_live_copy_is_restored_with_a_warning(self):
+        member, done = self.restore(live_copy(self.m))
+        self.assertIn(WARNING, done.stderr)
+        member.start()
+        self.assertEqual(member.contents(), self.written)
+
+    def test_the_same_bytes_are_a_loss_in_the_directory_where_the_member_last_ran(self):
+        self.m.stop()
+        self.m.dir = shutil.copytree(self.m.dir, self.m.cluster.work / 'other disk')
+        self.m.start()
+        shutil.copytree(live_copy(self.m) / 'member/wal', self.m.dir / 'member/wal', dirs_exist_ok=True)
+        self.assertIn('may be lost', self.m.startup_error())
+        self.assertIn('log repair', self.restore(self.m.dir)[1].stderr)
+
+    def test_a_truncated_or_corrupt_copy_does_not_start(self):
+        self.m.dir = live_copy(self.m)
+        segment, = self.m.dir.glob('member/wal/*.wal')
+        intact = segment.read_bytes()
+        for damaged in intact[:intact.index(b'before')], intact.replace(b'before', b'BEFORE'):
+            segment.write_bytes(damaged)
+            self.assertIn('may be lost', self.m.startup_error())
+
+    def test_a_packed_snapshot_is_restored_or_its_format_is_named(self):
+        path = self.m.cluster.work / 'snapshot'
+        self.written |= self.m.put({key: 'v' * 900000 for key in 'abc'})
+        self.m.ctl('snapshot', 'save', path)
+        plain = path.read_bytes()
+        zstd = b''.join(subprocess.check_output(['zstd'], input=frame) for frame in (plain[:100], plain[100:]))
+        for packed, error in (zstd[:-2], 'incomplete'), (lzma.compress(plain), 'with xz'), (bz2.compress(plain), 'with bzip2'):
+            path.write_bytes(packed)
+            self.assertIn(error, self.restore(path)[1].stderr)
+        path.write_bytes(zstd)
+        member, done = self.restore(path)
+        member.start()
+        self.assertTrue(member.contents() == self.written, done.stderr)
+
+
+class DisplacedDirectoryTest(TestCase):
+    def test_a_member_acknowledges_no_write_after_its_files_were_removed_or_replaced(self):
+        for name, replaced in ('m1/member', False), ('m1/member', True), ('wal', True):
+            member, = self.cluster(1).members
+            work = member.cluster.work
+            member.flags += ['--wal-dir', work / 'wal']
+            member.cluster.start()
+            member.put({'before': 'v'})
+            (work / name).rename(work / 'moved')
+            if replaced:
+                shutil.copytree(work / 'moved', work / name)
+            with self.assertRaises((OSError, http.client.HTTPException)):
+                status, body = member.post('kv/put', {'key': encode('after')})
+                if status != 200:
+                    raise http.client.HTTPException(body)
+            self.assertIn('removed or replaced', member.wait_for_entry('the member cannot continue')['error'])
+
+
+if __name__ == '__main__':
+    main()

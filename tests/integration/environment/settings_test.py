@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import READY, FastTestCase, check_output, main, wait_until  # noqa: E402
+
+IGNORED = 'ignoring a variable that does not seem to be meant for Mainstay'
+BACKED_UP = 'made and verified a backup'
+
+
+class Fixture(FastTestCase):
+    def setUp(self):
+        self.m, = self.cluster(1).members
+        self.work = self.m.cluster.work
+        self.target, self.key = self.work / 'backups', self.work / 'key'
+        self.target.mkdir()
+
+
+class VariableTest(Fixture):
+    def test_variables_of_provisioning_scripts_do_no_harm(self):
+        self.m.environment = {'ETCD_CERTS_DIR': str(self.work), 'ETCD_BACKUP_KEEP': '7', 'ETCD_BACKUP_TIMEOUT': '300',
+                              'ETCD_JOIN': 'false', 'ETCD_REPLACE': 'true', 'ETCD_BACKUP_TO': '/backup',
+                              'ETCD_MEMBER_ADDRESS': 'https://10.0.0.1:2379/'}
+        self.m.start()
+        self.assertEqual({entry['variable-name'] for entry in self.m.log_entries(IGNORED)}, set(self.m.environment))
+
+    def test_backups_work_with_the_old_and_the_new_variables(self):
+        self.key.write_text('11' * 32)
+        self.m.environment = {'MAINSTAY_BACKUP_LOG_EVERY': '1s', 'ETCD_BACKUP_LOG_EVERY': '1h', 'ETCD_BACKUP_KEEP': '7',
+                              'ETCD_BACKUP_TO': f'file://{self.target}', 'ETCD_BACKUP_KEY_FILE': str(self.key)}
+        self.m.start()
+        self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
+        self.m.wait_for_entry('this variable has a new name', lambda entry: entry['use'] == 'MAINSTAY_BACKUP_TO')
+        self.m.expect_log(BACKED_UP)
+        check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.m.environment)
+
+    def test_old_variables_never_leave_a_member_without_its_tls(self):
+        for prefix in 'ETCD', 'MAINSTAY':
+            variables = {f'{prefix}_MEMBER_ADDRESS': self.m.address, 'ETCD_CERTS_DIR': '/missing'}
+            self.m.spawn(self.m.binary, '--data-dir', self.m.dir, env=variables)
+            self.assertIn('/missing/', self.m.wait_for_fatal_error())
+
+
+class SecondaryFeatureTest(Fixture):
+    def test_a_member_serves_without_its_backup_key_and_backs_up_when_the_key_appears(self):
+        self.m.start(f'--backup-to=file://{self.target}', '--backup-key-file', self.key, '--backup-log-every=1s')
+        self.assertIn(str(self.key), self.m.wait_for_entry('failed to update the backup target')['error'])
+        self.assertEqual(list(self.target.iterdir()), [])
+        self.key.write_text('11' * 32)
+        self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
+        self.m.expect_log(BACKED_UP)
+
+    def test_a_member_serves_without_its_log_files_and_writes_them_when_it_can(self):
+        (logs := self.work / 'logs').mkdir(0o500)
+        audit = logs / 'audit'
+        self.m.start('--audit-log-file', audit, '--enable-log-rotation', f'--log-outputs=stderr,{logs}/server')
+        self.m.expect_log('failed to open the audit log')
+        self.m.put({'early': 'v'})
+        logs.chmod(0o700)
+        wait_until(lambda: audit.exists() and 'early' in audit.read_text(), self.m.log)
+        self.m.stop()
+        self.assertIn('closed etcd server', (logs / 'server').read_text())
+
+    def test_an_invalid_tracing_address_only_turns_tracing_off(self):
+        self.m.start('--enable-distributed-tracing', '--distributed-tracing-address=http://collector:4317')
+        self.m.expect_log('tracing is off')
+        for valid in '[::1]:4317', ':4317', 'dns:///otel:4317', 'unix:///run/otel':
+            self.m.kill()
+            self.m.start('--enable-distributed-tracing', f'--distributed-tracing-address={valid}')
+            self.assertNotIn('tracing is off', self.m.log())
+
+
+class DurationTest(Fixture):
+    def test_durations_in_the_configuration_file_take_units(self):
+        durations = {'emergency-compaction-retention': '5m0s', 'watch-progress-notify-interval': '5s', 'election-timeout': '2s'}
+        others = {'data-dir': self.m.dir, 'listen-peer-urls': self.m.peer_url, 'listen-client-urls': f'http://{self.m.address}',
+                  'auth-token-ttl': '10m', 'grpc-keepalive-min-time': 5}
+        (path := self.work / 'config.yaml').write_text(''.join(f'{key}: {value}\n' for key, value in (durations | others).items()))
+        self.m.start('--config-file', path)
+        settings = self.m.wait_for_entry('starting an etcd server')
+        self.assertEqual(settings, settings | durations | {'auth-token-ttl': 600})
+        self.assertRegex(self.m.log(), 'means nanoseconds.*grpc-keepalive-min-time')
+
+    def test_a_retention_that_never_compacts_causes_a_warning(self):
+        for mode, retention, warns in (('revision', '5m', True), ('periodic', '10000', True), ('periodic', '-1h', True),
+                                       ('revision', '10000', False), ('periodic', '72', False)):
+            self.m.launch(f'--auto-compaction-mode={mode}', f'--auto-compaction-retention={retention}')
+            self.assertEqual('is probably a mistake' in self.m.expect_log(READY), warns, (mode, retention))
+            self.m.kill()
+
+
+class LogFieldTest(FastTestCase):
+    def test_the_error_of_a_cluster_id_mismatch_is_that_of_etcd(self):
+        for member in self.cluster(2).members:
+            member.launch('--initial-cluster-token', member.name)
+        entry = member.wait_for_entry('request sent was ignored by remote peer due to cluster ID mismatch')
+        self.assertEqual(entry['error'], 'cluster ID mismatch')
+        self.assertIn('advice', entry)
+
+    def test_streams_and_compactions_are_logged_with_the_fields_of_etcd(self):
+        member, other = self.cluster(2).start()
+        self.assertEqual(member.wait_for_entry('added remote peer')['remote-peer-urls'], [other.peer_url])
+        for side in 'reader', 'writer':
+            member.expect_log(f'"stream-{side}-type":"stream Message"')
+        member.put({'k': 'v'})
+        member.call('kv/compaction', {'revision': 2})
+        self.assertIn('took', member.wait_for_entry('finished scheduled compaction'))
+
+
+if __name__ == '__main__':
+    main()

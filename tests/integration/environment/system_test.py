@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Runs members on the unusual systems that odd_system.cc imitates.
+
+Usage: system_test.py BIN_DIR ODD_SYSTEM_LIBRARY [TEST...]
+"""
+import errno
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import socketserver
+import struct
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
+from harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until  # noqa: E402
+
+PTR, SRV = 12, 33
+
+
+def odd(**settings):
+    """Returns the environment variables that load the library with these settings."""
+    return {'LD_PRELOAD': LIBRARY} | {f'ODD_{name.upper()}': str(value) for name, value in settings.items()}
+
+
+def peer_port(member):
+    return int(member.peer_url.rpartition(':')[2])
+
+
+def dns_name(name):
+    return b''.join(bytes([len(label)]) + label.encode() for label in name.split('.')) + b'\0'
+
+
+def use_peer_tls(cluster, *extensions):
+    """Gives all members one self-signed ECDSA certificate with these extensions."""
+    cert, key = cluster.work / 'peer.crt', cluster.work / 'peer.key'
+    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', key,
+                    '-out', cert, '-subj', '/CN=peer', *(f'-addext={each}' for each in extensions)], check=True, capture_output=True)
+    for member in cluster.members:
+        member.peer_url = member.peer_url.replace('http:', 'https:')
+        member.flags += ['--peer-cert-file', cert, '--peer-key-file', key, '--peer-trusted-ca-file', cert]
+
+
+class NetworkTest(FastTestCase):
+    def name_members(self, cluster, host='two.test', hosts='', records=()):
+        """Makes the members advertise `host`. `records` has the name, type and data of each DNS record."""
+        def respond(request, client, _):
+            query, connection = request
+            end = query.index(0, 12) + 1
+            found = [struct.pack('>3HIH', 0xc00c, kind, 1, 1, len(data)) + data for name, kind, data in records
+                     if (dns_name(name), kind) == (query[12:end].lower(), query[end + 1])]
+            head = query[:2] + struct.pack('>5H', 0x8580 if found else 0x8583, 1, len(found), 0, 0)
+            connection.sendto(head + query[12:end + 4] + b''.join(found), client)
+        server = self.enterContext(socketserver.UDPServer(('127.0.0.1', 0), respond))
+        threading.Thread(target=server.serve_forever, args=[0.02]).start()
+        self.addCleanup(server.shutdown)
+        (cluster.work / 'hosts').write_text(hosts)
+        (cluster.work / 'resolv.conf').write_text('nameserver 127.0.0.1\nsearch cluster.test\n')
+        for member in cluster.members:
+            member.environment = odd(etc=cluster.work, dns_port=server.server_address[1])
+            member.flags += ['--listen-peer-urls', member.peer_url]
+            member.peer_url = member.peer_url.replace('127.0.0.1', host)
+
+    def test_a_peer_is_accepted_if_any_of_its_reverse_names_matches(self):
+        names = 'm.clients.example', 'm.peers.example', 'm.metrics.example'
+        for source in ({'records': [('1.0.0.127.in-addr.arpa', PTR, dns_name(name)) for name in names]},
+                       {'hosts': f'127.0.0.1 localhost\n127.0.0.1 {" ".join(names)}'}):
+            cluster = self.cluster(1)
+            use_peer_tls(cluster, 'subjectAltName=DNS:*.peers.example')
+            self.name_members(cluster, **source)
+            member, = cluster.start()
+            ask = ['curl', '-ksf', '--cert', 'peer.crt', '--key', 'peer.key', f'https://127.0.0.1:{peer_port(member)}/version']
+            self.assertEqual(subprocess.run(ask, cwd=cluster.work, capture_output=True).returncode, 0, member.log_tail())
+            subprocess.run([*ask, '--interface', '127.0.0.9'], cwd=cluster.work, capture_output=True)
+            member.expect_log('does not match any of DNSNames')
+
+    def test_a_member_joins_although_the_first_address_of_each_name_is_silent(self):
+        cluster = self.cluster(2)
+        self.name_members(cluster)
+        for member in cluster.members:
+            # The kernel drops further connection requests while the accept queue is full.
+            address = '127.0.0.2', peer_port(member)
+            cluster.close_later(socket.create_server(address, backlog=0))
+            cluster.close_later(socket.create_connection(address))
+        first, second = cluster.members
+        first.start(f'--initial-cluster=m1={first.peer_url}')
+        written = first.put({'k': 'v'})
+        first.call('cluster/member/add', {'peerURLs': [second.peer_url]})
+        second.start('--initial-cluster-state=existing')
+        self.assertEqual(second.contents(), written)
+
+    def test_a_name_in_the_initial_cluster_matches_any_of_its_addresses(self):
+        for host in 'two.test', 'localhost', 'listed.test.':
+            member, = self.cluster(1).members
+            self.name_members(member.cluster, host, hosts='127.0.0.5 listed.test\n127.0.0.1 Listed.test')
+            flag = '--initial-advertise-peer-urls'
+            self.assertIn('resolved urls', member.startup_error(flag, f'http://127.0.0.3:{peer_port(member)}'))
+            member.start(flag, f'http://127.0.0.1:{peer_port(member)}')
+
+    def test_srv_discovery_uses_the_search_domains_and_all_addresses(self):
+        member, = self.cluster(1).members
+        record = '_etcd-server._tcp.etcd.cluster.test', SRV, struct.pack('>3H', 0, 0, peer_port(member)) + dns_name('two.test')
+        self.name_members(member.cluster, '127.0.0.1', records=[record])
+        without_initial_cluster = member.identity_flags()[:-2]
+        member.identity_flags = lambda: without_initial_cluster
+        member.start('--discovery-srv=etcd')
+
+    def test_the_gate_makes_a_member_dial_from_its_advertised_address(self):
+        member, other = self.cluster(2).members
+        listener = self.enterContext(socket.create_server(('127.0.0.1', peer_port(other))))
+        listener.settimeout(TIMEOUT_S)
+        own_url, member.peer_url = member.peer_url, f'http://192.0.2.7:{peer_port(member)}'
+        member.environment = odd()
+        member.launch('--feature-gates=SetMemberLocalAddr=true', '--listen-peer-urls', own_url)
+
+        def opens_a_stream():
+            connection, (source, _) = listener.accept()
+            with connection:
+                self.assertEqual(source, '127.0.0.7')
+                return b'/raft/stream' in connection.recv(4096)
+        wait_until(opens_a_stream, member.log)
+
+    def test_an_ecdsa_certificate_without_the_usage_for_signing_works_under_tls_1_2(self):
+        cluster = self.cluster(2, '--tls-max-version=TLS1.2')
+        use_peer_tls(cluster, 'subjectAltName=IP:127.0.0.1', 'keyUsage=critical,keyAgreement,keyCertSign')
+        leader, follower = cluster.start()
+        self.assertEqual(leader.put({'k': 'v'}), follower.contents())
+
+
+class FileSystemTest(FastTestCase):
+    def test_a_member_needs_none_of_the_optional_system_calls(self):
+        for error in errno.ENOSYS, errno.EPERM, errno.EOPNOTSUPP:
+            member, = self.cluster(1).members
+            member.environment = odd(errno=error)
+            member.start('--unsafe-no-fsync=false', '--memory-mlock')
+            written = member.put({os.urandom(200000).hex(): os.urandom(300000).hex() for _ in range(8)})
+            self.assertEqual(member.stop(), -signal.SIGTERM)
+            (target := member.cluster.work / 'backups').mkdir()
+            member.start(f'--backup-to=file://{target}', '--backup-log-every=1s')
+            self.assertTrue(member.contents() == written)
+            member.expect_log('made and verified a backup')
+
+    def test_a_restore_works_where_a_directory_with_open_files_cannot_be_renamed(self):
+        source = self.member()
+        written = source.put({'k': 'v'})
+        source.stop()
+        member, = self.cluster(1).members
+        member.environment = odd(smb=1)
+        check_output('mainstayutl', 'snapshot', 'restore', source.dir, *member.identity_flags(), env=os.environ | member.environment)
+        member.start()
+        self.assertEqual(member.contents(), written)
+
+    def test_a_takeover_works_where_a_directory_with_open_files_cannot_be_renamed(self):
+        member, = self.cluster(1).members
+        work = member.cluster.work
+        shutil.unpack_archive(pathlib.Path(__file__).parents[1] / 'disk/etcd-3.7.tar.gz', work)
+        for path in work.rglob('*'):
+            shutil.chown(path, os.geteuid())
+        member.environment = odd(smb=1)
+        member.start()
+        self.assertIn('took over the data directory', member.log())
+
+    def test_slow_syncs_of_the_store_show_in_the_backend_commit_histogram(self):
+        member, = self.cluster(1).members
+        member.environment = odd(slow_sync='/member/store/')
+        member.start()
+        member.put({str(i): 'v' for i in range(20)})
+        buckets = dict(re.findall(r'etcd_disk_backend_commit_duration_seconds_bucket{le="(.*)"} (\d+)', member.metrics()))
+        self.assertEqual(buckets['0.256'], '0')
+        self.assertNotEqual(buckets['+Inf'], '0')
+
+
+class SignalTest(FastTestCase):
+    def test_process_1_handles_stop_signals_before_it_is_ready(self):
+        member = self.cluster(3).members[0]
+        member.environment = odd(pid_1=1)
+        member.launch()
+        member.expect_log('starting an etcd server')
+        self.assertEqual(member.stop(), 128 + signal.SIGTERM)
+
+    def test_signals_that_etcd_ignores_do_not_end_a_member(self):
+        member = self.member()
+        for number in signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM:
+            member.process.send_signal(number)
+        self.assertEqual(member.stop(), -signal.SIGTERM)
+
+
+if __name__ == '__main__':
+    LIBRARY = os.path.abspath(sys.argv.pop(2))
+    main()
