@@ -12,6 +12,7 @@ namespace mainstay::server {
 namespace {
 
 constexpr uint64_t kSplitMarkBytesMax = 128 << 10;
+constexpr char kOverrideLine[] = "--force-new-cluster-despite-quorum\n";
 constexpr char kAbandonedPrefix[] = "/abandoned-";
 
 // Returns the content of the file at `path`, or nullopt if there is no such file.
@@ -57,10 +58,9 @@ Status MoveEntries(FileSystem& files,
   return files.SyncDir(dir);
 }
 
-std::string ForceFlagText(const Options& flags) {
-  return fmt::format("--force-new-cluster --data-dir {} --advertise-client-urls {}\n{}",
-                     flags.data_dir, Join(flags.advertise_client_urls, ","),
-                     flags.force_despite_quorum ? "--force-new-cluster-despite-quorum\n" : "");
+std::string ForceFlagLine(const Options& flags) {
+  return fmt::format("--force-new-cluster --data-dir {} --advertise-client-urls {}\n",
+                     flags.data_dir, Join(flags.advertise_client_urls, ","));
 }
 
 }  // namespace
@@ -120,15 +120,27 @@ Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
 
 Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const Options& flags) {
   return flags.force_new_cluster
-             ? WriteFileAtomically(files, member_dir + kForceUsedFile, ForceFlagText(flags))
+             ? WriteFileAtomically(
+                   files, member_dir + kForceUsedFile,
+                   ForceFlagLine(flags) + (flags.force_despite_quorum ? kOverrideLine : ""))
              : RemoveMarkFile(files, member_dir, kForceUsedFile);
 }
 
-StatusOr<bool> IsForceLeftOver(FileSystem& files,
-                               const std::string& member_dir,
-                               const Options& flags) {
+Status RecordRefusedForce(FileSystem& files, const std::string& member_dir) {
+  MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, member_dir + kForceUsedFile));
+  return exists ? absl::OkStatus()
+                : WriteFileAtomically(files, member_dir + kForceUsedFile, "refused\n");
+}
+
+StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,
+                                        const std::string& member_dir,
+                                        const Options& flags) {
   MS_ASSIGN_OR_RETURN(const auto text, ReadMarkFile(files, member_dir + kForceUsedFile));
-  return text && text->starts_with(ForceFlagText(flags));
+  if (!text) {
+    return EarlierForce();
+  }
+  return EarlierForce{true, text->starts_with(ForceFlagLine(flags)),
+                      text->ends_with(kOverrideLine)};
 }
 
 }  // namespace mainstay::server

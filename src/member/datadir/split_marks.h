@@ -41,10 +41,20 @@ Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix);
 
 // Records whether this start had --force-new-cluster.
 Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const Options& flags);
-// Returns true if the previous start had --force-new-cluster too. The flag counts as new if the
-// directory has since been copied to another place, or if the override has been added.
-StatusOr<bool> IsForceLeftOver(FileSystem& files,
-                               const std::string& member_dir,
-                               const Options& flags);
+// Records that --force-new-cluster was refused, unless an earlier use of the flag is on record.
+Status RecordRefusedForce(FileSystem& files, const std::string& member_dir);
+
+// What the starts since the last one without --force-new-cluster have done with that flag.
+struct EarlierForce {
+  bool given = false;
+  // True if the member has run with the flag at the same place as now. Otherwise the flag was
+  // refused, or the directory may be a copy.
+  bool used_here = false;
+  bool with_override = false;
+};
+// Returns what the two functions above have recorded.
+StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,
+                                        const std::string& member_dir,
+                                        const Options& flags);
 
 }  // namespace mainstay::server

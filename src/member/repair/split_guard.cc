@@ -15,6 +15,7 @@ constexpr std::chrono::milliseconds kFoundingPoll{20};
 // A server is surveyed for this long after its last contact. A refused peer dials again after at
 // most four seconds.
 constexpr std::chrono::seconds kLeadLifetime{6};
+constexpr ptrdiff_t kUrlsOfCallerMax = 3;
 constexpr std::chrono::seconds kFoundingWarningInterval{10};
 
 }  // namespace
@@ -29,7 +30,8 @@ void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cl
     MutexLock lock(mu_);
     called_until_ = p_.env.clock.Now() + kLeadLifetime;
   }
-  Notice(Contact::kCalled, urls);
+  Notice(Contact::kCalled,
+         {urls.begin(), urls.begin() + std::min(std::ssize(urls), kUrlsOfCallerMax)});
 }
 
 void SplitGuard::NoticeRefusal(MemberId peer, Contact contact) {
@@ -82,7 +84,11 @@ OwnSide SplitGuard::DescribeSelf() const {
   const Leadership& leadership = p_.shared.leadership;
   const bool is_current = leadership.leads() && p_.shared.repair.store_ok() &&
                           Term(p_.shared.applied_term.load()) == leadership.term();
-  OwnSide own{Position::kMember, {.id = p_.self}, *p_.cluster.view(), p_.history.history()};
+  OwnSide own{Position::kMember,
+              {.id = p_.self},
+              *p_.cluster.view(),
+              p_.history.history(),
+              HasClusterToken(p_.options)};
   if (const membership::Member* const listed = own.cluster.Find(p_.self)) {
     own.self = *listed;
   }

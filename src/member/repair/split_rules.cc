@@ -22,6 +22,13 @@ bool Succeeds(const History& later, const History& earlier) {
   return (earlier.id != 0 && later.parent == earlier.id) || later.began_ms > earlier.began_ms;
 }
 
+// Returns true if `recovery` wins over `other`. A recovery is deliberate, whereas members can start
+// empty by accident, so it wins over a bootstrap even if that came later.
+bool Prevails(const History& recovery, const History& other) {
+  return IsRecovery(recovery) && recovery.id != 0 &&
+         (other.start == HistoryStart::kBootstrapped || Succeeds(recovery, other));
+}
+
 // Returns how many of the rival's members are or were peers of this member.
 int64_t CommonPeers(const OwnSide& own, const Rival& rival) {
   return std::ranges::count_if(rival.members, [&](const membership::Member& member) {
@@ -30,44 +37,54 @@ int64_t CommonPeers(const OwnSide& own, const Rival& rival) {
   });
 }
 
-// Returns true if the rival is this member's own cluster although its cluster ID differs. A restore
-// can change that ID while the flags stay as they were. In any other case the operator has changed
-// the flags, in order to create another cluster.
-bool IsOwnClusterRestored(const OwnSide& own, const Rival& rival, const membership::Member& place) {
-  return rival.has_quorum && IsRecovery(rival.history) && place.name == own.self.name;
+// Returns true if the rival is the cluster from which this member, which started empty, has come.
+// The flags need not yield that cluster's ID anymore: a restore can change the ID, and `kubeadm
+// upgrade` reduces --initial-cluster to the member itself.
+bool IsOwnCluster(const OwnSide& own, const Rival& rival, const membership::Member* place) {
+  return rival.cluster_id == own.cluster.cluster_id ||
+         (place != nullptr && place->name == own.self.name &&
+          (IsRecovery(rival.history) || (!own.has_token && !place->client_urls.empty())));
 }
 
-Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Member& place) {
-  const bool served = !place.client_urls.empty();
-  if (!served && own.position == Position::kEmpty) {
-    // An initial member has a name from the beginning, and an added member has none.
-    return place.id != own.self.id && !place.IsStarted() ? Ruling::kRefuseAsNew : Ruling::kContinue;
+Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Member* place) {
+  const bool has_partners = own.position == Position::kEmpty;
+  // An initial member has a name from the beginning, and an added member has none.
+  if (has_partners && place != nullptr && place->id != own.self.id && !place->IsStarted()) {
+    return Ruling::kRefuseAsNew;
   }
-  if (rival.cluster_id != own.cluster.cluster_id) {
-    return IsOwnClusterRestored(own, rival, place) ? Ruling::kRejoin : Ruling::kContinue;
+  if (!IsOwnCluster(own, rival, place)) {
+    return Ruling::kContinue;
+  }
+  if (place == nullptr) {
+    return has_partners && rival.has_quorum ? Ruling::kRefuseAsNew : Ruling::kContinue;
+  }
+  if (!place->client_urls.empty()) {
+    return rival.has_quorum ? Ruling::kRejoin : Ruling::kAwaitQuorum;
+  }
+  if (has_partners) {
+    return IsRecovery(rival.history) ? Ruling::kRefuseAsNew : Ruling::kContinue;
   }
   // A member that has never served has forgotten nothing, so it may help to form the quorum.
-  return rival.has_quorum || !served ? Ruling::kRejoin : Ruling::kAwaitQuorum;
+  return Ruling::kRejoin;
 }
 
 Ruling RuleOnAlone(const OwnSide& own, const Rival& rival) {
-  if (IsRecovery(rival.history) && Succeeds(rival.history, own.history)) {
+  if (Prevails(rival.history, own.history)) {
     return Ruling::kStopAsFormer;
   }
-  if (CommonPeers(own, rival) > 0) {
-    return Ruling::kContinue;  // The rival may consist of members that missed their own removal.
+  // A rival with common peers may consist of members that missed their own removal.
+  if (Prevails(own.history, rival.history) || CommonPeers(own, rival) > 0) {
+    return Ruling::kContinue;
   }
   const bool is_older_copy = own.history.id != 0 && own.history.id == rival.history.id;
-  return is_older_copy || own.history.start == HistoryStart::kBootstrapped ||
-                 Succeeds(rival.history, own.history)
+  return is_older_copy || !IsRecovery(own.history) || Succeeds(rival.history, own.history)
              ? Ruling::kStopAsStray
              : Ruling::kContinue;
 }
 
 Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
   if (rival.contact == Contact::kRejected) {
-    return IsRecovery(rival.history) && Succeeds(rival.history, own.history) ? Ruling::kStopAsFormer
-                                                                             : Ruling::kContinue;
+    return Prevails(rival.history, own.history) ? Ruling::kStopAsFormer : Ruling::kContinue;
   }
   // Without a history ID, --force-new-cluster shows only in the member list, in which the forced
   // member is the last of the former peers. With two voters, an ordinary removal looks the same.
@@ -76,7 +93,7 @@ Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
   return was_forced ? Ruling::kStopAsFormer : Ruling::kContinue;
 }
 
-// Such a rival is a stranger, unless it is a restore of this member's own cluster.
+// Such a rival is a stranger, with the two exceptions of invariant I2.
 Ruling RuleOnOtherClusterId(const OwnSide& own,
                             const Rival& rival,
                             const membership::Member* place) {
@@ -86,10 +103,9 @@ Ruling RuleOnOtherClusterId(const OwnSide& own,
   }
   const bool founded_since = own.position == Position::kAlone &&
                              own.history.start == HistoryStart::kBootstrapped &&
-                             rival.history.began_ms != 0 && Succeeds(own.history, rival.history);
-  return founded_since && place != nullptr && IsOwnClusterRestored(own, rival, *place)
-             ? Ruling::kStopAsStray
-             : Ruling::kContinue;
+                             Succeeds(own.history, rival.history);
+  return founded_since && IsOwnCluster(own, rival, place) ? Ruling::kStopAsStray
+                                                          : Ruling::kContinue;
 }
 
 }  // namespace
@@ -106,7 +122,11 @@ const membership::Member* PlaceOf(const membership::Member& self,
 Ruling RuleOn(const OwnSide& own, const Rival& rival) {
   const membership::Member* const place = PlaceOf(own.self, rival.members);
   if (own.position == Position::kEmpty || own.position == Position::kEmptyFounder) {
-    return place != nullptr ? RuleOnEmpty(own, rival, *place) : Ruling::kContinue;
+    return RuleOnEmpty(own, rival, place);
+  }
+  // A supervisor repeats a refused start, which must not succeed when one other member restarts.
+  if (own.position == Position::kForcingAgain && rival.cluster_id == own.cluster.cluster_id) {
+    return Ruling::kRefuseForce;
   }
   if (!rival.has_quorum) {
     return Ruling::kContinue;
@@ -127,40 +147,47 @@ std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival)
   const std::string histories =
       fmt::format("This member has {}. The cluster at {} has {}", DescribeHistory(own.history),
                   rival.url, DescribeHistory(rival.history));
+  const membership::Member* const place = PlaceOf(own.self, rival.members);
+  const char* const join_flags =
+      place != nullptr
+          ? "--initial-cluster-state existing and the current members in --initial-cluster"
+          : "--join";
   switch (ruling) {
     case Ruling::kContinue:
       break;
     case Ruling::kRefuseForce:
       return fmt::format(
-          "--force-new-cluster is refused, because the other members have a quorum, as {} shows. "
-          "Remove the flag. To replace their data with this member's, stop them first, or add "
+          "--force-new-cluster is refused, because {}, as {} shows. Remove the flag. To replace "
+          "their data with this member's, stop all of them first, or add "
           "--force-new-cluster-despite-quorum",
+          rival.has_quorum ? "the other members have a quorum"
+                           : "the flag is not new and other members are running",
           rival.url);
     case Ruling::kRefuseAsNew:
       return fmt::format(
-          "this member was added to the running cluster {:x} at {}, but its flags would create a "
-          "new cluster; start it with --initial-cluster-state existing",
-          rival.cluster_id.value(), rival.url);
+          "this member was {} the running cluster {:x} at {}, but its flags would create a new "
+          "cluster; start it with {}",
+          place == nullptr     ? "removed from"
+          : place->IsStarted() ? "left out of the restore of"
+                               : "added to",
+          rival.cluster_id.value(), rival.url, join_flags);
     case Ruling::kAwaitQuorum:
-      return fmt::format("member {:x} has already been bootstrapped",
-                         PlaceOf(own.self, rival.members)->id.value());
+      return fmt::format("member {:x} has already been bootstrapped", place->id.value());
     case Ruling::kRejoin:
       return fmt::format("this member has no data, but belongs to the cluster at {}", rival.url);
     case Ruling::kStopAsStray:
       return fmt::format(
           "this member has run as a cluster of its own on an emptied or outdated data directory, "
           "while its peers have a quorum without it. {}. To return to them, move the data "
-          "directory away, start this member with the same flags, and restart its clients. The "
-          "writes that only this member has accepted stay in the moved directory",
+          "directory away, and any --wal-dir too. Then start this member with the same flags, and "
+          "restart its clients. The writes that only this member has accepted stay in the moved "
+          "directory",
           histories);
     case Ruling::kStopAsFormer:
       return fmt::format(
-          "the cluster was restored or forced without this member. {}. To return to it, move the "
-          "data directory away, and start this member with {}",
-          histories,
-          PlaceOf(own.self, rival.members) != nullptr
-              ? "--initial-cluster-state existing and the current members in --initial-cluster"
-              : "--join");
+          "the cluster was restored or forced without this member. {}. To return to it, first give "
+          "this member {}. Then move the data directory away, and any --wal-dir too",
+          histories, join_flags);
   }
   return "";
 }

@@ -4,9 +4,9 @@
 // Role        start_check.h applies the rules before a member starts, and SplitGuard applies them
 //             while it runs. Both get their facts from a Survey.
 // Invariants  I1 A member that holds data stops only for a rival that has a quorum.
-//             I2 A rival with another cluster ID counts only if it is a recovery of this member's
-//                own cluster.
-//             I3 A member that has peers stops only for a rival at the address of one of them.
+//             I2 A rival with another cluster ID counts only if it was restored from this member's
+//                history, or if it lists this member, which has since started empty.
+//             I3 A member with other voters stops only for a rival at the address of a peer.
 //             I4 No rule discards data.
 // Threads     All functions are pure and thread-safe.
 // Sources     docs/concepts/one-cluster.md has the same rules as a table. See also decision D135.
@@ -30,6 +30,8 @@ enum class Position : uint8_t {
   kAlone,    // The member is the only voter of its cluster, and is not an empty founder.
   kMember,   // The member has other voters beside it, or does not know its cluster well enough yet.
   kForcing,  // The member is about to carry out --force-new-cluster.
+  // Like kForcing, but an earlier start has already had the flag, so it may be a forgotten one.
+  kForcingAgain,
 };
 
 // What the rules need to know about this member.
@@ -38,6 +40,8 @@ struct OwnSide {
   membership::Member self;  // Only the ID, the name and the peer URLs are used.
   membership::View cluster;
   History history{};
+  // True if --initial-cluster-token is set. Another cluster ID may then be what the operator wants.
+  bool has_token = false;
 };
 
 // How a rival came to this member's attention.
@@ -63,7 +67,7 @@ struct Rival {
 enum class Ruling : uint8_t {
   kContinue,
   kRefuseForce,   // The member does not start, because the cluster needs no recovery.
-  kRefuseAsNew,   // The member does not start, because it was added to the rival and must join it.
+  kRefuseAsNew,   // The member does not start, because its flags must make it join the rival.
   kAwaitQuorum,   // The member has lost its data, and serves nobody until the rival has a quorum.
   kRejoin,        // The member takes its place in the rival, and fetches the data from there.
   kStopAsStray,   // The member stops, because it runs alone on an empty or outdated directory.

@@ -25,7 +25,16 @@ Survey::Decision AskListedPeers(const Environment& env,
       urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
     }
   }
-  Survey survey(env.get_from_peer, own.self);
+  const auto get = [&env](const std::string& url, const char* path) {
+    StatusOr<PeerDocument> response = env.get_from_peer(url, path);
+    if (!response.ok()) {
+      MS_LOG(kInfo, "a peer does not respond")
+          .Str("address", url)
+          .Error(Message(response.status()));
+    }
+    return response;
+  };
+  Survey survey(get, own.self);
   for (const std::string& url : urls) {
     survey.Ask(url, Contact::kListed);
   }
@@ -71,7 +80,8 @@ Status CheckEmptyStart(Options& options,
                        const Environment& env,
                        const DataDir& dir,
                        const std::optional<SplitMark>& mark) {
-  MS_ASSIGN_OR_RETURN(const OwnSide own, SideOfFlags(options));
+  MS_ASSIGN_OR_RETURN(OwnSide own, SideOfFlags(options));
+  own.has_token = !mark && HasClusterToken(options);
   const auto [ruling, rival] =
       AskListedPeers(env, own, mark ? mark->rejoin_urls : std::vector<std::string>());
   if (ruling == Ruling::kContinue) {
@@ -93,28 +103,39 @@ Status CheckEmptyStart(Options& options,
   return mark ? PutMemberAside(env.files, dir, env.random.Next64()) : absl::OkStatus();
 }
 
-Status IgnoreLeftoverForce(Options& options, FileSystem& files, const DataDir& dir) {
+// Clears the flags in `options` that are left over from an earlier recovery. Returns the position in
+// which a remaining --force-new-cluster is judged.
+StatusOr<Position> IgnoreLeftoverForce(Options& options, FileSystem& files, const DataDir& dir) {
   if (!options.force_new_cluster) {
-    return absl::OkStatus();
+    return Position::kForcing;
   }
-  MS_ASSIGN_OR_RETURN(const bool is_leftover, IsForceLeftOver(files, dir.member, options));
-  if (is_leftover) {
+  MS_ASSIGN_OR_RETURN(const EarlierForce earlier, ReadEarlierForce(files, dir.member, options));
+  const std::string advice =
+      fmt::format("remove the flag; to force the cluster again, delete {} and restart",
+                  dir.member + kForceUsedFile);
+  if (earlier.with_override && std::exchange(options.force_despite_quorum, false)) {
+    MS_LOG(kWarn, "ignoring a leftover --force-new-cluster-despite-quorum").Str("advice", advice);
+  }
+  if (earlier.used_here && !options.force_despite_quorum) {
     MS_LOG(kWarn, "ignoring --force-new-cluster, because the previous start had the flag too")
-        .Str("advice",
-             fmt::format("remove the flag; to force the cluster again, delete {} and restart",
-                         dir.member + kForceUsedFile));
+        .Str("advice", advice);
     options.force_new_cluster = false;
   }
-  return absl::OkStatus();
+  return earlier.given ? Position::kForcingAgain : Position::kForcing;
 }
 
-Status CheckMayForce(const Environment& env, MemberId self, const membership::View& cluster) {
-  const membership::Member* const listed = cluster.Find(self);
-  const OwnSide own{Position::kForcing,
-                    listed != nullptr ? *listed : membership::Member{.id = self}, cluster};
-  const auto [ruling, rival] = AskListedPeers(env, own);
-  return ruling == Ruling::kContinue ? absl::OkStatus()
-                                     : FailedPrecondition(ExplainRuling(ruling, own, rival));
+Status CheckMayForce(const Environment& env, const DataDir& dir, OwnSide own) {
+  if (const membership::Member* const listed = own.cluster.Find(own.self.id)) {
+    own.self = *listed;
+  }
+  // Ask twice, because a slow peer that is taken for dead would be forced out.
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    if (const auto [ruling, rival] = AskListedPeers(env, own); ruling != Ruling::kContinue) {
+      MS_RETURN_IF_ERROR(RecordRefusedForce(env.files, dir.member));
+      return FailedPrecondition(ExplainRuling(ruling, own, rival));
+    }
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -127,14 +148,15 @@ StatusOr<BootResult> BootWithoutSplit(Options& options,
   MS_ASSIGN_OR_RETURN(const std::optional<SplitMark> mark, ReadSplitMark(env.files, dir.member));
   const bool is_empty = dir.is_new || (mark && !mark->rejoin_urls.empty());
   options.force_new_cluster = options.force_new_cluster && !is_empty;
-  MS_RETURN_IF_ERROR(IgnoreLeftoverForce(options, env.files, dir));
+  MS_ASSIGN_OR_RETURN(const Position forcing, IgnoreLeftoverForce(options, env.files, dir));
   if (is_empty && !options.join) {
     MS_RETURN_IF_ERROR(CheckEmptyStart(options, env, dir, mark));
   } else if (mark && !dir.is_new && !options.force_new_cluster) {
     return StoppedBySplit(dir.member, *mark);
   }
   const auto may_force = [&](MemberId self, const membership::View& cluster) {
-    return options.force_despite_quorum ? absl::OkStatus() : CheckMayForce(env, self, cluster);
+    return options.force_despite_quorum ? absl::OkStatus()
+                                        : CheckMayForce(env, dir, {forcing, {.id = self}, cluster});
   };
   MS_ASSIGN_OR_RETURN(BootResult boot, Boot(options, env, open_log, may_force));
   MS_RETURN_IF_ERROR(RemoveSplitMark(env.files, dir.member));

@@ -20,6 +20,11 @@ namespace mainstay::server {
 
 inline constexpr size_t kSurveyUrlsMax = 32;
 
+// Returns the value for OwnSide::has_token.
+inline bool HasClusterToken(const Options& options) {
+  return options.initial_cluster_token != Options().initial_cluster_token;
+}
+
 class Survey {
  public:
   // `self` has the ID and the peer URLs of this member.

@@ -98,6 +98,41 @@ class SplitTest(SplitTestCase):
             self.assertEqual(member.contents(), written)
             member.expect_log('the Raft log is complete again')
 
+    def test_a_member_returns_although_an_upgrade_has_left_only_itself_in_its_flags(self):
+        _, m2, _, written = self.grown()
+        lose_disk(m2)
+        m2.launch(*initial_cluster(m2), '--initial-cluster-state=new')
+        self.assert_rejoins(m2, written)
+
+    def test_a_new_token_creates_a_new_cluster_that_the_old_one_does_not_disturb(self):
+        founder, m2, _, written = self.grown()
+        lose_disk(founder)
+        founder.start('--initial-cluster-token=new')
+        m2.expect_log('cluster ID mismatch')
+        self.assertEqual((founder.contents(), m2.contents()), ({}, written))
+
+    def test_emptied_members_do_not_create_a_cluster_beside_a_forced_or_restored_one(self):
+        m1, m2, m3 = self.cluster(3).start()
+        for member in m2, m3:
+            lose_disk(member)
+        m1.stop()
+        m1.start(FORCE)
+        self.assertRegex(m2.startup_error(), 'was removed from the running cluster.*--join')
+        m1.stop()
+        check_output('mainstayutl', 'snapshot', 'restore', m1.dir.rename(m1.cluster.work / 'source'), *m1.identity_flags())
+        m1.launch()
+        m1.expect_log('serving peer traffic')
+        self.assertIn('was left out of the restore', m2.startup_error())
+        m2.start('--initial-cluster-state=existing')
+
+    def test_leftover_flags_do_not_take_effect_when_the_client_url_changes(self):
+        flags = FORCE, '--force-new-cluster-despite-quorum'
+        m1, *others = self.cluster(3).members
+        m1.start(*initial_cluster(m1), *flags)
+        grow(m1, *others)
+        m1.kill()
+        self.assertIn('is refused', m1.startup_error(*flags, '--advertise-client-urls=http://localhost:1'))
+
     def test_an_initial_member_returns_from_a_lost_disk_only_while_the_others_have_a_quorum(self):
         m1, m2, m3 = self.cluster(3).start()
         written = m1.put({'old': 'v'})
@@ -135,10 +170,12 @@ class SplitTest(SplitTestCase):
         self.assertIn('this member has lost its data', founder.startup_error())
 
     def test_force_new_cluster_is_refused_while_the_others_have_a_quorum(self):
-        m1, m2, _ = self.cluster(3).start()
+        m1, m2, m3 = self.cluster(3).start()
         written = m2.put({'old': 'v'})
         m1.kill()
         self.assertIn('the other members have a quorum', m1.startup_error(FORCE))
+        m3.kill()
+        self.assertIn('the flag is not new', m1.startup_error(FORCE))
         m1.start()
         self.assertEqual(m1.contents(), written)
 
