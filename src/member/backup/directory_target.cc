@@ -77,8 +77,8 @@ Status WritePart(const std::string& root,
     // Start writeback after each small chunk. A large backlog of dirty pages would slow down the
     // WAL's fsync if the backup target is on the same disk.
     if (n < 0 ||
-        ::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0 &&
-            !IsUnsupportedCall(errno)) {
+        (::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) != 0 &&
+         !IsUnsupportedCall(errno))) {
       return ErrnoStatus("write " + part, errno);
     }
     at += static_cast<size_t>(n);
