@@ -240,6 +240,20 @@ TEST_F(OverloadTest, SmallWritesThatReadMuchDoNotDelayOtherConnections) {
   EXPECT_FALSE(At(leader_).server().View().Get("cheap", 3)->empty());
 }
 
+TEST_F(OverloadTest, AWaitingWriteFailsOnceTheEstimateOfItsWorkIsOutdated) {
+  Start();
+  std::vector<server::Proposal> writes;
+  for (int i = 0; i < 20; ++i) {
+    writes.push_back({.request = Buffer::Copy(PutBytes("costly", std::string(1000, 'v'))),
+                      .work_bytes = 100 << 20,
+                      .growth_bytes_max = 5000});
+  }
+  At(leader_).server().Propose(writes);
+  Pass(seconds(3));
+  EXPECT_THAT(At(leader_).server().View().revision(),
+              ::testing::AllOf(::testing::Gt(2), ::testing::Lt(10)));
+}
+
 TEST_F(OverloadTest, FlagOrSmallQuotaTurnsEmergencyCompactionOff) {
   for (const bool by_flag : {true, false}) {
     ClusterOptions options = SmallStore();

@@ -121,13 +121,14 @@ server::Responder RespondTo(const CallPtr& call, Then then) {
 }
 
 // Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
-// invokes `then(call, reply)`. An error ends the call instead. See Proposal for `work_bytes`.
+// invokes `then(call, reply)`. An error ends the call instead. See Proposal for the last two parameters.
 template <class Then>
 void ProposeFor(const CallPtr& call,
                 server::RequestKind kind,
                 Buffer request,
                 Then then,
-                int64_t work_bytes = 0) {
+                int64_t work_bytes = 0,
+                int64_t growth_bytes_max = 0) {
   ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     return FinishError(call, who.error());
@@ -137,6 +138,7 @@ void ProposeFor(const CallPtr& call,
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
   proposal.work_bytes = work_bytes;
+  proposal.growth_bytes_max = growth_bytes_max;
   call->trace().waits_for = CallPhase::kLogSync;
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), ConnectionOf(*call));
 }

@@ -16,12 +16,14 @@ namespace {
 
 using server::RequestKind;
 
-// A transaction may have this many scans (mvcc::TxnWork), or twice --max-txn-ops if that is more.
+// A transaction may have this many scans and lookups (mvcc::TxnWork), or twice --max-txn-ops if that is more.
 // Only a nested transaction can exceed that.
 constexpr size_t kTxnScansMax = 256;
 // A member that lags would underestimate a transaction. With more lookups than this, the error
 // could be large, so the member first catches up.
 constexpr size_t kStaleLookupsMax = 8;
+// Writes that arrive after the estimate may add this much to the work of a transaction.
+constexpr int64_t kLateWorkBytesMax = 1 << 30;
 
 void AddTxnKeys(const mvcc::TxnRequest& txn, CallSubject& subject) {
   for (const mvcc::Compare& compare : txn.compare) {
@@ -187,11 +189,11 @@ void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
 // Returns the error text for a transaction that needs too much `work`, or else an empty string.
 std::string ExcessOf(const mvcc::TxnWork& work, const mvcc::ReadView& view, size_t ops_max) {
   const size_t scans_max = std::max(kTxnScansMax, 2 * std::min<size_t>(ops_max, UINT32_MAX));
-  if (work.scans > scans_max) {
+  if (const size_t reads = std::max(work.scans, work.lookups); reads > scans_max) {
     return fmt::format(
-        "mainstay: the transaction is too expensive: it scans {} ranges, and "
+        "mainstay: the transaction is too expensive: it reads {} ranges or values, and "
         "the limit is {}; split it, or raise --max-txn-ops",
-        work.scans, scans_max);
+        reads, scans_max);
   }
   if (work.bytes > 0 && work.bytes > mvcc::WorkBytesMax(view)) {
     return "mainstay: the transaction is too expensive: it would compare or rewrite more than 256 "
@@ -215,7 +217,11 @@ void ProposeIfAffordable(const CallPtr& call, const std::shared_ptr<ReadTxn>& tx
   if (!excess.empty()) {
     return call->Finish({Code::kInvalidArgument, std::move(excess)});
   }
-  ProposeFor(call, RequestKind::kTxn, std::move(txn->bytes), RespondToWriteTxn, work.bytes);
+  // Each scan may also have to read whatever is written while the transaction waits.
+  const int64_t growth_max =
+      work.scans > kStaleLookupsMax ? kLateWorkBytesMax / static_cast<int64_t>(work.scans) : 0;
+  ProposeFor(call, RequestKind::kTxn, std::move(txn->bytes), RespondToWriteTxn, work.bytes,
+             growth_max);
 }
 
 }  // namespace

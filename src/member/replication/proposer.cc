@@ -113,6 +113,9 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   }
   PendingProposal out;
   out.work_bytes = proposal.work_bytes;
+  if (proposal.growth_bytes_max != 0) {
+    out.store_bytes_max = p_.shared.store_used_bytes.load() + proposal.growth_bytes_max;
+  }
   out.waiter.id = ids_.Next();
   out.waiter.kind = static_cast<uint32_t>(proposal.kind);
   out.waiter.started = now;

@@ -133,6 +133,11 @@ bool WriteScheduler::RetryDelayed(MonoTime now) {
 }
 
 SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime now) {
+  if (c_.shared.store_used_bytes.load(std::memory_order_relaxed) > write.store_bytes_max) {
+    return {.action = GateAction::kRefuse,
+            .error = Error::kTooManyRequests,
+            .detail = "the store has grown while this expensive transaction waited; send it again"};
+  }
   if (gate_ == nullptr) {
     return {};
   }

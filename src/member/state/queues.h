@@ -40,8 +40,9 @@ struct PendingProposal {
   // Identifies the client's connection, for fair scheduling. It is 0 for the member's own proposals,
   // which never wait behind clients' writes.
   uint64_t connection = 0;
-  int64_t work_bytes = 0;  // See Proposal::work_bytes.
-  Index checked_at = {};   // See raft::Proposal::checked_at.
+  int64_t work_bytes = 0;               // See Proposal::work_bytes.
+  int64_t store_bytes_max = INT64_MAX;  // Follows from Proposal::growth_bytes_max.
+  Index checked_at = {};                // See raft::Proposal::checked_at.
 };
 
 // A linearizable read that is waiting for its read index. If too many reads are waiting, the client

@@ -250,7 +250,8 @@ class LargeRequestsTest(FastTestCase):
 
     def test_nesting_multiplies_cheap_operations_but_not_scans(self):
         member = self.member()
-        for inner in {'compare': [PREFIX] * 64}, {'failure': [{'request_range': {**PREFIX, 'sort_target': 'VALUE'}}] * 64}:
+        for inner in ({'compare': [PREFIX] * 64}, {'compare': [{'key': encode('later'), 'target': 'VALUE'}] * 64},
+                      {'failure': [{'request_range': {**PREFIX, 'sort_target': 'VALUE'}}] * 64}):
             self.assert_refused(member, {'success': [{'request_txn': inner}] * 5}, 'too expensive')
         puts = [[{'request_put': {'key': encode(f'{i}/{j}')}} for j in range(64)] for i in range(5)]
         member.call('kv/txn', {'success': [{'request_txn': {'success': ops}} for ops in puts]})
