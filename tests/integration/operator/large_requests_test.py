@@ -15,7 +15,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until  # noqa: E402
 from harness.member_state import crc32c_update, revision  # noqa: E402
 
 parser = argparse.ArgumentParser()
@@ -178,6 +178,17 @@ class LargeRequestsTest(FastTestCase):
         self.assert_values(select(next(watch), 11, 3), 128)
         self.assertEqual(select(next(watch), 11, 2, 1), [b'k-later'])
         self.assert_peak(peak_mib(member), 80)
+
+    def test_a_compaction_right_after_a_large_delete_does_not_cancel_a_watcher(self):
+        member = self.member()
+        member.put({f'k{i}' + 'k' * 100_000: '' for i in range(200)})
+        watch = responses(member, 'Watch/Watch', {1: {1: b'k', 2: b'l'}})
+        next(watch)
+        member.call('kv/deleterange', PREFIX)
+        wait_until(lambda: 'etcd_debugging_mvcc_events_total 0' not in member.metrics())
+        member.put({'other': ''})
+        member.call('kv/compaction', {'revision': revision(member), 'physical': True})
+        self.assertEqual(len(select(next(watch), 11)), 200)
 
     def test_the_gateway_sends_a_large_revision_as_one_document(self):
         member = self.member_with_values(12)

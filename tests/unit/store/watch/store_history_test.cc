@@ -105,7 +105,7 @@ class LargeRevisionTest : public StoreHistoryTest {
                           .chunk_bytes_max = 1000,
                           .revision_bytes_max = 4000,
                           .matches_max = 15},
-                         {.batch_event_bytes_max = 4000}) {
+                         {.batch_event_bytes_max = 500}) {
     for (int i = 100; i < 200; ++i) {
       Put(std::to_string(i), std::string(200, 'v'));
     }
