@@ -398,9 +398,10 @@ class Posix : public FileSystem {
     if (::statx(AT_FDCWD, path.c_str(), 0, STATX_INO | STATX_BTIME, &info) != 0) {
       return {};
     }
-    const statx_timestamp created =
-        (info.stx_mask & STATX_BTIME) != 0 ? info.stx_btime : statx_timestamp{};
-    return fmt::format("{} {}.{:09}", info.stx_ino, created.tv_sec, created.tv_nsec);
+    // Prefer the creation time, because some file systems renumber their inodes at each mount.
+    return (info.stx_mask & STATX_BTIME) != 0
+               ? fmt::format("{}.{:09}", info.stx_btime.tv_sec, info.stx_btime.tv_nsec)
+               : std::to_string(info.stx_ino);
   }
   Status SyncDir(const std::string& dir) override {
     const int fd = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);

@@ -10,7 +10,7 @@ namespace {
 
 // Returns whether the member last ran in `member_dir` itself, or nullopt if that is unknown.
 std::optional<bool> IsOriginalDir(FileSystem& files, const std::string& member_dir) {
-  const std::string actual = files.Fingerprint(member_dir + kLockFile);
+  const std::string actual = files.Fingerprint(member_dir + kMemberIdFile);
   if (actual.empty()) {
     return std::nullopt;
   }
@@ -43,7 +43,7 @@ bool IsUnwrittenAtMark(FileSystem& files, const LogSalvage& plan) {
 }  // namespace
 
 void RecordFingerprint(FileSystem& files, const std::string& member_dir) {
-  const std::string actual = files.Fingerprint(member_dir + kLockFile);
+  const std::string actual = files.Fingerprint(member_dir + kMemberIdFile);
   if (actual.empty() || IsOriginalDir(files, member_dir).value_or(false)) {
     return;
   }

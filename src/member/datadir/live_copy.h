@@ -3,7 +3,7 @@
 //
 // The files of a live copy are from different moments, so its sync mark can lie beyond the end of its
 // WAL. In the original directory, the same bytes would mean that the disk has lost acknowledged
-// writes. To tell the two apart, a member records the fingerprint of its lock file, which changes
+// writes. To tell the two apart, a member records the fingerprint of member.id, which changes
 // when the directory is copied.
 //
 // Threads     The functions block while they read the WAL.

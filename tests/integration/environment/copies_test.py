@@ -64,6 +64,7 @@ class CopyTest(TestCase):
         self.m.dir = shutil.copytree(self.m.dir, self.m.cluster.work / 'other disk')
         self.m.start()
         shutil.copytree(live_copy(self.m) / 'member/wal', self.m.dir / 'member/wal', dirs_exist_ok=True)
+        (self.m.dir / 'member/store.lock').unlink()
         self.assertIn('may be lost', self.m.startup_error())
         self.assertIn('log repair', self.restore(self.m.dir)[1].stderr)
 
