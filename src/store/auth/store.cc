@@ -29,7 +29,8 @@ void AddPermissions(const Role& role, Account* to) {
 }
 
 // Adds or replaces the user in `view`, and computes the user's key ranges from its roles.
-void SetUser(User user, View* view) {
+// A new password counts from the auth revision `since`, which is 0 if that is unknown.
+void SetUser(User user, View* view, uint64_t since = 0) {
   auto account = std::make_shared<Account>();
   for (const std::string& name : user.roles) {
     account->is_root = account->is_root || name == kRoot;
@@ -41,7 +42,7 @@ void SetUser(User user, View* view) {
   account->write.Build();
   const Account* const old = view->Find(user.name);
   account->password_since =
-      old != nullptr && old->user.password == user.password ? old->password_since : view->revision;
+      old != nullptr && old->user.password == user.password ? old->password_since : since;
   account->user = std::move(user);
   std::string name = account->user.name;
   view->users[std::move(name)] = std::move(account);
@@ -49,7 +50,7 @@ void SetUser(User user, View* view) {
 
 void WriteUser(User user, View* view, backend::WriteBatch& batch) {
   backend::PutBucketEntry(batch, kUsers, user.name, Encode(user));
-  SetUser(std::move(user), view);
+  SetUser(std::move(user), view, view->revision);
 }
 
 bool Has(const User& user, std::string_view role) {

@@ -107,6 +107,13 @@ class WithdrawnTest(FastTestCase):
         self.server.call('auth/user/changepw', {'name': 'root', 'password': 'q'})
         self.assertIn('is old', self.server.post('auth/disable', {})[1])
 
+    def test_a_jwt_survives_an_unrelated_change_and_a_restart(self):
+        self.start_with_jwt()
+        self.server.call('auth/role/add', {'name': 'unrelated'})
+        self.server.stop()
+        self.server.start(*(flag for flag in map(str, self.server.process.args) if flag.startswith('--auth-token')))
+        self.assertIn('"TTL"', self.call('lease/grant', {'TTL': 60}))
+
     def test_an_observer_ends_with_its_permission(self):
         self.start()
         self.server.put({'app/x': 'old'})
