@@ -174,6 +174,8 @@ void Call::SendBegin(uint64_t length) {
   CountSent(length);
   if (method_.type == MethodType::kUnary) {
     ReleaseRequest();
+  } else {
+    unsent_part_bytes_ = length;
   }
   DoSendBegin(length);
 }
@@ -181,6 +183,7 @@ void Call::SendBegin(uint64_t length) {
 void Call::SendPart(BufferChain part) {
   if (!ended_) {
     trace_.uncharged.sent_bytes += part.size();
+    unsent_part_bytes_ -= std::min<uint64_t>(unsent_part_bytes_, part.size());
     DoSendPart(std::move(part));
   }
 }
@@ -196,6 +199,10 @@ void Call::MarkApplied() {
 }
 
 GrpcStatus Call::ForClient(GrpcStatus status) const {
+  if (unsent_part_bytes_ > 0 && status.code == Code::kUnavailable) {
+    // The stream will be reset. Clients resume a watch after a reset only for an internal error.
+    status.code = Code::kInternal;
+  }
   if (!applied_ || status.ok()) {
     return status;
   }

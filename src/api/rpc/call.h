@@ -168,7 +168,7 @@ class Call : public std::enable_shared_from_this<Call> {
   virtual void DoSendPart(BufferChain part) = 0;
   virtual void DoFinish(const GrpcStatus& status) = 0;
   virtual void DoFinishUnread(const GrpcStatus& status) = 0;
-  // Returns `status`, or the error that replaces it after MarkApplied().
+  // Returns `status`, or the error that replaces it after MarkApplied() or within a message.
   GrpcStatus ForClient(GrpcStatus status) const;
 
  private:
@@ -187,6 +187,7 @@ class Call : public std::enable_shared_from_this<Call> {
   // null until Release() adds this call's request to the total. The destructor subtracts the
   // request again.
   std::shared_ptr<std::atomic<size_t>> abandoned_total_;
+  uint64_t unsent_part_bytes_ = 0;  // What is missing of the message that a stream has begun.
   bool started_request_ = false;
   bool ended_ = false;
   bool applied_ = false;
