@@ -460,9 +460,11 @@ TEST_F(OverloadTest, ByteQuotaRefusesOnlyGrowth) {
 
 TEST_F(OverloadTest, ConnectionsShareTheWritePathByBytes) {
   ClusterOptions options = SmallStore();
-  // The quota limits the window to 512 KiB, and the disks make each window take 100 ms or more.
+  // The quota limits the window to 512 KiB, and the disks make each window take about 100 ms. A
+  // simulated sync also covers the writes that arrive during it. With a fixed latency, the followers
+  // could therefore stay just ahead of the leader, whose disk would then seem to be the slow one.
   options.server.quota_backend_bytes = 64 << 20;
-  options.machines.assign(3, Machine{.latencies = {.sync_min = milliseconds(100),
+  options.machines.assign(3, Machine{.latencies = {.sync_min = milliseconds(70),
                                                    .sync_max = milliseconds(100),
                                                    .late_percent = 0}});
   Start(options);
