@@ -38,6 +38,13 @@ groups:
         The member refuses a peer from another history, such as a peer that was left out of a
         restore.
         See docs/backups/histories.md.
+  - alert: MainstayAuditRecordsDropped
+    expr: increase(mainstay_audit_records_dropped_total[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The member serves requests that it cannot write to the audit log.
+        See docs/operations/audit-log.md.
   - alert: MainstayStatesDiffer
     expr: increase(mainstay_state_hash_differences_total[1h]) > 0
     labels: {severity: critical}
