@@ -2,7 +2,8 @@
 //
 // Role        The keeper renews the lease immediately, and then each time a third of the TTL has
 //             passed. It uses one LeaseKeepAlive stream, which it reopens if the stream breaks.
-//             If a member is silent for half of the remaining TTL, the keeper tries another endpoint.
+//             If a member is silent for half of the remaining TTL, the keeper tries another
+//             endpoint.
 // Threads     Only one thread at a time may call Next(). The other methods are thread-safe.
 // Errors      The keeper stops when the lease is gone, when no member responds before the lease's
 //             TTL runs out, or when the server returns a permanent error (see status()). Until the

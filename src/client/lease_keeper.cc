@@ -19,8 +19,8 @@ constexpr std::chrono::seconds kFirstResponseTimeout{5};
 // A longer TTL is treated as this one, so that the deadlines do not overflow.
 constexpr std::chrono::seconds kKeptTtlMax = std::chrono::days(365);
 
-// Waits for the one operation that is pending on `queue`, and returns whether it succeeded. Cancels the
-// call at `deadline`. gRPC's blocking streams have no deadline for a single operation.
+// Waits for the one operation that is pending on `queue`, and returns whether it succeeded. Cancels
+// the call at `deadline`. gRPC's blocking streams have no deadline for a single operation.
 bool AwaitOperation(grpc::CompletionQueue& queue,
                     grpc::ClientContext& call,
                     Transport::TimePoint deadline) {

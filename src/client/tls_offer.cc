@@ -1,6 +1,6 @@
-// Widens the TLS offer of gRPC's connections in mainstayctl and mainstay-proxy. This file replaces a
-// function of OpenSSL for the whole process, so it must never be part of the client library. It has no
-// part in verifying certificates.
+// Widens the TLS offer of gRPC's connections in mainstayctl and mainstay-proxy. This file replaces
+// a function of OpenSSL for the whole process, so it must never be part of the client library. It
+// has no part in verifying certificates.
 #include <dlfcn.h>
 #include <grpc/grpc.h>
 #include <openssl/err.h>

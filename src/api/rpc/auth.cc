@@ -185,7 +185,8 @@ etcdserverpb::AuthRoleGetResponse PermissionsOf(const auth::Role& role) {
   return response;
 }
 
-// Returns true if the role allows more than `grant` does, in a permission for exactly the same range.
+// Returns true if the role allows more than `grant` does, in a permission for exactly the same
+// range.
 bool RoleExceeds(const auth::View& view,
                  const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
   const authpb::Permission& wanted = grant.perm();
@@ -197,8 +198,9 @@ bool RoleExceeds(const auth::View& view,
          });
 }
 
-// Revokes all of the role's permissions for the range of `grant`, and repeats the grant. Both entries are
-// proposed in one batch, so that the role lacks the permission for as short a time as possible.
+// Revokes all of the role's permissions for the range of `grant`, and repeats the grant. Both
+// entries are proposed in one batch, so that the role lacks the permission for as short a time as
+// possible.
 void ReplacePermission(const CallPtr& call,
                        const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
   etcdserverpb::AuthRoleRevokePermissionRequest revoke;
@@ -366,8 +368,8 @@ void RoleDelete(const CallPtr& call, Buffer request) {
 }
 
 // Applying a grant can leave an older permission for the same range in place (see
-// auth::Store::GrantPermission()). That must stay so, because etcd members apply the same entry. Further
-// entries therefore remove the older permission, on every kind of member.
+// auth::Store::GrantPermission()). That must stay so, because etcd members apply the same entry.
+// Further entries therefore remove the older permission, on every kind of member.
 void RoleGrantPermission(const CallPtr& call, Buffer request) {
   etcdserverpb::AuthRoleGrantPermissionRequest grant;
   if (!ParseRequest(call, request, &grant)) {

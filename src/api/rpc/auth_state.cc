@@ -25,7 +25,8 @@ struct AuthState {
   }
 };
 
-// Returns true if the member has caught up with the cluster at some time, and has lost nothing since.
+// Returns true if the member has caught up with the cluster at some time, and has lost nothing
+// since.
 bool HasCaughtUpOnce(const server::Server& server) {
   const server::HealthInfo health = server.GetHealth();
   if (health.ready) {

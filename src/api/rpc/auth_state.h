@@ -26,8 +26,9 @@ inline constexpr std::string_view kAuthStatePart = "AuthState";
 // auth state. This function is thread-safe.
 StatusOr<std::string> ReportAuthState(const server::Server& server);
 
-// Runs `then` if the usual permission checks are sufficient for `call`. Otherwise ends the call with
-// Unavailable, or with kTooManyRequests. Both this function and `then` run on the call's event loop.
+// Runs `then` if the usual permission checks are sufficient for `call`. Otherwise ends the call
+// with Unavailable, or with kTooManyRequests. Both this function and `then` run on the call's event
+// loop.
 void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then);
 
 }  // namespace mainstay::rpc

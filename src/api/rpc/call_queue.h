@@ -1,8 +1,9 @@
-// CallQueue limits how many calls run an expensive operation at the same time. A call that ends while it waits is skipped.
+// CallQueue limits how many calls run an expensive operation at the same time. A call that ends
+// while it waits is skipped.
 //
-// Most turns go to the newest call. In a long queue, the oldest call is about to time out, so serving
-// calls in arrival order would waste all the work. Every fourth turn still goes to the oldest call, so
-// that no call waits forever.
+// Most turns go to the newest call. In a long queue, the oldest call is about to time out, so
+// serving calls in arrival order would waste all the work. Every fourth turn still goes to the
+// oldest call, so that no call waits forever.
 //
 // Threads     All event loops share one CallQueue. Enter() and RunInPool() must be called on the
 //             call's event loop.

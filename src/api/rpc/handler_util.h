@@ -60,7 +60,8 @@ void FinishFailedRead(const CallPtr& call, const Status& status, Error if_revoke
 // Returns the auth token from the "token" or "authorization" metadata, or nullopt if the client
 // sent none.
 std::optional<std::string_view> TokenOf(const Call& call);
-// Returns the user name in the client's certificate, or nullopt if no certificate identifies the client.
+// Returns the user name in the client's certificate, or nullopt if no certificate identifies the
+// client.
 std::optional<std::string_view> CertificateUser(const Call& call);
 // Identifies the client by its token or its certificate. Returns kInvalidAuthToken if the client
 // sent a token that is not valid.
@@ -121,7 +122,8 @@ server::Responder RespondTo(const CallPtr& call, Then then) {
 }
 
 // Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
-// invokes `then(call, reply)`. An error ends the call instead. See Proposal for the last two parameters.
+// invokes `then(call, reply)`. An error ends the call instead. See Proposal for the last two
+// parameters.
 template <class Then>
 void ProposeFor(const CallPtr& call,
                 server::RequestKind kind,

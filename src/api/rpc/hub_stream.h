@@ -40,7 +40,8 @@ class HubListener {
 class HubStream {
  public:
   // Opens a watch stream in watch::Hub. `call` and `listener` must outlive this object. The
-  // listener is not invoked after `call` has ended. A watcher ends when `caller` may no longer read its keys.
+  // listener is not invoked after `call` has ended. A watcher ends when `caller` may no longer read
+  // its keys.
   HubStream(Call& call, Caller caller, HubListener& listener);
   HubStream(const HubStream&) = delete;
   HubStream& operator=(const HubStream&) = delete;

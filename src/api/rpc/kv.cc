@@ -16,8 +16,8 @@ namespace {
 
 using server::RequestKind;
 
-// A transaction may have this many scans and lookups (mvcc::TxnWork), or twice --max-txn-ops if that is more.
-// Only a nested transaction can exceed that.
+// A transaction may have this many scans and lookups (mvcc::TxnWork), or twice --max-txn-ops if
+// that is more. Only a nested transaction can exceed that.
 constexpr size_t kTxnScansMax = 256;
 // A member that lags would underestimate a transaction. With more lookups than this, the error
 // could be large, so the member first catches up.

@@ -223,9 +223,9 @@ class TurnHandler : public StreamHandler, public HubListener {
   bool settled_ = false;
 };
 
-// Builds the transaction with which a client joins the queue for a lock or election. The transaction
-// writes the client's key if it has the create revision `expected.created`, which is 0 for a missing key.
-// Otherwise it reads the key.
+// Builds the transaction with which a client joins the queue for a lock or election. The
+// transaction writes the client's key if it has the create revision `expected.created`, which is 0
+// for a missing key. Otherwise it reads the key.
 etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const QueueEntry& expected) {
   etcdserverpb::TxnRequest txn;
   RequireCreatedAt(expected.key, expected.created, &txn);
@@ -243,8 +243,8 @@ etcdserverpb::TxnRequest Entry(const LockRequest& candidate, const QueueEntry& e
   return txn;
 }
 
-// Returns the create revision of the key that an Entry() transaction has read, or 0 if the key is missing.
-// Returns nullopt if the result cannot be decoded.
+// Returns the create revision of the key that an Entry() transaction has read, or 0 if the key is
+// missing. Returns nullopt if the result cannot be decoded.
 std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
   const auto* range = std::get_if<mvcc::RangeResult>(&result.responses.at(0).result);
   mvcc::Record record;
@@ -255,8 +255,9 @@ std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
   return record.create_revision;
 }
 
-// Writes the call's key and then waits for the call's turn. Taking over the key of an earlier call needs a
-// second transaction, so that a delayed call whose client has gone does not take the key from its own retry.
+// Writes the call's key and then waits for the call's turn. Taking over the key of an earlier call
+// needs a second transaction, so that a delayed call whose client has gone does not take the key
+// from its own retry.
 void JoinQueue(const CallPtr& call, LockRequest candidate, QueueEntry position, AcquiredFn first) {
   const std::optional<server::RequestInfo> client = InnerClient(call);
   if (!client.has_value()) {

@@ -136,7 +136,8 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubFailed(Error error) override {
     GrpcStatus status = ToStatus(error);
     if (error == Error::kInvalidAuthToken) {
-      // This code makes clients log in again and resume their watches, if their credentials allow it.
+      // This code makes clients log in again and resume their watches, if their credentials allow
+      // it.
       status = {Code::kUnavailable,
                 "mainstay: the credentials of this watch are no longer valid; log in again"};
     }

@@ -49,8 +49,8 @@ struct History {
   // restored snapshot. Empty if unknown. Until the members have agreed on a history ID (`id`), they
   // compare this text instead, to check that they all started from the same data.
   std::string origin{};
-  // When the history got its ID, in milliseconds since the Unix epoch, or 0 if unknown. Each initial
-  // member reads its own clock, so the value can differ a little between members.
+  // When the history got its ID, in milliseconds since the Unix epoch, or 0 if unknown. Each
+  // initial member reads its own clock, so the value can differ a little between members.
   int64_t began_ms = 0;
 
   friend bool operator==(const History&, const History&) = default;

@@ -466,7 +466,8 @@ StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uin
 Status WriteFileAtomically(FileSystem& fs, const std::string& path, std::string_view bytes) {
   const std::string part = path + ".tmp";
   {
-    // Never reuse what has the temporary name. It may be a link, or a file that someone else can read.
+    // Never reuse what has the temporary name. It may be a link, or a file that someone else can
+    // read.
     StatusOr<std::unique_ptr<File>> created = fs.Open(part, OpenMode::kCreate);
     if (absl::IsAlreadyExists(created.status())) {
       MS_RETURN_IF_ERROR(fs.Remove(part));

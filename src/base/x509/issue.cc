@@ -123,8 +123,8 @@ StatusOr<KeyPair> Renew(const KeyPair& old, Validity validity, const KeyPair& is
   MS_ASSIGN_OR_RETURN(out.chain.emplace_back(), BlankCertificate(old.key.get(), validity));
   X509* const from = old.chain[0].get();
   X509* const to = out.chain[0].get();
-  // The old certificate stays valid for the same key. A revocation list names only serial numbers, so both
-  // must have the same one for a revocation to lock the key out.
+  // The old certificate stays valid for the same key. A revocation list names only serial numbers,
+  // so both must have the same one for a revocation to lock the key out.
   bool copied = X509_set_serialNumber(to, X509_get_serialNumber(from)) == 1 &&
                 X509_set_subject_name(to, X509_get_subject_name(from)) == 1;
   for (const int nid :

@@ -35,8 +35,8 @@ struct EndpointTarget {
 };
 using EndpointTargets = std::vector<EndpointTarget>;
 
-// Returns an error text if another member has responded in place of the advertiser of `target`, and the
-// advertiser was not reached at any other URL either. Otherwise returns an empty string.
+// Returns an error text if another member has responded in place of the advertiser of `target`, and
+// the advertiser was not reached at any other URL either. Otherwise returns an empty string.
 std::string WrongResponder(const EndpointTargets& all, const EndpointTarget& target) {
   if (!target.misdirected() ||
       std::ranges::count(all, target.advertiser.id(), &EndpointTarget::responder) > 0) {
@@ -160,7 +160,8 @@ int RunHealth(Invocation& in) {
   return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
 }
 
-// Opens `session`, fills `targets`, and calls `visit` for each target in turn, with a client for it.
+// Opens `session`, fills `targets`, and calls `visit` for each target in turn, with a client for
+// it.
 int ForEachEndpoint(Invocation& in,
                     Session& session,
                     EndpointTargets& targets,

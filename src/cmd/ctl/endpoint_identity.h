@@ -1,8 +1,10 @@
-// Finds out which member responds at an endpoint, and to which cluster and history it belongs. An address
-// does not tell: members can advertise the same client URL, and a member can restart with other data.
+// Finds out which member responds at an endpoint, and to which cluster and history it belongs. An
+// address does not tell: members can advertise the same client URL, and a member can restart with
+// other data.
 //
-// Role        The questions need no quorum and no login. They read the member's /metrics page, which etcd
-//             and every version of Mainstay serve, and call Maintenance.Status where that is permitted.
+// Role        The questions need no quorum and no login. They read the member's /metrics page,
+//             which etcd and every version of Mainstay serve, and call Maintenance.Status where
+//             that is permitted.
 // Threads     The functions block, and are thread-safe.
 // Limits      Each request waits at most --dial-timeout.
 #pragma once
@@ -49,12 +51,12 @@ struct EndpointFacts {
 std::vector<EndpointFacts> AskEndpoints(const Session& session,
                                         const std::set<std::string>& endpoints);
 
-// Returns FailedPrecondition if the members have different cluster IDs or history IDs. The message names
-// the IDs of each member.
+// Returns FailedPrecondition if the members have different cluster IDs or history IDs. The message
+// names the IDs of each member.
 Status CheckSameHistory(const std::vector<MemberIdentity>& members);
 
-// Returns the result of CheckSameHistory() for the members that respond at --endpoints and at `more`.
-// Sends no request if there is only one endpoint.
+// Returns the result of CheckSameHistory() for the members that respond at --endpoints and at
+// `more`. Sends no request if there is only one endpoint.
 Status CheckOneCluster(const Session& session, std::set<std::string> more = {});
 
 inline constexpr char kSplitAdvice[] =

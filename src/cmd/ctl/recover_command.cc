@@ -1,5 +1,5 @@
-// Implements `recover-quorum`, which etcdctl does not have. It only reads and prints, because the steps
-// stop and start processes on several hosts. See docs/operations/quorum-loss.md.
+// Implements `recover-quorum`, which etcdctl does not have. It only reads and prints, because the
+// steps stop and start processes on several hosts. See docs/operations/quorum-loss.md.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -23,7 +23,8 @@ struct ArchiveEnd {
   std::string doubt{};  // See backup::Rebuilt.
 };
 
-// Reads the end of the archive. If it is ahead of the survivors, also proves that it can be restored.
+// Reads the end of the archive. If it is ahead of the survivors, also proves that it can be
+// restored.
 StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
                                     const Survivors& survivors,
                                     const std::string& scratch) {
@@ -207,7 +208,8 @@ class RecoveryPlan {
     const std::string prepare = fmt::format(
         "On the host of {}, as the user that runs it, set DATA_DIR to its data directory", name_);
     Say("1. ", "Stop all survivors. Make sure that the missing members are down and stay down.");
-    // --force-new-cluster drops the entries after the commit index, although they may have been acknowledged.
+    // --force-new-cluster drops the entries after the commit index, although they may have been
+    // acknowledged.
     if (!from_archive_ && first_.last_entry && first_.last_index() == first_.commit_index) {
       Say("2. ", prepare + " and keep a copy:");
       // The file force.used would make the server take the flag for a leftover.

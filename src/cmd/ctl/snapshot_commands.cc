@@ -38,7 +38,8 @@ class AtomicFile {
   AtomicFile& operator=(const AtomicFile&) = delete;
 
   absl::Status Open() {
-    // Never reuse what has the temporary name. It may be a link, or a file that someone else can read.
+    // Never reuse what has the temporary name. It may be a link, or a file that someone else can
+    // read.
     if (::unlink(part_.c_str()) != 0 && errno != ENOENT) {
       return Failed("remove", part_);
     }

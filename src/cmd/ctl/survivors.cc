@@ -71,7 +71,8 @@ Status Survivors::AddDirectory(const std::string& data_dir,
 }
 
 void Survivors::AddRunning(const Session& session) {
-  // The second round asks the members that the first has revealed, and the third those that joined later.
+  // The second round asks the members that the first has revealed, and the third those that joined
+  // later.
   constexpr int kRounds = 3;
   std::set<std::string> next(session.endpoints().begin(), session.endpoints().end());
   std::set<std::string> asked;
@@ -154,8 +155,8 @@ Status Survivors::CheckQuorumIsLost() const {
 }
 
 const Survivor& Survivors::Newest() const {
-  // By Raft's election rule, this log has every committed entry of the logs whose end is known. A longer
-  // log with a lower term ends in entries that a later leader has replaced.
+  // By Raft's election rule, this log has every committed entry of the logs whose end is known. A
+  // longer log with a lower term ends in entries that a later leader has replaced.
   const Survivor* newest = &*std::ranges::max_element(found, {}, [](const Survivor& one) {
     return std::tuple(one.last_entry, !one.store_faulty, one.commit_index);
   });

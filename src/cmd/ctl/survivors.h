@@ -1,5 +1,5 @@
-// Finds and compares the survivors of a lost quorum, for `mainstayctl recover-quorum`. A survivor is a
-// member that responds, or whose data directory can be read.
+// Finds and compares the survivors of a lost quorum, for `mainstayctl recover-quorum`. A survivor
+// is a member that responds, or whose data directory can be read.
 //
 // Invariants  I1 Nothing here changes a member or its files.
 // Threads     The functions block, and are called from the main thread.
@@ -24,8 +24,8 @@ struct Survivor {
   bool running = false, runs_etcd = false, makes_backups = false, store_faulty = false;
   bool votes = true;  // False for a learner, and for a member that waits for lost WAL entries.
   uint64_t commit_index = 0;
-  // The term and the index of the last entry in the Raft log. The entries after `commit_index` may have
-  // been acknowledged too. A running etcd or Mainstay 0.2.0 does not report this.
+  // The term and the index of the last entry in the Raft log. The entries after `commit_index` may
+  // have been acknowledged too. A running etcd or Mainstay 0.2.0 does not report this.
   std::optional<std::pair<uint64_t, uint64_t>> last_entry{};
   int64_t revision = 0;
   // The cluster as this member knows it. If the list needs a login, only the IDs are set.
@@ -40,15 +40,16 @@ struct Survivors {
   std::vector<std::string> silent;  // Each endpoint that did not respond, with the reason.
   std::vector<std::string> led;     // The endpoints that have a leader.
 
-  // Adds the stopped member in `data_dir`. The arguments and errors are those of InspectStoppedMember().
+  // Adds the stopped member in `data_dir`. The arguments and errors are those of
+  // InspectStoppedMember().
   Status AddDirectory(const std::string& data_dir,
                       const std::string& wal_dir,
                       const std::string& work_dir);
   // Adds the members that respond at --endpoints, or at a client URL that any survivor knows.
   void AddRunning(const Session& session);
 
-  // Returns FailedPrecondition if no new cluster should be formed from these survivors. The message says
-  // why, and what to do instead.
+  // Returns FailedPrecondition if no new cluster should be formed from these survivors. The message
+  // says why, and what to do instead.
   Status CheckQuorumIsLost() const;
   // Returns the survivor that certainly has every entry which any survivor knows to be committed.
   // REQUIRES: `found` is not empty.

@@ -14,8 +14,8 @@ namespace {
 
 constexpr size_t kMetricsMemoryBytes = 64 << 20;
 
-// Returns how long former peers need to reach a member that has just opened its peer port. They dial
-// every 100 ms. But if the host was down, their current attempt must time out first.
+// Returns how long former peers need to reach a member that has just opened its peer port. They
+// dial every 100 ms. But if the host was down, their current attempt must time out first.
 std::chrono::milliseconds FounderWait(const Config& config) {
   constexpr std::chrono::milliseconds kRedials(300);
   const auto is_local = [](const std::string& url) {

@@ -43,7 +43,8 @@ bool ReliesOnOldCertsDir(const Config& c, const std::string& dir) {
   const auto lacks_files = [](const TlsConfig& tls) { return tls.empty() && !tls.auto_tls; };
   const bool peer_tls = std::ranges::any_of(
       c.listen_peer_urls, [](const std::string& url) { return SplitUrl(url).is_tls(); });
-  // The directory may supply only the CA. Peers then needed Mainstay's common name, or an allowed name.
+  // The directory may supply only the CA. Peers then needed Mainstay's common name, or an allowed
+  // name.
   const bool lacks_ca =
       c.peer_tls.trusted_ca_file.empty() &&
       (!c.peer_tls.allowed_cn.empty() || !c.peer_tls.allowed_hostname.empty() ||

@@ -1,6 +1,6 @@
 // Up to version 0.2.0, Mainstay's own flags had ETCD_* variables too. Such a variable can therefore
-// be a setting that must keep working. It can also belong to a script that was written for etcd, and
-// must then do no harm.
+// be a setting that must keep working. It can also belong to a script that was written for etcd,
+// and must then do no harm.
 //
 // Sources     docs/reference/configuration.md has the rules.
 #pragma once

@@ -52,8 +52,8 @@ net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool s
   return out;
 }
 
-// Returns the first IP address in the advertised peer URLs that is neither a loopback nor a wildcard
-// address. Returns an empty string if there is none.
+// Returns the first IP address in the advertised peer URLs that is neither a loopback nor a
+// wildcard address. Returns an empty string if there is none.
 std::string MemberLocalAddress(const Config& config) {
   for (const std::string& url : config.initial_advertise_peer_urls) {
     const std::optional<std::string> ip = x509::CanonicalAddress(SplitUrl(url).host);

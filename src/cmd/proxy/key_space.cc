@@ -15,8 +15,9 @@ bool EndsAfter(const KeyInterval& interval, const std::string& key) {
   return interval.end.empty() ? key <= interval.key : interval.end == kNoEnd || key < interval.end;
 }
 
-// Returns the field of `message` with that name, if the message belongs to the Lock or Election service.
-// Otherwise returns null. In these services, a "name" is the prefix of the contenders' keys.
+// Returns the field of `message` with that name, if the message belongs to the Lock or Election
+// service. Otherwise returns null. In these services, a "name" is the prefix of the contenders'
+// keys.
 const google::protobuf::FieldDescriptor* LockField(const google::protobuf::Message& message,
                                                    const char* field) {
   const google::protobuf::Descriptor& type = *message.GetDescriptor();

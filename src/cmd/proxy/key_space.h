@@ -27,8 +27,8 @@ struct KeyInterval {
 void ForEachMessage(google::protobuf::Message& message,
                     const std::function<void(google::protobuf::Message&)>& visit);
 
-// Returns true if the clients of a proxy with --namespace may call `method` with `request`. They may not
-// if the call exposes other keys or administers the cluster. An unknown method is refused.
+// Returns true if the clients of a proxy with --namespace may call `method` with `request`. They
+// may not if the call exposes other keys or administers the cluster. An unknown method is refused.
 bool StaysInNamespace(const google::protobuf::MethodDescriptor& method,
                       const google::protobuf::Message& request);
 

@@ -30,9 +30,10 @@ constexpr size_t kExpectedResponseBytes = 512 << 10;
 constexpr size_t kStreamsOfConnectionMax = 16;
 // Maximum number of Observe calls on one client connection. gRPC can buffer a whole value for each.
 constexpr size_t kObserversOfConnectionMax = 64;
-// A unary call that can return more values than this is a "large read". gRPC receives a whole response
-// before it reveals the size. So a connection begins with one large read at a time. It then gets as many
-// as fit into kLargeReadBytesMax, judging by its largest response, but at most kLargeReadsMax.
+// A unary call that can return more values than this is a "large read". gRPC receives a whole
+// response before it reveals the size. So a connection begins with one large read at a time. It
+// then gets as many as fit into kLargeReadBytesMax, judging by its largest response, but at most
+// kLargeReadsMax.
 constexpr int64_t kSmallReadValuesMax = 2;
 constexpr size_t kLargeReadBytesMax = 16 << 20;
 constexpr size_t kLargeReadsMax = 4;
@@ -58,8 +59,8 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
                                                                           : nullptr;
 }
 
-// Returns how many stored values the response to `request` can contain. If the request sets no small
-// bound, the result is above kSmallReadValuesMax.
+// Returns how many stored values the response to `request` can contain. If the request sets no
+// small bound, the result is above kSmallReadValuesMax.
 int64_t ValuesInResponse(google::protobuf::Message& request) {
   namespace pb = etcdserverpb;
   static constexpr int64_t kMany = kSmallReadValuesMax + 1;
@@ -83,8 +84,8 @@ int64_t ValuesInResponse(google::protobuf::Message& request) {
 
 class RelayedCall;
 
-// Limits how many calls of one kind a client connection has open at the members. Further calls wait for
-// their turn. The queue exists only while it has calls.
+// Limits how many calls of one kind a client connection has open at the members. Further calls wait
+// for their turn. The queue exists only while it has calls.
 struct TurnQueue {
   size_t open_max;
   size_t open = 0;
@@ -218,8 +219,8 @@ class RelayedCall : public SingleRequestCall {
                                             wire::Serialize(query), on_keys);
   }
 
-  // Sends the request to a member. A call that can have a large response first waits for its turn, and for
-  // free space in the memory budget of the client's connection.
+  // Sends the request to a member. A call that can have a large response first waits for its turn,
+  // and for free space in the memory budget of the client's connection.
   void Forward(Buffer request) {
     const std::string& name = in().method.name();
     if (name == "RangeStream" || name == "Snapshot") {
@@ -292,8 +293,8 @@ class RelayedCall : public SingleRequestCall {
     GiveTurns(queue);
   }
 
-  // Starts each call from a timer, because the caller may be a destructor that runs while the client's
-  // connection is being destroyed.
+  // Starts each call from a timer, because the caller may be a destructor that runs while the
+  // client's connection is being destroyed.
   static void GiveTurns(TurnQueue& queue) {
     for (; queue.open < queue.open_max && !queue.waiting.empty(); ++queue.open) {
       RelayedCall* const next = queue.waiting.front();
@@ -381,7 +382,8 @@ class RelayedCall : public SingleRequestCall {
   std::vector<KeyInterval> changed_;
   int64_t values_ = 0;            // The result of ValuesInResponse().
   TurnQueues* queues_ = nullptr;  // Set while this call waits for its turn or has it.
-  // Set while this call waits. Holds its position in TurnQueue::waiting and the request to send later.
+  // Set while this call waits. Holds its position in TurnQueue::waiting and the request to send
+  // later.
   std::optional<std::pair<std::list<RelayedCall*>::iterator, Buffer>> waiting_;
   net::LoopTimer turn_{in().context.loop};
   // The remaining fields are used only for Range calls.

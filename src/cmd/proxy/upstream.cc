@@ -25,8 +25,8 @@ constexpr size_t kUpstreamCallsMax = 65536;
 constexpr int kStreamWindowBytes = 256 << 10;
 constexpr std::chrono::milliseconds kEndpointPoll{50};
 constexpr int kEndpointPollsMax = 100;
-// Each completed operation can hold a response. While this many wait for the event loop, the proxy stops
-// polling gRPC, and thereby stops reading from the members.
+// Each completed operation can hold a response. While this many wait for the event loop, the proxy
+// stops polling gRPC, and thereby stops reading from the members.
 constexpr int kPostedEventsMax = 32;
 
 // The tag that identifies an asynchronous operation in gRPC's completion queue. It is a callback.

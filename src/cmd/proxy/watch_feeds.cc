@@ -326,8 +326,8 @@ class ProxiedWatchCall : public ServedCall {
     ResumeSoon();
   }
 
-  // Opens the feed of one waiting watcher, if the client's connection has room for its old events. gRPC
-  // buffers those outside the memory budget, so the feeds must not all start at once.
+  // Opens the feed of one waiting watcher, if the client's connection has room for its old events.
+  // gRPC buffers those outside the memory budget, so the feeds must not all start at once.
   void OpenNextFeed() {
     if (ended() || opening_) {
       return;
@@ -390,8 +390,8 @@ class ProxiedWatchCall : public ServedCall {
 
   FeedRegistry& registry_;
   std::map<int64_t, ProxiedWatcher> watchers_;
-  // IDs of the watchers that must catch up, or whose client could not take more events. They have no
-  // stream to a member until ResumeSoon() opens one.
+  // IDs of the watchers that must catch up, or whose client could not take more events. They have
+  // no stream to a member until ResumeSoon() opens one.
   std::set<int64_t> waiting_;
   int64_t last_opened_ = kNoWatchId;  // The watchers in `waiting_` take turns, by their IDs.
   bool opening_ = false;  // True until the member has confirmed the feed of `last_opened_`.

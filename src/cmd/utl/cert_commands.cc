@@ -144,8 +144,8 @@ Status CheckTrusts(const std::string& dir, const SigningAuthority& authority) {
                                      "docs/operations/ca-rotation.md");
 }
 
-// Saves a copy of `stem`.crt before it is replaced, because the operator needs it to revoke the old key.
-// Does nothing if there is no such file, or if it holds no certificate.
+// Saves a copy of `stem`.crt before it is replaced, because the operator needs it to revoke the old
+// key. Does nothing if there is no such file, or if it holds no certificate.
 Status KeepReplacedCertificate(const std::string& stem) {
   if (!PosixFileSystem().Exists(stem + ".crt")) {
     return absl::OkStatus();

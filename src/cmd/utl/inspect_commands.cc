@@ -40,7 +40,8 @@ constexpr std::string_view kSourceHelp =
     "--at, --revision or --backup selects an earlier one.";
 
 // Returns a Command::run function that calls `run`. It first inserts the source into the arguments
-// if --from gives it, or if they lack it and MAINSTAY_BACKUP_TO is set. `others` is the number of required arguments that follow the source.
+// if --from gives it, or if they lack it and MAINSTAY_BACKUP_TO is set. `others` is the number of
+// required arguments that follow the source.
 std::function<int(Invocation&)> WithDefaultSource(size_t others,
                                                   std::function<int(Invocation&)> run) {
   return [others, run = std::move(run)](Invocation& in) {

@@ -60,8 +60,8 @@ struct OpenedBackups {
   }
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog. The
-// key file and the credentials file come from their flags, or else from MAINSTAY_BACKUP_KEY_FILE and
-// MAINSTAY_BACKUP_CREDENTIALS_FILE.
+// key file and the credentials file come from their flags, or else from MAINSTAY_BACKUP_KEY_FILE
+// and MAINSTAY_BACKUP_CREDENTIALS_FILE.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
 // Reads --history and --cluster-id. A backup location can hold the backups of several clusters, and
 // these flags select one. `snapshot diff` passes "to-" as `flag_prefix` for its second source, so

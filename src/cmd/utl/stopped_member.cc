@@ -208,7 +208,8 @@ bool IsRunning(const MemberDirectory& member) {
 
 namespace {
 
-// Copies the member's store into the new directory `work_dir`, and passes the copy and the WAL to `use`.
+// Copies the member's store into the new directory `work_dir`, and passes the copy and the WAL to
+// `use`.
 Status WithStoppedMember(const MemberDirectory& member,
                          const std::string& given_wal_dir,
                          const std::string& work_dir,

@@ -50,8 +50,8 @@ struct StoppedMemberState {
   int64_t revision = 0;  // The revision after the last entry.
   membership::View members{};
 };
-// Returns the state of the member. It uses the new directory `work_dir` for temporary files. `wal_dir` and
-// the errors are as for SnapshotStoppedMember().
+// Returns the state of the member. It uses the new directory `work_dir` for temporary files.
+// `wal_dir` and the errors are as for SnapshotStoppedMember().
 StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
                                                   const std::string& wal_dir,
                                                   const std::string& work_dir);

@@ -18,7 +18,8 @@ std::optional<bool> IsOriginalDir(FileSystem& files, const std::string& member_d
   return recorded.ok() ? std::optional(*recorded == actual) : std::nullopt;
 }
 
-// Returns true if the WAL has no damage when the sync mark is left aside, and no gap after the store.
+// Returns true if the WAL has no damage when the sync mark is left aside, and no gap after the
+// store.
 bool IsLogIntactByItself(FileSystem& files, const LogSalvage& plan) {
   const Index applied = plan.kept.snapshot.index;
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, plan.wal_dir, applied, {});

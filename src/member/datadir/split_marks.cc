@@ -40,8 +40,8 @@ StatusOr<std::string> OwnerOf(FileSystem& files, const std::string& member_dir) 
   return owner ? owner->ToString() : "";
 }
 
-// Moves the entries of `dir` that `selects` accepts into its subdirectory `into`. Names begin with a
-// slash.
+// Moves the entries of `dir` that `selects` accepts into its subdirectory `into`. Names begin with
+// a slash.
 template <class Selects>
 Status MoveEntries(FileSystem& files,
                    const std::string& dir,

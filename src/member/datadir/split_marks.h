@@ -25,8 +25,8 @@ struct SplitMark {
   std::vector<std::string> rejoin_urls{};
 };
 
-// Returns the mark, or nullopt if there is none or if the member's files have been replaced since it
-// was written. Returns an error if the mark cannot be read.
+// Returns the mark, or nullopt if there is none or if the member's files have been replaced since
+// it was written. Returns an error if the mark cannot be read.
 StatusOr<std::optional<SplitMark>> ReadSplitMark(FileSystem& files, const std::string& member_dir);
 // Creates or replaces the mark.
 Status WriteSplitMark(FileSystem& files, const std::string& member_dir, const SplitMark& mark);

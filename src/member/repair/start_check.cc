@@ -103,8 +103,8 @@ Status CheckEmptyStart(Options& options,
   return mark ? PutMemberAside(env.files, dir, env.random.Next64()) : absl::OkStatus();
 }
 
-// Clears the flags in `options` that are left over from an earlier recovery. Returns the position in
-// which a remaining --force-new-cluster is judged.
+// Clears the flags in `options` that are left over from an earlier recovery. Returns the position
+// in which a remaining --force-new-cluster is judged.
 StatusOr<Position> IgnoreLeftoverForce(Options& options, FileSystem& files, const DataDir& dir) {
   if (!options.force_new_cluster) {
     return Position::kForcing;

@@ -1,7 +1,7 @@
 // Applies the rules of split_rules.h before a member starts.
 //
-// Threads     The function runs on the caller's thread. It does disk I/O, and waits for peers if the
-//             data directory is empty or --force-new-cluster is given.
+// Threads     The function runs on the caller's thread. It does disk I/O, and waits for peers if
+//             the data directory is empty or --force-new-cluster is given.
 // Sources     docs/concepts/one-cluster.md.
 #pragma once
 

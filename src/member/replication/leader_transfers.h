@@ -32,8 +32,8 @@ class LeaderTransfers {
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
   // if there were any.
   bool Settle(MonoTime now);
-  // Returns the term in which this member led, once, if its transferee has just taken over in time. Covers
-  // every transfer, whoever started it. Call this method after each round of the Raft core.
+  // Returns the term in which this member led, once, if its transferee has just taken over in time.
+  // Covers every transfer, whoever started it. Call this method after each round of the Raft core.
   std::optional<Term> PollHandedOver();
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);

@@ -65,7 +65,8 @@ class RaftDriver : public Task {
     // callback returns the fatal error with which this member stops.
     std::function<Status(raft::Conflict)> on_conflict = nullptr;
     SpaceGate* space_gate = nullptr;  // If null, the space for clients' writes is not checked.
-    // Called after this member has transferred the leadership that it had in the given term. Must not block.
+    // Called after this member has transferred the leadership that it had in the given term. Must
+    // not block.
     std::function<void(Term)> handed_over = nullptr;
   };
   explicit RaftDriver(Params params);

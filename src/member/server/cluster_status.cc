@@ -59,8 +59,8 @@ bool IsOk(const MemberResponse& response) {
   return response.result.ok() && response.result->status == kHttpOk;
 }
 
-// Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster by the
-// words "belongs to another".
+// Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster
+// by the words "belongs to another".
 std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_history) {
   // A member serves its claim to every history, but only within its cluster ID.
   const StatusOr<transport::CallResponse>& claimed = round.claims[i].result;

@@ -14,7 +14,8 @@ namespace {
 constexpr size_t kDeadlinesPerCall = 4000;
 constexpr size_t kDeadlineWordBytes = 8;
 
-// Builds the request for the first kDeadlinesPerCall of `leases`. Each gets at least the time `least`.
+// Builds the request for the first kDeadlinesPerCall of `leases`. Each gets at least the time
+// `least`.
 transport::Call DeadlinesCall(Term term,
                               std::span<const lease::TimeLeft> leases,
                               lease::Time least) {

@@ -451,7 +451,8 @@ void Member::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
         if (!handed_over || !led || shared_.leadership.leads()) {
           return done(handed_over);
         }
-        // Every transfer sends the deadlines in the background, but the shutdown would cut that short.
+        // Every transfer sends the deadlines in the background, but the shutdown would cut that
+        // short.
         lease_handover_.Send(*led, [done = std::move(done)]() mutable { done(true); });
       });
 }

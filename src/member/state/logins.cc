@@ -63,8 +63,8 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
     if (claims.has_value()) {
       who->username = ResolveProvisionalName(std::move(claims->user), users_);
       who->auth_revision = claims->revision;
-      // Only the checks for keys look at the auth revision. Without this check, the token of a deleted user or
-      // of an old password would still work for all other requests.
+      // Only the checks for keys look at the auth revision. Without this check, the token of a
+      // deleted user or of an old password would still work for all other requests.
       const std::shared_ptr<const auth::View> view = users_.view();
       const auth::Account* const account = view->Find(who->username);
       const uint64_t valid_since = account != nullptr ? account->password_since : view->revision;

@@ -48,7 +48,8 @@ class Logins {
   //
   // Identifies the client from its `credentials`, and stores the user name and auth revision in
   // `who`. Both stay empty if the client sent no credentials. Returns kInvalidAuthToken for an
-  // unknown or expired token, and kAuthOldRevision for a JWT that may predate the deletion of its user or a change of the password.
+  // unknown or expired token, and kAuthOldRevision for a JWT that may predate the deletion of its
+  // user or a change of the password.
   Error Identify(const Credentials& credentials, RequestInfo* who);
   // Returns true if `token` is a well-formed simple token that this member does not know. The
   // client may have logged in through another member, and this member may not have applied that

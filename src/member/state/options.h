@@ -74,8 +74,8 @@ struct Options {
   bool force_new_cluster = false;
   // If true, `force_new_cluster` takes effect even while the other members have a quorum.
   bool force_despite_quorum = false;
-  // How long the only member of a new cluster waits for former peers before it serves clients. It has
-  // no flag. See member/repair/split_guard.h.
+  // How long the only member of a new cluster waits for former peers before it serves clients. It
+  // has no flag. See member/repair/split_guard.h.
   std::chrono::nanoseconds founder_wait{0};
   // If true, this member votes even though it has lost part of its Raft log. The cluster may then
   // lose acknowledged writes. By default, such a member does not vote until it has caught up.

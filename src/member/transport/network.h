@@ -90,8 +90,8 @@ struct UrlResponse {
 };
 // Sends one request to the server at `url`, such as "https://10.0.0.1:2380", and blocks until the
 // response arrives or `timeout` expires. This function does not need a running Network, so a
-// starting member uses it for GET /members and GET /version. It is thread-safe. For `source_ip`, see
-// NetworkOptions.
+// starting member uses it for GET /members and GET /version. It is thread-safe. For `source_ip`,
+// see NetworkOptions.
 //
 // Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
 // be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.

@@ -149,8 +149,8 @@ class Host {
   // Reports that the server at the address of `peer` has refused a stream, because it belongs to
   // another history or has another cluster ID.
   virtual void OnHistoryRefused(MemberId peer) = 0;
-  // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the server
-  // gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
+  // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the
+  // server gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
   virtual void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) = 0;
   // Handles a non-Raft HTTP request from another member, such as GET /version. `from` is kNoMember
   // if the sender did not identify itself. `done` must be called once with the response, on any

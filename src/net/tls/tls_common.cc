@@ -138,9 +138,9 @@ StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
 // certificate whose key usage lacks digitalSignature, and has no setting for that. Go ignores the
 // key usage of a leaf.
 //
-// OpenSSL decodes the extensions only once. This function sets the bit during that decoding and then
-// restores it, so the certificate's bytes stay the same. It has no effect on a certificate that has
-// been examined before. REQUIRES: No other thread uses `leaf`.
+// OpenSSL decodes the extensions only once. This function sets the bit during that decoding and
+// then restores it, so the certificate's bytes stay the same. It has no effect on a certificate
+// that has been examined before. REQUIRES: No other thread uses `leaf`.
 void AllowSigning(X509* leaf) {
   X509_EXTENSION* const usage = X509_get_ext(leaf, X509_get_ext_by_NID(leaf, NID_key_usage, -1));
   ASN1_OCTET_STRING* const der = usage != nullptr ? X509_EXTENSION_get_data(usage) : nullptr;

@@ -50,7 +50,8 @@ class Store {
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
-  // Makes the apply thread call `changed` after each change. Call this method before that thread starts.
+  // Makes the apply thread call `changed` after each change. Call this method before that thread
+  // starts.
   void OnChange(std::function<void()> changed) { changed_ = std::move(changed); }
 
   // ---- Changing the state (apply thread)

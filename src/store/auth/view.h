@@ -22,8 +22,8 @@ struct Account {
   User user;
   bool is_root = false;   // True if the user has the root role.
   Intervals read, write;  // The key ranges that the user's roles allow it to read and write.
-  // The auth revision since which the user is known to exist with this password. It is not stored, so it
-  // differs between members, and the effect of a Raft entry must not depend on it.
+  // The auth revision since which the user is known to exist with this password. It is not stored,
+  // so it differs between members, and the effect of a Raft entry must not depend on it.
   uint64_t password_since = 0;
 };
 

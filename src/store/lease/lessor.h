@@ -170,12 +170,13 @@ class Lessor {
   // Stops expiring leases, because the member is no longer the leader. Clears all deadlines and
   // runs the WaitSettled() callbacks.
   void Demote();
-  // Returns the time that is left of each deadline that Demote() cleared at the end of `term`. Returns
-  // nothing unless `term` is the last term in which this lessor was the primary.
+  // Returns the time that is left of each deadline that Demote() cleared at the end of `term`.
+  // Returns nothing unless `term` is the last term in which this lessor was the primary.
   std::vector<TimeLeft> FormerDeadlines(Term term, Time now) const;
-  // Shortens the deadlines that Promote() has set, to the FormerDeadlines() of the leader of `previous`.
-  // Skips the leases that were granted or renewed since. Does nothing unless this lessor is the primary of
-  // the very next term, because a leader in between may have renewed any lease.
+  // Shortens the deadlines that Promote() has set, to the FormerDeadlines() of the leader of
+  // `previous`. Skips the leases that were granted or renewed since. Does nothing unless this
+  // lessor is the primary of the very next term, because a leader in between may have renewed any
+  // lease.
   void InheritDeadlines(Term previous, const std::vector<TimeLeft>& leases, Time now);
   // Returns the term that was passed to Promote(), or nullopt if this lessor is not the primary.
   std::optional<Term> primary_term() const;

@@ -32,8 +32,8 @@ struct Lease {
   uint64_t serial = 0;  // Distinguishes this lease from revoked leases that had the same ID.
   // The time at which the lease expires. Only the leader tracks it. Other members keep kForever.
   Time deadline = kForever;
-  Time former_deadline =
-      kForever;  // The deadline at the end of State::former_term, if there was one.
+  // The deadline at the end of State::former_term, if there was one.
+  Time former_deadline = kForever;
   Time checkpoint_at = kForever;  // When the next checkpoint is due, or kForever if none is needed.
   // The number of the DueCheckpoints() call that last returned a checkpoint for this lease,
   // counting from 1. It is 0 if there was no checkpoint since the last renewal. Renew() uses it to
@@ -63,8 +63,8 @@ struct Lessor::State {
   // renewed lease.
   Lease* Expired(const Deadlines::Entry& entry, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
-  // Records that the member runs at `now`. If it was paused before, postpones the deadlines. Call this
-  // method before using a deadline.
+  // Records that the member runs at `now`. If it was paused before, postpones the deadlines. Call
+  // this method before using a deadline.
   void DiscountPause(Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
   const LessorOptions options;

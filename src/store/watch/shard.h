@@ -243,9 +243,11 @@ class Shard : public Task {
   void FailIfDrained(Stream& stream);
 
   // ---- Checking permissions (shard_access.cc)
-  // Returns true if the stream's client may watch `range`. Otherwise refuses the create request or ends the stream.
+  // Returns true if the stream's client may watch `range`. Otherwise refuses the create request or
+  // ends the stream.
   bool AdmitRange(Stream& stream, const KeyRange& range);
-  // Cancels the watchers that have lost their permission, if a check is due at `now`. Returns true if one was due.
+  // Cancels the watchers that have lost their permission, if a check is due at `now`. Returns true
+  // if one was due.
   bool RecheckAccess(MonoTime now);
   void RecheckStream(Stream& stream);
 

@@ -8,8 +8,8 @@
 namespace mainstay::watch {
 namespace {
 
-// While there are no new events, a check waits for this long. One check then covers a series of changes,
-// and a permission that is revoked and granted again at once cancels nothing.
+// While there are no new events, a check waits for this long. One check then covers a series of
+// changes, and a permission that is revoked and granted again at once cancels nothing.
 constexpr std::chrono::milliseconds kRecheckDelay{250};
 
 // Clients know this text from create requests that etcd refuses.
@@ -31,7 +31,8 @@ void Shard::OnAccessChanged() {
   }
 }
 
-// The RPC layer has checked the request, but the permission may have ended while the request was queued.
+// The RPC layer has checked the request, but the permission may have ended while the request was
+// queued.
 bool Shard::AdmitRange(Stream& stream, const KeyRange& range) {
   const Error error = AccessTo(stream, range);
   if (error == Error::kPermissionDenied) {
