@@ -274,7 +274,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   if (!wanted) {
     return;
   }
-  if (entries.empty()) {
+  // A compaction during the read may have removed the entry that an append message must name.
+  if (entries.empty() || !log_.TermAt(request.first.Prev())) {
     RequestSnapshot(request.reader, progress);
     return;
   }

@@ -662,5 +662,22 @@ TEST(CoreLimitTest, ALeaderWithASlowDiskLimitsWhatItHasNotPersisted) {
   EXPECT_EQ(leader.Propose(std::string(80, 'y')).outcome, ProposeOutcome::kAccepted);
 }
 
+TEST(LogReadTest, ACompactionDuringTheReadLeadsToASnapshot) {
+  CoreHarness leader({.options = {.tail_bytes_max = 1}});
+  leader.Lead();
+  const Term term = leader.core().term();
+  for (uint64_t index = 2; index <= 6; ++index) {
+    leader.Propose("data");
+    leader.Step(CoreHarness::Acknowledge(2, term, index));
+  }
+  leader.Step(CoreHarness::Acknowledge(3, term, 1));
+  ASSERT_FALSE(leader.log_requests.empty());
+  const LogRequest request = leader.log_requests.back();
+  leader.core().CompactLog(request.first);
+  leader.core().LogRead(request, {{.term = term, .index = request.first}});
+  leader.Settle();
+  EXPECT_EQ(leader.snapshot_requests, std::vector{MemberId(3)});
+}
+
 }  // namespace
 }  // namespace mainstay::raft
