@@ -83,6 +83,14 @@ void LogApplyingSnapshot(Index applied, const raft::SnapshotMeta& meta) {
       .Unsigned("incoming-leader-snapshot-term", meta.term.value());
 }
 
+void LogAppliedSnapshot(raft::EntryId last, int64_t revision) {
+  MS_LOG(kInfo, "applied snapshot")
+      .Unsigned("incoming-leader-snapshot-index", last.index.value())
+      .Unsigned("incoming-leader-snapshot-term", last.term.value())
+      .Unsigned("applied-index", last.index.value())
+      .Num("revision", revision);
+}
+
 }  // namespace
 
 void Applier::Install(PreparedStore& prepared) {
@@ -152,11 +160,7 @@ void Applier::Install(PreparedStore& prepared) {
   SendReplies();
   p_.shared.installs.fetch_add(1, std::memory_order_release);
   p_.shared.timer.Wake();
-  MS_LOG(kInfo, "applied snapshot")
-      .Unsigned("incoming-leader-snapshot-index", last_.index.value())
-      .Unsigned("incoming-leader-snapshot-term", last_.term.value())
-      .Unsigned("applied-index", last_.index.value())
-      .Num("revision", p_.state.store.revision());
+  LogAppliedSnapshot(last_, p_.state.store.revision());
 }
 
 }  // namespace mainstay::server

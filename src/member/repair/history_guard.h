@@ -100,9 +100,9 @@ class HistoryGuard {
   // operator if the peer's data comes from another cluster, such as the cluster before a restore.
   // Returns Unavailable if the peer's member list must be fetched first.
   Status Admit(MemberId peer, std::string_view claim);
-  // Rejects `peer` if `history`, which the server at its address has reported, has another ID than
-  // this member's history.
-  void OnOtherHistory(MemberId peer, const History& history);
+  // Rejects the peer `id` if `history`, which the server at its address has reported, has another
+  // ID than this member's history.
+  void OnOtherHistory(MemberId id, const History& history);
   // Returns true if the last check rejected `peer`, because its data may come from another cluster.
   // This method takes no lock while no peer is rejected.
   bool Refuses(MemberId peer) const;
