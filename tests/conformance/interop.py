@@ -7,7 +7,6 @@ import argparse
 import concurrent.futures
 import contextlib
 import dataclasses
-import json
 import os
 import pathlib
 import re
@@ -20,26 +19,21 @@ import tempfile
 import threading
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+from harness import ROOT, golang  # noqa: E402
+from harness.prepare import build_preset, prepare, run_or_exit  # noqa: E402
+
 CONFORMANCE = ROOT / 'tests/conformance'
 OUT = ROOT / 'build/interop'
-TOOLS = OUT / 'bin'
+TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
 
-GO_TOOLCHAIN = 'go1.26.8'  # This version is downloaded if the installed Go is older than go.mod requires.
 GO_COMMANDS = {
-    'etcd': 'go.etcd.io/etcd/server/v3',
-    'etcdctl': 'go.etcd.io/etcd/etcdctl/v3',
-    'etcdutl': 'go.etcd.io/etcd/etcdutl/v3',
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
     'interop-client': 'google.golang.org/grpc/interop/client',
     'crash': './crash',
 }
-# All builds use the same settings, so that Go compiles each package once. The settings shorten a cold build: they turn
-# off inlining and debug information, and let the compiler collect garbage less often.
-GO_FLAGS = ['-buildvcs=false', '-gcflags=all=-l -dwarf=false', '-ldflags=-s -w']
-GO_ENV = {'CGO_ENABLED': '0', 'GOGC': '400', 'GOTOOLCHAIN': 'local', 'GOWORK': 'off'}
 
 # These lines mean that a test was skipped, or that a filter selected no test.
 SKIPPED = re.compile(r'''
@@ -96,63 +90,11 @@ def define_steps(binaries, seed, full):
     return steps
 
 
-def run_or_exit(*command, **options):
-    """Runs a command of the preparation and returns its output. If the command fails, prints the output and exits."""
-    done = subprocess.run(command, capture_output=True, text=True, **options)
-    if done.returncode != 0:
-        sys.exit(f'{done.stdout}{done.stderr}This command failed: {shlex.join(map(str, command))}')
-    return done.stdout
-
-
-def go_version(text):
-    return tuple(map(int, re.search(r'\bgo ?(\d+)\.(\d+)', text).groups()))
-
-
-def find_go():
-    """Returns the path of a go command that is recent enough. Downloads a toolchain if the installed one is too old."""
-    needed = go_version((CONFORMANCE / 'go.mod').read_text())
-    advice = f'Install Go {needed[0]}.{needed[1]} or later, and put it first in the PATH.'
-    installed, toolchain = shutil.which('go'), OUT / GO_TOOLCHAIN
-    if not installed:
-        sys.exit(f'Go is not installed. {advice}')
-    outside_module = {'cwd': '/', 'env': os.environ | GO_ENV}
-    if go_version(run_or_exit(installed, 'version', **outside_module)) >= needed:
-        return installed
-    if not toolchain.exists():
-        # Go publishes each toolchain as a module. Debian 12's Go 1.19 does not know GOTOOLCHAIN, but it can download
-        # that module and verify its checksum.
-        architecture = run_or_exit(installed, 'env', 'GOHOSTARCH', **outside_module).strip()
-        module = f'golang.org/toolchain@v0.0.1-{GO_TOOLCHAIN}.linux-{architecture}'
-        done = subprocess.run([installed, 'mod', 'download', '-json', module], capture_output=True, text=True, **outside_module)
-        if done.returncode != 0:
-            sys.exit(f'{done.stdout}{done.stderr}{installed} is too old, and it could not download {GO_TOOLCHAIN}. {advice}')
-        unpack_toolchain(json.loads(done.stdout)['Dir'], toolchain)
-    return toolchain / 'bin/go'
-
-
-def unpack_toolchain(module_dir, destination):
-    """Copies a toolchain module, and restores what a module cannot contain: file modes and nested go.mod files."""
-    partial = destination.with_name('toolchain.partial')
-    shutil.rmtree(partial, ignore_errors=True)
-    run_or_exit('cp', '-r', '--no-preserve=mode', module_dir, partial)
-    run_or_exit('chmod', '-R', '+x', partial / 'bin', partial / 'pkg/tool')
-    for path in list(partial.rglob('_go.mod')):
-        path.rename(path.with_name('go.mod'))
-    partial.rename(destination)
-
-
 def build_go_tools():
-    go = find_go()
-    options = {'cwd': CONFORMANCE, 'env': os.environ | GO_ENV | {'GOROOT': ''}}
+    golang.build_etcd()
     for name, package in GO_COMMANDS.items():
-        run_or_exit(go, 'build', *GO_FLAGS, '-o', TOOLS / name, package, **options)
-    run_or_exit(go, 'test', '-c', '-vet=off', *GO_FLAGS, '-o', f'{TOOLS}/', './...', **options)
-
-
-def build_mainstay():
-    if not (ROOT / 'build/release/build.ninja').exists():
-        run_or_exit('cmake', '--preset', 'release', cwd=ROOT)
-    run_or_exit('cmake', '--build', ROOT / 'build/release', '--target', *TARGETS)
+        golang.build(CONFORMANCE, package, TOOLS / name)
+    golang.build_tests(CONFORMANCE, './...', f'{TOOLS}/')
 
 
 def seed_of_commit():
@@ -216,13 +158,6 @@ def run_steps(steps, limit_s):
     return len(failed)
 
 
-def prepare(what, function):
-    began = time.monotonic()
-    print(f'== {what}')
-    function()
-    print(f'   finished in {time.monotonic() - began:.0f} s')
-
-
 def main():
     parser = argparse.ArgumentParser(prog='tools/interop', description=__doc__)
     parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
@@ -240,7 +175,7 @@ def main():
     steps = {name: step for name, step in steps.items() if name in args.steps or not args.steps}
     (OUT / 'logs').mkdir(parents=True, exist_ok=True)
     if not args.bin:
-        prepare('building Mainstay', build_mainstay)
+        prepare('building Mainstay', lambda: build_preset('release', *TARGETS))
     if missing := [target for target in TARGETS if not (binaries / target).exists()]:
         sys.exit(f'{binaries} lacks these binaries: {" ".join(missing)}')
     prepare('building etcd and the Go tests', build_go_tools)
