@@ -2,18 +2,19 @@
 import functools
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
-import sys
 
-from .prepare import run_or_exit
+from .prepare import cannot_run, run_or_exit
 from .process import ROOT
 
 CONFORMANCE = ROOT / 'tests/conformance'  # This module pins etcd.
 TOOLS = ROOT / 'build/interop/bin'  # The directory for Go binaries.
 
-GO_TOOLCHAIN = 'go1.26.8'  # This version is downloaded if the installed Go is older than go.mod requires.
+# The toolchain to download if the installed Go is older than a module requires, for each version that a go.mod names.
+GO_TOOLCHAINS = {(1, 26): 'go1.26.8', (1, 27): 'go1.27.3'}
 # All builds use the same settings, so that Go compiles each package once. The settings shorten a cold build: they turn
 # off inlining and debug information, and let the compiler collect garbage less often.
 GO_FLAGS = ['-buildvcs=false', '-gcflags=all=-l -dwarf=false', '-ldflags=-s -w']
@@ -29,14 +30,21 @@ def _version(text):
     return tuple(map(int, re.search(r'\bgo ?(\d+)\.(\d+)', text).groups()))
 
 
+def _required_version(module):
+    """Returns the Go version, as (major, minor), of the module that contains the directory `module`."""
+    directory = pathlib.Path(module).resolve()
+    go_mod = next(path / 'go.mod' for path in (directory, *directory.parents) if (path / 'go.mod').exists())
+    return _version(re.search(r'^go .*', go_mod.read_text(), re.MULTILINE)[0])
+
+
 @functools.cache
-def find_go():
-    """Returns the path of a go command that is recent enough. Downloads a toolchain if the installed one is too old."""
-    needed = _version((CONFORMANCE / 'go.mod').read_text())
+def find_go(module=CONFORMANCE):
+    """Returns the path of a go command that is recent enough for `module`. Downloads a toolchain if necessary."""
+    needed = _required_version(module)
     advice = f'Install Go {needed[0]}.{needed[1]} or later, and put it first in the PATH.'
-    installed, toolchain = shutil.which('go'), TOOLS.parent / GO_TOOLCHAIN
+    installed, toolchain = shutil.which('go'), TOOLS.parent / GO_TOOLCHAINS[needed]
     if not installed:
-        sys.exit(f'Go is not installed. {advice}')
+        cannot_run(f'Go is not installed. {advice}')
     outside_module = {'cwd': '/', 'env': os.environ | GO_ENV}
     if _version(run_or_exit(installed, 'version', **outside_module)) >= needed:
         return installed
@@ -44,10 +52,11 @@ def find_go():
         # Go publishes each toolchain as a module. Debian 12's Go 1.19 does not know GOTOOLCHAIN, but it can download
         # that module and verify its checksum.
         architecture = run_or_exit(installed, 'env', 'GOHOSTARCH', **outside_module).strip()
-        module = f'golang.org/toolchain@v0.0.1-{GO_TOOLCHAIN}.linux-{architecture}'
-        done = subprocess.run([installed, 'mod', 'download', '-json', module], capture_output=True, text=True, **outside_module)
+        download = f'golang.org/toolchain@v0.0.1-{toolchain.name}.linux-{architecture}'
+        done = subprocess.run([installed, 'mod', 'download', '-json', download], capture_output=True, text=True, **outside_module)
         if done.returncode != 0:
-            sys.exit(f'{done.stdout}{done.stderr}{installed} is too old, and it could not download {GO_TOOLCHAIN}. {advice}')
+            print(done.stdout, done.stderr)
+            cannot_run(f'{installed} is too old, and it could not download {toolchain.name}. {advice}')
         _unpack_toolchain(json.loads(done.stdout)['Dir'], toolchain)
     return toolchain / 'bin/go'
 
@@ -55,6 +64,7 @@ def find_go():
 def _unpack_toolchain(module_dir, destination):
     """Copies a toolchain module, and restores what a module cannot contain: file modes and nested go.mod files."""
     partial = destination.with_name('toolchain.partial')
+    partial.parent.mkdir(parents=True, exist_ok=True)
     shutil.rmtree(partial, ignore_errors=True)
     run_or_exit('cp', '-r', '--no-preserve=mode', module_dir, partial)
     run_or_exit('chmod', '-R', '+x', partial / 'bin', partial / 'pkg/tool')
@@ -65,7 +75,7 @@ def _unpack_toolchain(module_dir, destination):
 
 def go(module, *arguments):
     """Runs the go command in the directory `module` and returns its output. Exits if the command fails."""
-    return run_or_exit(find_go(), *arguments, cwd=module, env=os.environ | GO_ENV | {'GOROOT': ''})
+    return run_or_exit(find_go(module), *arguments, cwd=module, env=os.environ | GO_ENV | {'GOROOT': ''})
 
 
 def build(module, package, output, *flags):
