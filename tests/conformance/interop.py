@@ -4,27 +4,16 @@ The command installs what it needs, builds etcd and the other tools from the Go 
 pins, and runs the steps in parallel. A step that skips a test fails. The logs are in build/interop/logs.
 """
 import argparse
-import concurrent.futures
-import contextlib
-import dataclasses
-import os
 import pathlib
-import re
-import shlex
-import shutil
-import signal
-import subprocess
 import sys
-import tempfile
-import threading
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
 from harness import ROOT, golang  # noqa: E402
-from harness.prepare import build_preset, prepare, run_or_exit  # noqa: E402
+from harness.prepare import build_preset, prepare  # noqa: E402
+from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps  # noqa: E402
 
 CONFORMANCE = ROOT / 'tests/conformance'
-OUT = ROOT / 'build/interop'
+LOGS = ROOT / 'build/interop/logs'
 TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
@@ -34,23 +23,6 @@ GO_COMMANDS = {
     'interop-client': 'google.golang.org/grpc/interop/client',
     'crash': './crash',
 }
-
-# These lines mean that a test was skipped, or that a filter selected no test.
-SKIPPED = re.compile(r'''
-    ^\s*---\ SKIP: | no\ tests\ to\ run              # Go
-  | ^\[\ \ SKIPPED\ \] | ^\[=+\]\ 0\ tests           # GoogleTest
-  | \(.*\bskipped=\d | ^Ran\ 0\ tests                # Python's unittest
-  | ^skipped:                                        # the shell harness and the scripts
-  | \b[1-9]\d*\ skipped                              # h2spec
-''', re.VERBOSE | re.MULTILINE)
-
-
-@dataclasses.dataclass
-class Step:
-    """A command whose exit status and output decide whether the step passes. `directory` is relative to CONFORMANCE."""
-    command: list
-    directory: str = '.'
-    env: dict = dataclasses.field(default_factory=dict)
 
 
 def define_steps(binaries, seed, full):
@@ -62,7 +34,7 @@ def define_steps(binaries, seed, full):
     stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
     steps = {
         'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
-        'client': Step([TOOLS / 'go.test', '-test.v', '-test.parallel=8'], 'go',
+        'client': Step([TOOLS / 'go.test', '-test.v', '-test.parallel=8'], CONFORMANCE / 'go',
                        {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
         'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),
         'wire': Step(['./wire.sh', binaries / 'grpc_test_server', TOOLS / 'interop-client', TOOLS / 'h2spec', mainstay]),
@@ -76,9 +48,9 @@ def define_steps(binaries, seed, full):
         'kill': Step([*crash, '-rounds', 500 if full else 20]),
         'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
-        'protobuf': Step([TOOLS / 'wire.test', '-test.v'], 'go/wire'),
-        'checker': Step([TOOLS / 'crash.test', '-test.v'], 'crash'),
-        'runner': Step([sys.executable, 'interop_test.py', '-v']),
+        'protobuf': Step([TOOLS / 'wire.test', '-test.v'], CONFORMANCE / 'go/wire'),
+        'checker': Step([TOOLS / 'crash.test', '-test.v'], CONFORMANCE / 'crash'),
+        'runner': Step([sys.executable, '../harness/python/steps_test.py', '-v']),
     }
     if full:
         steps |= {
@@ -97,67 +69,6 @@ def build_go_tools():
     golang.build_tests(CONFORMANCE, './...', f'{TOOLS}/')
 
 
-def seed_of_commit():
-    """Returns a seed that is derived from the current commit, or 1 outside a Git checkout."""
-    if not (ROOT / '.git').exists():
-        return 1
-    return int(run_or_exit('git', 'rev-parse', 'HEAD', cwd=ROOT)[:8], 16)
-
-
-def run_step(step, log_path, limit_s, interrupted):
-    """Runs the step and kills all processes that it leaves behind. Returns why it failed, or None if it passed.
-
-    The step ends early once the threading.Event `interrupted` is set. Its temporary files are kept only if it fails.
-    """
-    work = tempfile.mkdtemp(prefix='interop-')
-    env = {name: str(value) for name, value in (step.env | {'TMPDIR': work, 'PYTHONDONTWRITEBYTECODE': 1}).items()}
-    command, deadline = list(map(str, step.command)), time.monotonic() + limit_s
-    with open(log_path, 'w') as log:
-        print('$', shlex.join([*(f'{name}={value}' for name, value in step.env.items()), *command]), file=log, flush=True)
-        process = subprocess.Popen(command, cwd=CONFORMANCE / step.directory, env=os.environ | env, start_new_session=True,
-                                   stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    while process.poll() is None and time.monotonic() < deadline and not interrupted.wait(0.2):
-        pass
-    status = process.poll()
-    # Kill the step's whole session, because commands such as `timeout` create process groups of their own.
-    subprocess.run(['pkill', '-KILL', '--session', str(process.pid)])
-    process.wait()
-    if status is None:
-        failure = f'did not finish within {limit_s} s'
-    elif status != 0:
-        failure = f'exit status {status}'
-    else:
-        failure = 'a test was skipped' if SKIPPED.search(log_path.read_text(errors='replace')) else None
-    if failure is None or interrupted.is_set():
-        shutil.rmtree(work)
-    with contextlib.suppress(OSError):
-        os.rmdir(work)  # This fails if the step has left files.
-    return failure
-
-
-def run_steps(steps, limit_s):
-    """Runs the steps in parallel, and prints each result and the logs of the failed steps. Returns the number of failures."""
-    interrupted = threading.Event()
-
-    def run(name):
-        began = time.monotonic()
-        failure = run_step(steps[name], OUT / f'logs/{name}.log', limit_s, interrupted)
-        return name, failure, time.monotonic() - began
-    failed, pool = [], concurrent.futures.ThreadPoolExecutor(PARALLEL_STEPS)
-    try:
-        for future in concurrent.futures.as_completed([pool.submit(run, name) for name in steps]):
-            name, failure, seconds = future.result()
-            print(f'{name:<14}{seconds:5.0f} s  {f"FAILED: {failure}" if failure else "passed"}')
-            if failure:
-                failed.append(name)
-    finally:
-        interrupted.set()
-        pool.shutdown(cancel_futures=True)
-    for name in failed:
-        print(f'\n== the log of {name}\n' + (OUT / f'logs/{name}.log').read_text(errors='replace'))
-    return len(failed)
-
-
 def main():
     parser = argparse.ArgumentParser(prog='tools/interop', description=__doc__)
     parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
@@ -165,22 +76,17 @@ def main():
     parser.add_argument('--seed', type=int, help='the seed of the random tests (default: derived from the commit)')
     parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')
     args = parser.parse_args()
-    sys.stdout.reconfigure(line_buffering=True)
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit('terminated'))
+    exit_on_sigterm()
     binaries = (args.bin or ROOT / 'build/release/bin').resolve()
     seed = seed_of_commit() if args.seed is None else args.seed
-    steps = define_steps(binaries, seed, args.full)
-    if unknown := set(args.steps) - set(steps):
-        parser.error(f'unknown step {min(unknown)}; the steps are: {" ".join(steps)}')
-    steps = {name: step for name, step in steps.items() if name in args.steps or not args.steps}
-    (OUT / 'logs').mkdir(parents=True, exist_ok=True)
+    steps = select_steps(define_steps(binaries, seed, args.full), args.steps, parser)
     if not args.bin:
         prepare('building Mainstay', lambda: build_preset('release', *TARGETS))
     if missing := [target for target in TARGETS if not (binaries / target).exists()]:
         sys.exit(f'{binaries} lacks these binaries: {" ".join(missing)}')
     prepare('building etcd and the Go tests', build_go_tools)
     print(f'== running {len(steps)} steps with --seed {seed}')
-    failed = run_steps(steps, limit_s=7200 if args.full else 900)
+    failed = run_steps(steps, LOGS, limit_s=7200 if args.full else 900, parallel=PARALLEL_STEPS)
     print(f'{len(steps) - failed} passed, {failed} failed')
     sys.exit(1 if failed else 0)
 

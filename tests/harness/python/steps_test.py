@@ -1,25 +1,21 @@
 #!/usr/bin/env python3
-"""Tests that tools/interop fails a step that skips a test or hangs, and that it leaves no process behind."""
+"""Tests that a step fails if it skips a test or hangs, and that it leaves no process behind."""
 import pathlib
-import sys
 import tempfile
 import threading
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(ROOT / 'tests/harness/python'))
-from harness import wait_until  # noqa: E402
-from interop import Step, run_step  # noqa: E402
+from harness import wait_until
+from harness.steps import Step, run_step
 
 
 class StepTest(unittest.TestCase):
     def setUp(self):
         self.log = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'log'
 
-    def run_script(self, script, limit_s=600):
+    def run_script(self, script, limit_s=600, interrupted=None):
         self.log.with_name('script').write_text(script)
-        return run_step(Step(['bash', self.log.with_name('script')]), self.log, limit_s, threading.Event())
+        return run_step(Step(['bash', self.log.with_name('script')]), self.log, limit_s, interrupted)
 
     def test_a_step_without_skips_passes(self):
         self.assertIsNone(self.run_script('echo "145 tests, 145 passed, 0 skipped, 0 failed"'))
@@ -36,6 +32,12 @@ class StepTest(unittest.TestCase):
 
     def test_a_step_that_hangs_fails(self):
         self.assertEqual(self.run_script('sleep 1000', limit_s=0), 'did not finish within 0 s')
+
+    def test_an_interrupted_step_can_clean_up(self):
+        interrupted, started = threading.Event(), self.log.with_name('started')
+        threading.Thread(target=lambda: wait_until(started.exists) and interrupted.set()).start()
+        self.run_script(f'trap "echo cleaned; exit" TERM; touch {started}; while :; do sleep 1; done', interrupted=interrupted)
+        self.assertIn('cleaned', self.log.read_text())
 
     def test_a_background_process_in_its_own_group_is_killed(self):
         self.assertIsNone(self.run_script('set -m; sleep 1000 & echo $!'))
