@@ -49,7 +49,7 @@ def define_steps(binaries, seed, full):
         'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
         'protobuf': Step([TOOLS / 'wire.test', '-test.v'], CONFORMANCE / 'go/wire'),
-        'checker': Step([TOOLS / 'crash.test', '-test.v'], CONFORMANCE / 'crash'),
+        'checker': Step([TOOLS / 'history.test', '-test.v'], CONFORMANCE / 'history'),
         'runner': Step([sys.executable, '../harness/python/steps_test.py', '-v']),
     }
     if full:

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"mainstay/conformance/history"
 	"mainstay/harness"
 )
 
@@ -30,10 +29,10 @@ type member struct {
 type cluster struct {
 	dir      string
 	members  []*member
-	certs    *certificates // nil means plaintext.
-	bridge   string        // The bridge that connects the network namespaces. Empty if there are none.
-	extra    []string      // Flags for every member.
-	diskShim string        // The preloaded library that implements setDisk. Empty if there is none.
+	certs    *harness.Certificates // nil means plaintext.
+	bridge   string                // The bridge that connects the network namespaces. Empty if there are none.
+	extra    []string              // Flags for every member.
+	diskShim string                // The preloaded library that implements setDisk. Empty if there is none.
 }
 
 func command(name string, args ...string) error {
@@ -78,7 +77,7 @@ func newCluster(binary, dir string, size int, namespaces, secure bool) (*cluster
 	if secure {
 		hosts := append([]string{"127.0.0.1", "localhost"}, ips...)
 		var err error
-		if c.certs, err = makeCertificates(filepath.Join(dir, "certs"), hosts); err != nil {
+		if c.certs, err = harness.NewCertificates(filepath.Join(dir, "certs"), hosts); err != nil {
 			return c, err
 		}
 	}
@@ -125,7 +124,7 @@ func (c *cluster) addNamespace(m *member, i int) error {
 func (c *cluster) start(m *member) error {
 	m.Flags = []string{"--log-level", "info"}
 	if c.certs != nil {
-		m.Flags = append(m.Flags, c.certs.flags()...)
+		m.Flags = append(m.Flags, c.certs.Flags()...)
 	}
 	m.Flags = append(m.Flags, c.extra...)
 	if c.diskShim != "" {
@@ -198,7 +197,7 @@ func (c *cluster) client(members ...*member) (*clientv3.Client, error) {
 		config.Endpoints = append(config.Endpoints, m.ClientURL())
 	}
 	if c.certs != nil {
-		config.TLS = c.certs.client
+		config.TLS = c.certs.Client
 	}
 	return clientv3.New(config)
 }
@@ -312,58 +311,15 @@ func (c *cluster) agree(limit time.Duration) error {
 		if err := errors.Join(restartErrs...); err != nil {
 			return err
 		}
-		// Clients may still be writing, so all members are compared at the revision of the first one.
-		revision, want, err := c.hashAt(c.members[0], 0)
-		if err != nil {
-			return wrap(c.members[0].Name, err)
-		}
-		for _, m := range c.members[1:] {
-			if _, got, err := c.hashAt(m, revision); err != nil {
+		var clients []*clientv3.Client
+		for _, m := range c.members {
+			cl, err := c.client(m)
+			if err != nil {
 				return wrap(m.Name, err)
-			} else if got != want {
-				return fmt.Errorf("at revision %d, %s has hash %d but %s has %d", revision, m.Name, got, c.members[0].Name, want)
 			}
+			defer cl.Close()
+			clients = append(clients, cl)
 		}
-		return nil
+		return history.CompareHashes(clients, 2*time.Second)
 	}))
-}
-
-// hashAt returns a revision and the member's HashKV at that revision. Revision 0 selects the current one.
-func (c *cluster) hashAt(m *member, revision int64) (int64, uint32, error) {
-	cl, err := c.client(m)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	// Make a linearizable read first, so that the member has applied every acknowledged write before
-	// it computes the hash.
-	g, err := cl.Get(ctx, "ready")
-	if err != nil {
-		return 0, 0, err
-	}
-	if revision == 0 {
-		revision = g.Header.Revision
-	}
-	h, err := cl.HashKV(ctx, m.ClientURL(), revision)
-	if err != nil {
-		return 0, 0, err
-	}
-	return revision, h.Hash, nil
-}
-
-// tlsConfig returns the configuration of a client that presents a certificate.
-func tlsConfig(cert, key, ca string) (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		return nil, err
-	}
-	pem, err := os.ReadFile(ca)
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(pem)
-	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
 }

@@ -8,15 +8,15 @@ import (
 	"io"
 	"math/rand"
 	"os"
-	"path/filepath"
 	"sort"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"mainstay/conformance/history"
 )
 
 // fault describes one kind of failure. The test injects a fault under load and repairs it after a
@@ -88,19 +88,16 @@ var faults = []fault{
 	{name: "slow-disk", disk: true, inject: slowDisk},
 	{name: "full-disk", disk: true, inject: fullDisk},
 	{name: "certificates", secure: true, inject: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
-		return func() error { return nil }, c.certs.renew()
+		return func() error { return nil }, c.certs.Renew()
 	}},
 }
 
 type clusterProgram struct {
 	c        *cluster
-	check    *checker
-	live     []*watcher
+	check    *history.Checker
+	live     []*history.Watcher
 	clients  []*clientv3.Client
 	rng      *rand.Rand
-	ids      atomic.Int64
-	acked    atomic.Int64
-	liveLow  atomic.Int64 // The next revision that the slowest watcher expects. The load compacts only below it.
 	roundMs  int
 	recovery map[string][]time.Duration // For each fault name, the times from a repair to the first successful write.
 }
@@ -109,9 +106,9 @@ type clusterProgram struct {
 // member.
 func (p *clusterProgram) worker(ctx context.Context, rng *rand.Rand) {
 	for ctx.Err() == nil {
-		l := &load{c: p.clients[rng.Intn(len(p.clients))], check: p.check, ids: &p.ids, acked: &p.acked, liveNext: &p.liveLow}
+		l := &history.Load{Client: p.clients[rng.Intn(len(p.clients))], Checker: p.check, LiveNext: p.slowestWatcher}
 		session, cancel := context.WithTimeout(ctx, 3*time.Second)
-		l.run(session, rng)
+		l.Run(session, rng)
 		cancel()
 		select {
 		case <-ctx.Done():
@@ -120,14 +117,18 @@ func (p *clusterProgram) worker(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
+// slowestWatcher returns the lowest revision that a watcher expects next.
+func (p *clusterProgram) slowestWatcher() int64 {
+	low := p.live[0].Next()
+	for _, w := range p.live {
+		low = min(low, w.Next())
+	}
+	return low
+}
+
 func (p *clusterProgram) follow(ctx context.Context, i int) {
 	for ctx.Err() == nil {
-		p.live[i].follow(ctx, p.clients[i], p.check)
-		low := p.live[0].next.Load()
-		for _, w := range p.live {
-			low = min(low, w.next.Load())
-		}
-		p.liveLow.Store(low)
+		p.live[i].Follow(ctx, p.clients[i])
 		select {
 		case <-ctx.Done():
 		case <-time.After(20 * time.Millisecond):
@@ -140,8 +141,8 @@ func (p *clusterProgram) firstWrite(ctx context.Context) (time.Duration, error) 
 	began := time.Now()
 	for i := 0; ctx.Err() == nil; i++ {
 		try, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-		l := &load{c: p.clients[i%len(p.clients)], check: p.check, ids: &p.ids, acked: &p.acked}
-		err := l.put(try, p.rng, 0)
+		l := &history.Load{Client: p.clients[i%len(p.clients)], Checker: p.check}
+		err := l.Put(try, p.rng, 0)
 		cancel()
 		if err == nil {
 			return time.Since(began), nil
@@ -190,13 +191,13 @@ func (p *clusterProgram) round(f fault) error {
 	if err := p.c.agree(30 * time.Second); err != nil {
 		return err
 	}
-	if err := verify(p.clients[p.rng.Intn(len(p.clients))], p.check); err != nil {
+	if err := p.check.Verify(p.clients[p.rng.Intn(len(p.clients))]); err != nil {
 		return err
 	}
 	for _, w := range p.live {
-		w.compare(p.check)
+		w.Compare()
 	}
-	if len(p.check.failures) > 0 {
+	if len(p.check.Failures()) > 0 {
 		return errors.New("the history is inconsistent")
 	}
 	return nil
@@ -204,9 +205,8 @@ func (p *clusterProgram) round(f fault) error {
 
 // runCluster injects `rounds` faults, one at a time, in an order that the seed determines.
 func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) error {
-	p := &clusterProgram{c: c, check: newChecker(), rng: rand.New(rand.NewSource(seed)), roundMs: roundMs,
+	p := &clusterProgram{c: c, check: history.NewChecker(true), rng: rand.New(rand.NewSource(seed)), roundMs: roundMs,
 		recovery: map[string][]time.Duration{}}
-	p.check.stragglers = true
 	var chosen []fault
 	for _, f := range faults {
 		possible := (!f.namespaces || c.bridge != "") && (!f.secure || c.certs != nil) && (!f.disk || c.diskShim != "")
@@ -227,9 +227,7 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 		}
 		defer cl.Close()
 		p.clients = append(p.clients, cl)
-		w := &watcher{seen: map[int64]string{}}
-		w.next.Store(2)
-		p.live = append(p.live, w)
+		p.live = append(p.live, p.check.NewWatcher(2))
 	}
 	if err := c.agree(60 * time.Second); err != nil {
 		return err
@@ -239,7 +237,7 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 		f := chosen[p.rng.Intn(len(chosen))]
 		injected[f.name]++
 		if err := p.round(f); err != nil {
-			for i, failure := range p.check.failures {
+			for i, failure := range p.check.Failures() {
 				if i < 20 {
 					fmt.Println("FAILED:", failure)
 				}
@@ -247,7 +245,8 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 			return fmt.Errorf("round %d, %s: %w", round, f.name, err)
 		}
 		if round%25 == 0 || round == rounds {
-			fmt.Printf("%d rounds: %d writes acknowledged, %d revisions replayed\n", round, p.acked.Load(), p.check.checked)
+			acked, replayed := p.check.Counts()
+			fmt.Printf("%d rounds: %d writes acknowledged, %d revisions replayed\n", round, acked, replayed)
 		}
 	}
 	var kinds []string
@@ -279,7 +278,7 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 	where["endpoints"] = strings.Join(endpoints, ",")
 	if c.certs != nil {
 		for _, name := range []string{"ca", "cert", "key"} {
-			where[name] = filepath.Join(c.certs.dir, name+".pem")
+			where[name] = c.certs.Path(name)
 		}
 	}
 	text, err := json.Marshal(where)

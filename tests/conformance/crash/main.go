@@ -26,146 +26,21 @@ import (
 	"sort"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"mainstay/conformance/history"
 	"mainstay/harness"
 )
 
-func toPair(e *clientv3.Event) pair {
-	kv := e.Kv
-	return pair{key: string(kv.Key), value: string(kv.Value), deleted: e.Type == clientv3.EventTypeDelete,
-		create: kv.CreateRevision, mod: kv.ModRevision, version: kv.Version, lease: kv.Lease}
-}
-
-// history watches from the revision `from`. It calls `take` once per revision with that revision's
-// events, until `take` returns false.
-func history(ctx context.Context, c *clientv3.Client, from int64, take func(group []pair) bool) error {
-	var group []pair
-	for r := range c.Watch(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(from)) {
-		if r.CompactRevision > 0 {
-			return fmt.Errorf("watch from %d: compacted at %d", from, r.CompactRevision)
-		}
-		if err := r.Err(); err != nil {
-			return err
-		}
-		for _, e := range r.Events {
-			p := toPair(e)
-			if len(group) > 0 && group[0].mod != p.mod {
-				if !take(group) {
-					return nil
-				}
-				group = nil
-			}
-			group = append(group, p)
-		}
-		// The last revision in this response is complete too, so pass it on now. A watch without
-		// fragmentation never splits a revision across responses.
-		if len(group) > 0 {
-			if !take(group) {
-				return nil
-			}
-			group = nil
-		}
-	}
-	return ctx.Err()
-}
-
-// verify feeds the checker all revisions that were written since the previous call. It then
-// compares the checker's model with the store's content.
-func verify(c *clientv3.Client, check *checker) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
-	defer cancel()
-	g, err := c.Get(ctx, "k/", clientv3.WithPrefix())
-	if err != nil {
-		return fmt.Errorf("the server does not respond after its restart: %w", err)
-	}
-	end := g.Header.Revision
-	if check.verified < end {
-		err = history(ctx, c, check.verified+1, func(group []pair) bool {
-			if len(check.failures) > 0 {
-				return false
-			}
-			check.replay(group)
-			return check.verified < end
-		})
-		if err != nil {
-			return fmt.Errorf("history from %d to %d stands at %d: %w", check.verified, end, check.verified, err)
-		}
-	}
-	// Read the store's content at exactly the last replayed revision. The current revision may already
-	// be newer, because expiring leases delete keys.
-	g, err = c.Get(ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(check.verified))
-	if err != nil {
-		return err
-	}
-	var all []pair
-	for _, kv := range g.Kvs {
-		all = append(all, pair{key: string(kv.Key), value: string(kv.Value), create: kv.CreateRevision, mod: kv.ModRevision,
-			version: kv.Version, lease: kv.Lease})
-	}
-	check.settle(max(end, check.verified), all)
-	l, err := c.Leases(ctx)
-	if err != nil {
-		return err
-	}
-	there := map[int64]bool{}
-	for _, s := range l.Leases {
-		there[int64(s.ID)] = true
-	}
-	check.settleLeases(there)
-	return nil
-}
-
-// watcher watches all writes as they happen, and resumes after each kill of the server. The events
-// that it records must equal those that the checker later reads from the store's history.
-type watcher struct {
-	next atomic.Int64
-	mu   sync.Mutex
-	seen map[int64]string
-}
-
-func (w *watcher) follow(ctx context.Context, c *clientv3.Client, check *checker) {
-	// Ignore the error, because the watch is expected to fail when the test kills the server.
-	_ = history(ctx, c, w.next.Load(), func(group []pair) bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if got := group[0].mod; got != w.next.Load() {
-			check.Lock()
-			check.fail("live watch: revision %d arrived instead of %d", got, w.next.Load())
-			check.Unlock()
-			return false
-		}
-		w.seen[group[0].mod] = describe(group)
-		w.next.Store(group[0].mod + 1)
-		return true
-	})
-}
-
-func (w *watcher) compare(check *checker) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	check.Lock()
-	defer check.Unlock()
-	for revision, saw := range w.seen {
-		if held, there := check.history[revision]; !there || held != saw {
-			check.fail("the live watch saw at revision %d: %s; the history holds: %s", revision, saw, held)
-		}
-	}
-	w.seen = map[int64]string{}
-}
-
 type program struct {
 	s        *harness.Member
-	check    *checker
-	live     *watcher
+	check    *history.Checker
+	live     *history.Watcher
 	rng      *rand.Rand
-	ids      atomic.Int64
-	acked    atomic.Int64
 	roundMs  int
 	restarts []time.Duration
 }
@@ -188,11 +63,11 @@ func (p *program) round(last bool) error {
 	}
 	defer c.Close()
 	p.restarts = append(p.restarts, time.Since(began))
-	if err := verify(c, p.check); err != nil {
+	if err := p.check.Verify(c); err != nil {
 		return err
 	}
-	p.live.compare(p.check)
-	if len(p.check.failures) > 0 {
+	p.live.Compare()
+	if len(p.check.Failures()) > 0 {
 		return errors.New("the history is inconsistent")
 	}
 	if last {
@@ -205,11 +80,11 @@ func (p *program) round(last bool) error {
 		group.Add(1)
 		go func() { defer group.Done(); f() }()
 	}
-	spawn(func() { p.live.follow(ctx, c, p.check) })
-	l := &load{c: c, check: p.check, ids: &p.ids, acked: &p.acked, liveNext: &p.live.next}
+	spawn(func() { p.live.Follow(ctx, c) })
+	l := &history.Load{Client: c, Checker: p.check, LiveNext: p.live.Next}
 	for i := 0; i < 8; i++ {
 		rng := rand.New(rand.NewSource(p.rng.Int63()))
-		spawn(func() { l.run(ctx, rng) })
+		spawn(func() { l.Run(ctx, rng) })
 	}
 	time.Sleep(time.Duration(20+p.rng.Intn(2*p.roundMs)) * time.Millisecond)
 	p.s.Kill()
@@ -298,13 +173,12 @@ func run() error {
 	}
 	defer server.Kill()
 	server.Flags = []string{"--snapshot-count", "500", "--log-level", "warn"}
-	p := &program{s: server, check: newChecker(), live: &watcher{seen: map[int64]string{}},
-		rng: rand.New(rand.NewSource(*seed)), roundMs: *roundMs}
-	p.live.next.Store(2)
+	p := &program{s: server, check: history.NewChecker(false), rng: rand.New(rand.NewSource(*seed)), roundMs: *roundMs}
+	p.live = p.check.NewWatcher(2)
 	fmt.Printf("seed %d, %s\n", *seed, *binary)
 	for round := 1; round <= *rounds+1; round++ {
 		if err := p.round(round > *rounds); err != nil {
-			for i, failure := range p.check.failures {
+			for i, failure := range p.check.Failures() {
 				if i < 20 {
 					fmt.Println("FAILED:", failure)
 				}
@@ -312,14 +186,16 @@ func run() error {
 			return fmt.Errorf("round %d: %w\nkept: %s (data, log)\nagain: run.sh %s %d %d", round, err, *dir, *binary, *rounds, *seed)
 		}
 		if round%50 == 0 {
-			fmt.Printf("%d kills: %d writes acknowledged, %d revisions replayed; ready after %s\n", round, p.acked.Load(),
-				p.check.checked, spread(p.restarts[max(0, len(p.restarts)-50):]))
+			acked, replayed := p.check.Counts()
+			fmt.Printf("%d kills: %d writes acknowledged, %d revisions replayed; ready after %s\n", round, acked,
+				replayed, spread(p.restarts[max(0, len(p.restarts)-50):]))
 		}
 	}
-	if p.acked.Load() == 0 {
+	acked, replayed := p.check.Counts()
+	if acked == 0 {
 		return errors.New("no write was acknowledged, so the kills proved nothing")
 	}
-	fmt.Printf("%d kills passed: %d writes acknowledged, %d revisions replayed\n", *rounds, p.acked.Load(), p.check.checked)
+	fmt.Printf("%d kills passed: %d writes acknowledged, %d revisions replayed\n", *rounds, acked, replayed)
 	n := min(50, len(p.restarts))
 	fmt.Printf("ready after a restart: first %d: %s; last %d: %s\n", n, spread(p.restarts[:n]), n, spread(p.restarts[len(p.restarts)-n:]))
 	p.s.Kill()

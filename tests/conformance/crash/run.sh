@@ -7,5 +7,5 @@ set -eu
 command -v go >/dev/null || { echo "skipped: no go toolchain"; exit 77; }
 server=$(realpath "$1")
 cd "$(dirname "$0")"
-go test . >/dev/null  # First run the unit tests of checker.go, which prove that it can detect lost and wrong writes.
+go test ../history >/dev/null  # First run the unit tests of the checker, which prove that it can detect lost and wrong writes.
 exec go run . -server "$server" -rounds "${2:-500}" -seed "${3:-1}" -round-ms "${4:-170}" "${@:5}"

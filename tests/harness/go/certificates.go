@@ -1,4 +1,4 @@
-package main
+package harness
 
 import (
 	"crypto/ecdsa"
@@ -15,20 +15,22 @@ import (
 	"time"
 )
 
-// certificates holds a CA and one certificate that all members and clients share. The renew method
+// Certificates holds a CA and one certificate that all members and clients share. The Renew method
 // replaces that certificate while the members run, and the members must load the new one without a
 // restart.
-type certificates struct {
+type Certificates struct {
+	Client *tls.Config // The configuration of a client that presents the certificate.
+
 	dir    string
 	hosts  []string
 	ca     *x509.Certificate
 	caKey  *ecdsa.PrivateKey
 	serial int64
-	client *tls.Config
 }
 
-func makeCertificates(dir string, hosts []string) (*certificates, error) {
-	c := &certificates{dir: dir, hosts: hosts, serial: 1}
+// NewCertificates creates a CA and a certificate for the given addresses and host names, and writes them to dir.
+func NewCertificates(dir string, hosts []string) (*Certificates, error) {
+	c := &Certificates{dir: dir, hosts: hosts, serial: 1}
 	if err := os.MkdirAll(dir, 0700); err != nil {
 		return nil, err
 	}
@@ -36,7 +38,7 @@ func makeCertificates(dir string, hosts []string) (*certificates, error) {
 	if c.caKey, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "crash test authority"},
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &c.caKey.PublicKey, c.caKey)
@@ -46,13 +48,13 @@ func makeCertificates(dir string, hosts []string) (*certificates, error) {
 	if c.ca, err = x509.ParseCertificate(der); err != nil {
 		return nil, err
 	}
-	if err := writePem(filepath.Join(dir, "ca.pem"), "CERTIFICATE", der); err != nil {
+	if err := writePem(c.Path("ca"), "CERTIFICATE", der); err != nil {
 		return nil, err
 	}
-	if err := c.renew(); err != nil {
+	if err := c.Renew(); err != nil {
 		return nil, err
 	}
-	c.client, err = tlsConfig(filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "ca.pem"))
+	c.Client, err = tlsConfig(c.Path("cert"), c.Path("key"), c.Path("ca"))
 	return c, err
 }
 
@@ -64,11 +66,11 @@ func writePem(path, kind string, der []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// renew issues a new certificate and writes it to disk. It keeps the private key, so a member that
+// Renew issues a new certificate and writes it to disk. It keeps the private key, so a member that
 // reloads its files at any moment finds a certificate and a key that match.
-func (c *certificates) renew() error {
+func (c *Certificates) Renew() error {
 	c.serial++
-	path := filepath.Join(c.dir, "key.pem")
+	path := c.Path("key")
 	var key *ecdsa.PrivateKey
 	if old, err := os.ReadFile(path); err == nil {
 		block, _ := pem.Decode(old)
@@ -101,11 +103,30 @@ func (c *certificates) renew() error {
 	if err != nil {
 		return err
 	}
-	return writePem(filepath.Join(c.dir, "cert.pem"), "CERTIFICATE", der)
+	return writePem(c.Path("cert"), "CERTIFICATE", der)
 }
 
-func (c *certificates) flags() []string {
-	cert, key, ca := filepath.Join(c.dir, "cert.pem"), filepath.Join(c.dir, "key.pem"), filepath.Join(c.dir, "ca.pem")
+// Path returns the path of the PEM file "ca", "cert" or "key".
+func (c *Certificates) Path(name string) string { return filepath.Join(c.dir, name+".pem") }
+
+// Flags returns the server flags that require mutual TLS from clients and peers.
+func (c *Certificates) Flags() []string {
+	cert, key, ca := c.Path("cert"), c.Path("key"), c.Path("ca")
 	return []string{"--cert-file", cert, "--key-file", key, "--trusted-ca-file", ca, "--client-cert-auth",
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", ca, "--peer-client-cert-auth"}
+}
+
+// tlsConfig returns the configuration of a client that presents a certificate.
+func tlsConfig(cert, key, ca string) (*tls.Config, error) {
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	if err != nil {
+		return nil, err
+	}
+	pem, err := os.ReadFile(ca)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(pem)
+	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
 }

@@ -1,11 +1,21 @@
-package main
+// Package history checks what clients saw against the revisions that a cluster stored. The fault tests share it.
+//
+// A test sends its requests through a Checker and records its watches in a Watcher. Checker.Verify then replays every
+// revision, and finds lost writes, writes that were applied twice and stale reads. The cluster must be new, and all of
+// its keys must be written through the Checker and begin with Prefix.
+package history
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
+
+// Prefix begins every key that the checker knows.
+const Prefix = "k/"
 
 // operation is a write request and, if the client received one, its response.
 type operation struct {
@@ -55,8 +65,8 @@ type sighting struct {
 	reader string
 }
 
-// checker replays the store's history one revision at a time, and checks every response against it.
-type checker struct {
+// Checker replays the store's history one revision at a time, and checks every response against it.
+type Checker struct {
 	sync.Mutex
 	verified  int64 // The newest revision that the checker has replayed.
 	state     map[string]pair
@@ -75,18 +85,44 @@ type checker struct {
 	// that was unreachable.
 	stragglers bool
 	checked    int64 // The number of revisions that the checker has replayed.
+
+	ids          atomic.Int64 // The ID of the newest operation.
+	acknowledged atomic.Int64 // The number of acknowledged puts, deletes and txns.
 }
 
-func newChecker() *checker {
-	return &checker{verified: 1, state: map[string]pair{}, open: map[int64]*operation{}, acked: map[int64]*operation{},
+// NewChecker returns the checker for an empty store. Set `stragglers` if the cluster has more than one member.
+func NewChecker(stragglers bool) *Checker {
+	return &Checker{stragglers: stragglers, verified: 1, state: map[string]pair{}, open: map[int64]*operation{}, acked: map[int64]*operation{},
 		sightings: map[int64][]sighting{}, leases: map[int64]string{}, revoked: map[int64]bool{}, history: map[int64]string{}}
 }
 
-func (c *checker) fail(format string, args ...any) {
+// Failures describes each violation that the checker has found so far.
+func (c *Checker) Failures() []string {
+	c.Lock()
+	defer c.Unlock()
+	return slices.Clone(c.failures)
+}
+
+// Counts returns the number of acknowledged writes and the number of replayed revisions.
+func (c *Checker) Counts() (acknowledged, replayed int64) {
+	c.Lock()
+	defer c.Unlock()
+	return c.acknowledged.Load(), c.checked
+}
+
+// Exists reports whether the key exists at the newest replayed revision.
+func (c *Checker) Exists(key string) bool {
+	c.Lock()
+	defer c.Unlock()
+	_, there := c.state[key]
+	return there
+}
+
+func (c *Checker) fail(format string, args ...any) {
 	c.failures = append(c.failures, fmt.Sprintf(format, args...))
 }
 
-func (c *checker) begin(o *operation) {
+func (c *Checker) begin(o *operation) {
 	c.Lock()
 	defer c.Unlock()
 	o.after = c.highest
@@ -96,7 +132,7 @@ func (c *checker) begin(o *operation) {
 // saw records the revision of a response. It reports a failure if the response is stale, which
 // means older than a revision that some client had seen before the request. `sent` is the newest
 // such revision.
-func (c *checker) saw(revision, sent int64, who string) {
+func (c *Checker) saw(revision, sent int64, who string) {
 	if revision < sent {
 		c.fail("%s responded at revision %d, after %d was known", who, revision, sent)
 	}
@@ -105,9 +141,10 @@ func (c *checker) saw(revision, sent int64, who string) {
 	}
 }
 
-func (c *checker) acknowledge(o *operation, revision, sent int64, changed bool) {
+func (c *Checker) acknowledge(o *operation, revision, sent int64, changed bool) {
 	c.Lock()
 	defer c.Unlock()
+	c.acknowledged.Add(1)
 	c.saw(revision, sent, o.kind)
 	o.acked, o.revision, o.changed = true, revision, changed
 	if !changed {
@@ -123,21 +160,22 @@ func (c *checker) acknowledge(o *operation, revision, sent int64, changed bool) 
 	c.acked[revision] = o
 }
 
-func (c *checker) sight(revision, sent int64, s sighting) {
+func (c *Checker) sight(revision, sent int64, s sighting) {
 	c.Lock()
 	defer c.Unlock()
 	c.saw(revision, sent, s.reader)
 	c.sightings[revision] = append(c.sightings[revision], s)
 }
 
-func (c *checker) known() int64 {
+// Known returns the newest revision in any response so far.
+func (c *Checker) Known() int64 {
 	c.Lock()
 	defer c.Unlock()
 	return c.highest
 }
 
 // replay applies the events of the next revision. Each revision must be passed exactly once, in order.
-func (c *checker) replay(group []pair) {
+func (c *Checker) replay(group []pair) {
 	c.Lock()
 	defer c.Unlock()
 	revision := group[0].mod
@@ -174,7 +212,7 @@ func (c *checker) replay(group []pair) {
 	c.checked++
 }
 
-func (c *checker) checkFields(p pair) {
+func (c *Checker) checkFields(p pair) {
 	before, there := c.state[p.key]
 	switch {
 	case p.deleted && !there:
@@ -190,7 +228,7 @@ func (c *checker) checkFields(p pair) {
 // explain returns the client operation that caused `group`, the events of one revision. It returns
 // nil if a lease expiry caused the events. If it finds no cause, it reports a failure and returns
 // nil.
-func (c *checker) explain(revision int64, group []pair) *operation {
+func (c *Checker) explain(revision int64, group []pair) *operation {
 	if o := c.acked[revision]; o != nil {
 		delete(c.acked, revision)
 		if !c.matches(o, group) {
@@ -225,7 +263,7 @@ func (c *checker) explain(revision int64, group []pair) *operation {
 
 // leaseOf returns the ID of a lease if the events in `group` delete all keys of that lease and do
 // nothing else. Otherwise it returns 0.
-func (c *checker) leaseOf(group []pair) int64 {
+func (c *Checker) leaseOf(group []pair) int64 {
 	lease := c.state[group[0].key].lease
 	n := 0
 	for _, kv := range c.state {
@@ -244,7 +282,7 @@ func (c *checker) leaseOf(group []pair) int64 {
 	return lease
 }
 
-func (c *checker) matches(o *operation, group []pair) bool {
+func (c *Checker) matches(o *operation, group []pair) bool {
 	gone := 0
 	for _, key := range o.gone {
 		if _, there := c.state[key]; there {
@@ -270,7 +308,7 @@ func (c *checker) matches(o *operation, group []pair) bool {
 	return true
 }
 
-func (c *checker) checkSightings(revision int64) {
+func (c *Checker) checkSightings(revision int64) {
 	for _, s := range c.sightings[revision] {
 		if mod := c.state[s.key].mod; (mod == s.mod) == s.not {
 			c.fail("%s saw %s with mod revision %d (not: %v) at revision %d, it had %d", s.reader, s.key, s.mod, s.not, revision, mod)
@@ -281,7 +319,7 @@ func (c *checker) checkSightings(revision int64) {
 
 // settle runs the final checks after the history has been replayed up to `revision`. `all` is the store's content at
 // that revision.
-func (c *checker) settle(revision int64, all []pair) {
+func (c *Checker) settle(revision int64, all []pair) {
 	c.Lock()
 	defer c.Unlock()
 	if revision < c.highest {
@@ -314,7 +352,7 @@ func (c *checker) settle(revision int64, all []pair) {
 	}
 }
 
-func (c *checker) settleLeases(there map[int64]bool) {
+func (c *Checker) settleLeases(there map[int64]bool) {
 	c.Lock()
 	defer c.Unlock()
 	for id, kind := range c.leases {
