@@ -132,6 +132,7 @@ nav:
       - internals/failpoints.md
       - internals/power-cuts.md
       - internals/fault-testing.md
+      - internals/partial-failures.md
       - internals/kubernetes-benchmark.md
       - internals/rejoin-model.md
       - internals/dependencies.md

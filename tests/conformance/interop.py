@@ -50,6 +50,8 @@ def define_steps(binaries, seed, full):
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
         'protobuf': Step([TOOLS / 'wire.test', '-test.v'], CONFORMANCE / 'go/wire'),
         'checker': Step([TOOLS / 'history.test', '-test.v'], CONFORMANCE / 'history'),
+        'partial': Step([TOOLS / 'partial.test', '-test.v'], CONFORMANCE / 'partial'),
+        'partial_table': Step([sys.executable, 'partial/report_test.py', '-v']),
         'runner': Step([sys.executable, '../harness/python/steps_test.py', '-v']),
     }
     if full:

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// scenario describes one fault. The members are numbered from 0, and member 0 leads when the fault begins.
+// The exported fields are printed by -list.
+type scenario struct {
+	Name       string `json:"name"`
+	About      string `json:"about"`
+	NotForEtcd string `json:"not_for_etcd,omitempty"` // Why the fault cannot be injected into etcd.
+	Alone      bool   `json:"alone,omitempty"`        // The scenario keeps the processors busy, which would disturb others.
+
+	size      int           // The number of members. The default is 3.
+	length    time.Duration // How long the fault lasts. The default is 20 s.
+	aftermath time.Duration // How long the load continues after the fault. The default is 6 s.
+	mtu       int           // The default is 1,500.
+	flags     []string      // Additional flags for every member.
+
+	packets networkFault
+	disk    *diskFault
+	act     func(r *run, end time.Time) error // Stops members or moves the leader until `end`.
+	trigger func(r *run) error                // Sends the request that meets the fault. That request may fail.
+	// A measurement replaces the steady load and injects its own fault.
+	measure func(r *run) error
+
+	gone           string // The local client that shares the fate of its host. It is not reported.
+	coldKeys       bool   // The load also updates old keys, whose values are in no cache.
+	rewordNoLeader bool   // See the function of the same name.
+}
+
+const (
+	jumboMTU      = 9000
+	tunnelHeader  = 50 // The bytes that a tunnel such as VXLAN adds to each packet.
+	farRoundTrip  = 100 * time.Millisecond
+	readsFromMmap = "etcd reads through mmap, which makes no system call that could be held"
+)
+
+// scenarios returns all scenarios with their defaults filled in, sorted by name.
+func scenarios() []scenario {
+	all := slices.Concat(linkScenarios(), processScenarios(), measurements(),
+		memberScenarios(0, "leader"), memberScenarios(1, "follower"), diskScenarios(0, "leader"), diskScenarios(1, "follower"))
+	for i := range all {
+		s := &all[i]
+		s.size, s.mtu = cmp.Or(s.size, 3), cmp.Or(s.mtu, 1500)
+		s.length, s.aftermath = cmp.Or(s.length, 20*time.Second), cmp.Or(s.aftermath, 6*time.Second)
+	}
+	slices.SortFunc(all, func(a, b scenario) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+func dropping(drop func(packet) bool) networkFault { return networkFault{drop: drop} }
+
+// during reports whether the packet was sent in the first `span` of a period of 4 s.
+func (p packet) during(span time.Duration) bool { return p.elapsed%(4*time.Second) < span }
+
+func chance(percent int) bool { return rand.IntN(100) < percent }
+
+// linkScenarios returns the network faults that do not exist for both a leader and a follower.
+func linkScenarios() []scenario {
+	link := func(p packet) bool { return p.at(0) && p.at(1) }
+	isolated := func(p packet) bool { return p.peerOf(1) }
+	star := func(p packet) bool { return p.peer() && !p.at(1) }
+	all := []scenario{
+		{Name: "none", About: "no fault, as a control"},
+		{Name: "cut-link", About: "the link between the leader and one follower is down", packets: dropping(link)},
+		{Name: "cut-one-way", About: "packets from one follower to the leader are lost",
+			packets: dropping(func(p packet) bool { return p.from == 1 && p.to == 0 })},
+		{Name: "flap-link", About: "the link between the leader and one follower is down for 2 s of every 4 s",
+			packets: dropping(func(p packet) bool { return link(p) && p.during(2*time.Second) })},
+		{Name: "blip", About: "one follower is cut off from its peers for 0.7 s of every 4 s", length: 24 * time.Second,
+			packets: dropping(func(p packet) bool { return isolated(p) && p.during(700*time.Millisecond) })},
+		{Name: "firewall-peers", About: "a firewall forgets all peer connections, and allows new ones",
+			packets: dropping(func(p packet) bool { return p.peer() && p.old })},
+		{Name: "firewall-all", About: "a firewall forgets all peer and client connections", length: 30 * time.Second,
+			packets: dropping(func(p packet) bool { return p.old })},
+		{Name: "bad-path", About: "every fourth peer connection takes a route that loses everything",
+			packets: dropping(func(p packet) bool { return p.peer() && p.ordinal%4 == 1 })},
+		{Name: "heal-60", About: "one follower is cut off from its peers for a minute",
+			length: time.Minute, aftermath: 12 * time.Second, packets: dropping(isolated)},
+		{Name: "heal-60-all", About: "all members are cut off from each other for a minute",
+			length: time.Minute, aftermath: 12 * time.Second, packets: dropping(packet.peer)},
+		{Name: "vanish-leader5", About: "the host of the leader of five members stops responding", size: 5, gone: "m0",
+			packets: dropping(func(p packet) bool { return p.at(0) })},
+		{Name: "star5", About: "four of five members reach only the fifth, which is a follower", size: 5, packets: dropping(star)},
+		{Name: "star5-stale", About: "like star5, but the fifth member's log is behind and the leader is cut off", size: 5, gone: "m0",
+			packets: dropping(func(p packet) bool {
+				if p.elapsed < 500*time.Millisecond {
+					return isolated(p)
+				}
+				return star(p) || p.peerOf(0)
+			})},
+		// The next two scenarios imitate remedies that a server could use.
+		{Name: "isolate-retry-text", About: "like isolate-follower, but the client retries writes that fail with \"no leader\"",
+			packets: dropping(isolated), rewordNoLeader: true},
+		{Name: "isolate-closed-door", About: "like isolate-follower, but the follower accepts no new client connections",
+			packets: dropping(func(p packet) bool { return isolated(p) || p.at(1) && p.port == clientPort && !p.old })},
+	}
+	for _, percent := range []int{1, 5, 10} {
+		all = append(all, scenario{Name: fmt.Sprint("loss-", percent), About: fmt.Sprintf("%d%% of all peer packets are lost", percent),
+			packets: dropping(func(p packet) bool { return p.peer() && chance(percent) })})
+	}
+	return all
+}
+
+// memberScenarios returns the network faults of the member m, which has the given role.
+func memberScenarios(m int, role string) []scenario {
+	return forRole(role, []scenario{
+		{Name: "vanish", About: "the %s's host stops responding to peers and clients", gone: memberName(m),
+			packets: dropping(func(p packet) bool { return p.at(m) })},
+		{Name: "isolate", About: "the %s is cut off from its peers, but not from clients",
+			packets: dropping(func(p packet) bool { return p.peerOf(m) })},
+		{Name: "deaf", About: "the %s receives no packets from its peers",
+			packets: dropping(func(p packet) bool { return p.peer() && p.to == m })},
+		{Name: "port-in", About: "a firewall blocks the connections that peers make to the %s",
+			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.dialer != m })},
+		{Name: "port-out", About: "a firewall blocks the connections that the %s makes to its peers",
+			packets: dropping(func(p packet) bool { return p.peer() && p.dialer == m })},
+		{Name: "flap", About: "the %s is cut off from its peers for 2 s of every 4 s",
+			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.during(2*time.Second) })},
+		{Name: "mtu", About: "the %s's peer links lose full packets, which every write needs",
+			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.size > 1500-tunnelHeader })},
+		{Name: "jumbo", About: "the %s's peer links lose full jumbo frames, which only one large write needs", mtu: jumboMTU,
+			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.size > jumboMTU-tunnelHeader }), trigger: writeLargeValue},
+		{Name: "lossy", About: "the %s's peer links lose one packet in five",
+			packets: dropping(func(p packet) bool { return p.peerOf(m) && chance(20) })},
+		{Name: "far", About: "a round trip between the %s and its peers takes 100 ms", packets: farAway(m)},
+	})
+}
+
+// diskScenarios returns the disk faults of the member m, which has the given role.
+func diskScenarios(m int, role string) []scenario {
+	return forRole(role, []scenario{
+		{Name: "slow-disk", About: "each sync of the %s takes 300 ms", disk: &diskFault{member: m, calls: syncs, delay: 300 * time.Millisecond}},
+		{Name: "hang-sync", About: "the %s's syncs hang", disk: &diskFault{member: m, calls: syncs}},
+		{Name: "hang-disk", About: "the %s's syncs, reads and writes hang", coldKeys: true,
+			disk: &diskFault{member: m, calls: syncs | reads | writes}},
+		{Name: "hang-read", About: "the %s's reads hang, and its watches need old values", coldKeys: true,
+			disk: &diskFault{member: m, calls: reads}, NotForEtcd: readsFromMmap},
+		{Name: "hang-apply", About: "the %s's reads hang, and a transaction needs an old value", coldKeys: true,
+			disk: &diskFault{member: m, calls: reads}, NotForEtcd: readsFromMmap,
+			trigger: func(r *run) error { return updateWithConflict(r, m) }},
+	})
+}
+
+// forRole appends the role to the name of each scenario, and inserts it into the description.
+func forRole(role string, list []scenario) []scenario {
+	for i := range list {
+		list[i].Name += "-" + role
+		list[i].About = fmt.Sprintf(list[i].About, role)
+	}
+	return list
+}
+
+func processScenarios() []scenario {
+	return []scenario{
+		{Name: "kill-leader", About: "the leader is killed, and restarted when the fault ends", length: 10 * time.Second, gone: "m0",
+			act: killLeader},
+		{Name: "move-leader", About: "the leadership is transferred every second", act: moveLeaderAround},
+		{Name: "rolling", About: "the members are restarted one after another", act: restartInTurn},
+	}
+}
+
+func measurements() []scenario {
+	all := []scenario{{Name: "far-elect", About: "how often a member that is 100 ms away wins an election", measure: countFarElections}}
+	for _, ms := range []int{2, 30, 100} {
+		roundTrip := time.Duration(ms) * time.Millisecond
+		all = append(all,
+			scenario{Name: fmt.Sprint("rtt-", ms), About: fmt.Sprintf("latency and throughput with %d ms between members", ms),
+				Alone: true, mtu: jumboMTU, measure: func(r *run) error { return measureLatency(r, roundTrip) }},
+			scenario{Name: fmt.Sprint("snapshot-", ms), About: fmt.Sprintf("catching up by snapshot with %d ms between members", ms),
+				Alone: true, mtu: jumboMTU, flags: []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"},
+				measure: func(r *run) error { return measureCatchUp(r, roundTrip) }})
+	}
+	return all
+}
+
+// farAway delays the peer packets of one member.
+func farAway(m int) networkFault {
+	return networkFault{delay: func(p packet) time.Duration {
+		if p.at(m) {
+			return farRoundTrip / 2
+		}
+		return 0
+	}}
+}
