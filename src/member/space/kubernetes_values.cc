@@ -188,8 +188,8 @@ ObjectMetadata ReadObjectMetadata(std::string_view value) {
     return ReadJsonMetadata(value);
   }
   if (value.starts_with(kCborMagic)) {
-    return {.is_object = value.find("apiVersion") != std::string_view::npos,
-            .terminating = MayBeTerminatingObject(value)};
+    const bool is_object = value.find("apiVersion") != std::string_view::npos;
+    return {.is_object = is_object, .terminating = is_object && MayBeTerminatingObject(value)};
   }
   const bool encrypted = value.starts_with(kEncryptedMagic);
   return {.is_object = encrypted, .encrypted = encrypted};

@@ -52,6 +52,8 @@ TEST(KubernetesValuesTest, DeletionTimestampIsFoundInEveryEncoding) {
   EXPECT_TRUE(MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
   EXPECT_TRUE(MayBeTerminatingObject("k8s:enc:kms:v2:"));
   EXPECT_FALSE(MayBeTerminatingObject("deletionTimestamp"));
+  // CBOR without an apiVersion belongs to another application, so undelete must not see a deletion in it.
+  EXPECT_FALSE(ReadObjectMetadata("\xd9\xd9\xf7\xa1QdeletionTimestamp").terminating);
 }
 
 // Returns a protobuf object whose managedFields have the given managers and times.
