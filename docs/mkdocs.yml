@@ -127,6 +127,7 @@ nav:
       - internals/peer-protocol.md
       - internals/testing.md
       - internals/interoperability.md
+      - internals/fuzzing.md
       - internals/simulator.md
       - internals/simulator-backups.md
       - internals/failpoints.md

@@ -1,30 +1,40 @@
-# Fuzz targets for the code that parses untrusted input. They need libFuzzer, and therefore clang.
+# The fuzzers. They need libFuzzer, and are part of the preset `asan`. See docs/internals/fuzzing.md.
 if(NOT MAINSTAY_FUZZERS)
   return()
 endif()
 add_custom_target(fuzzers)
+# As for the other tests, optimizing this code would cost more time than it saves.
+add_compile_options(-O0)
+include_directories(${CMAKE_SOURCE_DIR})
 
-# Defines a fuzz target:
-#   mainstay_fuzzer(name SRCS x_fuzz.cc sources-under-test... DEPS our-libraries... LIBS third-party-targets...)
-# List the code under test in SRCS, so that it gets coverage instrumentation. Each target is also a
-# short ctest with the label "fuzz". Use tools/fuzz for long runs.
-function(mainstay_fuzzer name)
-  cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
-  add_executable(${name} ${ARG_SRCS})
-  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
-  target_compile_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined)
-  target_link_options(${name} PRIVATE -fsanitize=fuzzer,address,undefined)
-  target_link_libraries(${name} PRIVATE mainstay_flags ${ARG_LIBS})
-  foreach(dep ${ARG_DEPS})
-    target_link_libraries(${name} PRIVATE ms_${dep})
-  endforeach()
+# mainstay_fuzzer(<name> <source file> <Mainstay library>...)
+#
+# Defines a fuzzer, and a ctest test of the same name that replays its corpus.
+function(mainstay_fuzzer name source)
+  add_executable(${name} ${source})
+  list(TRANSFORM ARGN PREPEND ms_)
+  target_link_libraries(${name} PRIVATE mainstay_flags ${ARGN})
+  target_link_options(${name} PRIVATE -fsanitize=fuzzer)
   add_dependencies(fuzzers ${name})
-  add_test(NAME ${name} COMMAND ${name} -seed=1 -runs=200000 -max_total_time=20 -timeout=10 -rss_limit_mb=2048)
-  set_tests_properties(${name} PROPERTIES TIMEOUT 120 LABELS fuzz)
+  add_test(NAME ${name}
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --bin ${CMAKE_BINARY_DIR}/bin --replay ${name})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 600 LABELS fuzz)
 endfunction()
 
-file(GLOB folders RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/*/CMakeLists.txt)
-foreach(folder ${folders})
-  get_filename_component(folder ${folder} DIRECTORY)
-  add_subdirectory(${folder})
-endforeach()
+add_library(ms_fuzz_member STATIC member/api_client.cc member/member_rig.cc member/peer_traffic.cc member/requests.cc)
+target_link_libraries(ms_fuzz_member PUBLIC ms_rpc ms_sim_disk)
+
+mainstay_fuzzer(bolt_fuzz snapshot/bolt_fuzz.cc snapshot sim_disk)
+mainstay_fuzzer(compressed_file_fuzz backend/compressed_file_fuzz.cc sim_disk)
+mainstay_fuzzer(compression_fuzz compression/compression_fuzz.cc utl sim_disk)
+mainstay_fuzzer(entry_stream_fuzz snapshot/entry_stream_fuzz.cc snapshot)
+mainstay_fuzzer(http_json_fuzz http/json_fuzz.cc http)
+mainstay_fuzzer(http_websocket_fuzz http/websocket_fuzz.cc http)
+mainstay_fuzzer(kubernetes_fuzz kubernetes/kubernetes_fuzz.cc ctl)
+mainstay_fuzzer(member_api_fuzz member/api_fuzz.cc fuzz_member)
+mainstay_fuzzer(member_peer_fuzz member/peer_fuzz.cc fuzz_member)
+mainstay_fuzzer(net_http1_fuzz net/http1_fuzz.cc net)
+mainstay_fuzzer(net_http2_fuzz net/http2_fuzz.cc net)
+mainstay_fuzzer(raft_codec_fuzz raft/codec_fuzz.cc raft)
+mainstay_fuzzer(transport_stream_fuzz transport/stream_fuzz.cc transport)
+mainstay_fuzzer(wal_fuzz wal/wal_fuzz.cc wal sim_disk)

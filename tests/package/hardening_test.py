@@ -74,7 +74,7 @@ def protections(path):
 class HardeningTest(TestCase):
     def setUp(self):
         self.commands = compile_commands()
-        self.instrumented = bool(re.search(r'(?m)^MAINSTAY_(SANITIZER:\w+=\w|FUZZERS:\w+=ON)',
+        self.instrumented = bool(re.search(r'(?m)^MAINSTAY_SANITIZER:\w+=\w',
                                            (binary('').parent / 'CMakeCache.txt').read_text()))
 
     def test_every_program_is_hardened(self):

@@ -17,7 +17,7 @@ endif()
 add_link_options(LINKER:-z,relro LINKER:-z,now LINKER:-z,noexecstack)
 
 # These options would hide from a sanitizer the very faults that it looks for.
-if(NOT MAINSTAY_SANITIZER AND NOT MAINSTAY_FUZZERS)
+if(NOT MAINSTAY_SANITIZER)
   add_compile_options(-fno-strict-overflow -fno-strict-aliasing)
   # A distribution's flags may already define a lower level. The C library ignores it in unoptimized code.
   add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3)

@@ -6,8 +6,8 @@
 // or a timer tick. The limits are small, so that inputs reach them often.
 #include <cstdlib>
 
+#include "tests/fuzz/input.h"
 #include "tests/fuzz/net/driver.h"
-#include "tests/fuzz/net/input.h"
 #include "tests/support/http2_frames.h"
 
 namespace mainstay::net {

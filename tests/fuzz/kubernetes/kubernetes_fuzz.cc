@@ -1,0 +1,244 @@
+// Fuzzes the code that interprets Kubernetes keys and values: in the server (quotas, usage reports and
+// the reserve), in `mainstayctl undelete`, and in the diffs of `mainstayctl history`. Any client can
+// write such keys and values. No input may crash this code or break the promises of its headers.
+//
+// The input describes protobuf messages, JSON documents and keys, and then the damage to them.
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "base/common/check.h"
+#include "base/common/json.h"
+#include "base/common/keys.h"
+#include "base/common/text.h"
+#include "base/common/utf8.h"
+#include "cmd/ctl/value_diff.h"
+#include "cmd/ctl/value_lines.h"
+#include "cmd/undelete/kubernetes.h"
+#include "member/space/kubernetes_values.h"
+#include "member/space/prefix_usage.h"
+#include "tests/fuzz/input.h"
+
+namespace mainstay::fuzzing {
+namespace {
+
+using namespace std::string_literals;
+
+constexpr char kRoot[] = "/registry/";
+constexpr int kNestingMax = 40;  // This is beyond the depth limits of the code under test.
+
+std::string Varint(uint64_t value) {
+  std::string out;
+  for (; value >= 0x80; value >>= 7) {
+    out += static_cast<char>(value | 0x80);
+  }
+  return out + static_cast<char>(value);
+}
+
+std::string BytesField(uint64_t number, const std::string& bytes) {
+  return Varint(number << 3 | 2) + Varint(bytes.size()) + bytes;
+}
+
+std::string Word(Input& in) {
+  return in.OneIn(4) ? in.ShortText()
+                     : in.Pick<std::string>({"a", "b", "kubectl", "None", "", "x\ny\n", "\u00e9",
+                                             "2026-01-02T03:04:05Z", std::string(130, 'w')});
+}
+
+std::string ProtobufMessage(Input& in, int depth) {
+  std::string out;
+  for (int fields = in.Byte() % 6; fields > 0; --fields) {
+    // These are the field numbers that the code under test looks for.
+    const auto number = in.Pick<uint64_t>({1, 2, 3, 4, 5, 9, 11, 12, 13, 17, 18});
+    const int kind = in.Byte() % 4;
+    if (kind == 0) {
+      out += Varint(number << 3) + Varint(in.Pick<uint64_t>({0, 1, 2, 30080, UINT64_MAX}));
+    } else {
+      const bool nests = kind > 1 && depth < kNestingMax;
+      out += BytesField(number, nests ? ProtobufMessage(in, depth + 1) : Word(in));
+    }
+  }
+  return out;
+}
+
+std::string JsonValue(Input& in, int depth);
+
+std::string JsonObject(Input& in, int depth, std::vector<std::string> members = {}) {
+  for (int count = in.Byte() % 5; count > 0; --count) {
+    const std::string name =
+        in.Pick({"uid", "deletionTimestamp", "ownerReferences", "managedFields", "manager", "time",
+                 "kind", "name", "a\\\"b"});
+    members.push_back('"' + name + "\":" + JsonValue(in, depth + 1));
+  }
+  return '{' + Join(members, ",") + '}';
+}
+
+std::string JsonValue(Input& in, int depth) {
+  switch (depth < kNestingMax ? in.Byte() % 5 : 0) {
+    case 0:
+    case 1:
+      return '"' + Word(in) + '"';
+    case 2:
+      return in.Pick({"null", "true", "-1.5e300", "18446744073709551616", " [ ]", "{\n}"});
+    case 3:
+      return JsonObject(in, depth);
+    default:
+      const std::string first = JsonObject(in, depth + 1);
+      return '[' + first + ',' + JsonValue(in, depth + 1) + ']';
+  }
+}
+
+// Returns a value in one of the encodings that an API server stores, or arbitrary bytes.
+std::string StoredValue(Input& in) {
+  switch (in.Byte() % 8) {
+    case 0:
+      return std::string(in.Text(in.Byte()));
+    case 1:
+      return in.Pick<std::string>({"k8s:enc:aescbc:v1:", "\xd9\xd9\xf7japiVersion",
+                                   "\xd9\xd9\xf7qdeletionTimestamp"}) +
+             in.ShortText();
+    case 2:
+    case 3:
+    case 4:
+      return JsonObject(in, 0, {R"("apiVersion":"v1")", R"("metadata":)" + JsonObject(in, 1)});
+    default:
+      const std::string metadata = BytesField(1, ProtobufMessage(in, 1));
+      const std::string spec = BytesField(2, ProtobufMessage(in, 1));
+      return "k8s\0"s + BytesField(1, BytesField(2, "Pod")) + BytesField(2, metadata + spec);
+  }
+}
+
+void CheckValue(std::string_view value) {
+  const server::ObjectMetadata metadata = server::ReadObjectMetadata(value);
+  MS_CHECK(metadata.is_object || (!metadata.terminating && !metadata.encrypted));
+  const bool may_terminate = server::MayBeTerminatingObject(value);
+  if (value.starts_with("k8s\0"s)) {
+    MS_CHECK_EQ(metadata.terminating, may_terminate);
+    MS_CHECK_EQ(metadata.uid, server::ObjectFieldAt(value, {1, 5}));
+  }
+  MS_CHECK_LE(server::LastManagerOf(value).size(), size_t{3 * 128 + 2});
+  MS_CHECK_EQ(undelete::AddressesOfService(value).has_value(),
+              !server::ObjectFieldAt(value, {2}).empty());
+
+  const StatusOr<std::vector<std::string>> lines = cli::ValueLines(value);
+  if (lines.ok() && value.starts_with('{') && Json(value).ok()) {
+    // Indentation changes only white space, so indenting the result again changes nothing.
+    const std::string indented = Join(*lines, "\n");
+    MS_CHECK(Json(indented).ok() && cli::ValueLines(indented).value() == *lines);
+  }
+}
+
+// A diff goes to the operator's terminal, so a value must not be able to put control characters in it.
+void CheckDiff(std::string_view before, std::string_view after) {
+  const std::string diff = cli::DiffValues(before, after);
+  MS_CHECK(ValidUtf8(diff) && diff.ends_with('\n'));
+  for (const std::string& row : Split(diff, '\n')) {
+    MS_CHECK_MSG(row.size() <= 100, row);
+    MS_CHECK(std::ranges::none_of(row, [](uint8_t c) { return c < ' ' || c == 0x7f; }));
+  }
+  const auto old_lines = cli::ValueLines(before), new_lines = cli::ValueLines(after);
+  MS_CHECK_EQ(diff.starts_with("@@"), old_lines.ok() && new_lines.ok() && *old_lines != *new_lines);
+}
+
+void FuzzValues(Input& in) {
+  const std::string before = in.Edited(StoredValue(in));
+  const std::string after = in.Edited(in.OneIn(4) ? StoredValue(in) : before);
+  for (const std::string& value : {before, after}) {
+    // An exact copy lets AddressSanitizer notice a read just behind the value.
+    const std::vector<char> exact(value.begin(), value.end());
+    CheckValue({exact.data(), exact.size()});
+  }
+  CheckDiff(before, after);
+}
+
+std::string Key(Input& in) {
+  std::string key = in.OneIn(16) ? "/" : kRoot;
+  for (int parts = in.Byte() % 6; parts > 0; --parts) {
+    key += in.OneIn(16) ? in.ShortText()
+                        : in.Pick({"pods/", "shop/", "shop", "namespaces/", "services/", "specs/",
+                                   "example.com/", "minions/", "secrets/", "*/", "/", "\xff"});
+  }
+  return key;
+}
+
+void CheckKey(const std::string& key, Input& in) {
+  const server::KubernetesKey parts = server::ParseKubernetesKey(key);
+  MS_CHECK(key.starts_with(std::string(parts.resource_prefix) + std::string(parts.namespace_name)));
+  const std::string resource = server::KubernetesResourceOf(key);
+  MS_CHECK(resource.empty() || !parts.resource_prefix.empty());
+  MS_CHECK_LT(undelete::UsualStageOf(resource, in.OneIn(2)), 5);
+  MS_CHECK(!undelete::AlwaysTerminatesFirst(key, kRoot) || !resource.empty());
+  MS_CHECK(key.starts_with(KeyGroupOf(key)));
+  MS_CHECK(std::ranges::all_of(server::PrintablePrefix(key),
+                               [](char c) { return c >= ' ' && c <= '~'; }));
+  // `mainstayctl du` descends from group to group, and must arrive at the key.
+  for (server::Subgroup group; !group.is_key;) {
+    const server::Subgroup inner = server::SubgroupOf(group.prefix, key);
+    MS_CHECK(key.starts_with(inner.prefix));
+    MS_CHECK(inner.is_key || inner.prefix.size() > group.prefix.size());
+    group = inner;
+  }
+}
+
+void CheckQuota(const std::set<std::string>& keys, Input& in) {
+  const std::string quota_key = std::string(server::kQuotaKeyPrefix) + Key(in);
+  const StatusOr<server::PrefixQuota> quota = server::DecodeQuota(
+      quota_key, in.Edited(server::EncodeQuota({.pattern = kRoot, .bytes = 1000, .keys = 10})));
+  if (!quota.ok()) {
+    return;
+  }
+  const std::string stored = server::EncodeQuota(*quota);
+  MS_CHECK_EQ(server::EncodeQuota(server::DecodeQuota(quota_key, stored).value()), stored);
+  for (const std::string& key : keys) {
+    MS_CHECK(key.starts_with(quota->Match(key).value_or("")));
+  }
+}
+
+// undelete skips over the keys of other namespaces. It must still visit each selected key once.
+void CheckSelection(const std::set<std::string>& keys, Input& in) {
+  using Kind = undelete::Selection::Kind;
+  const Kind kind = in.Pick({Kind::kNamespace, Kind::kPrefix, Kind::kKey});
+  const undelete::Selection selection{kind, kind == Kind::kNamespace ? "shop" : Key(in), kRoot};
+  const auto read = [&keys](const etcdserverpb::RangeRequest& request) {
+    const std::string end =
+        request.range_end().empty() ? request.key() + '\0' : request.range_end();
+    etcdserverpb::RangeResponse response;
+    for (auto at = keys.lower_bound(request.key()); at != keys.end() && *at < end; ++at) {
+      if (response.kvs_size() == std::min<int64_t>(request.limit(), 2)) {
+        response.set_more(true);
+        break;
+      }
+      response.add_kvs()->set_key(*at);
+    }
+    return response;
+  };
+  std::multiset<std::string> visited;
+  MS_CHECK(undelete::ForEachSelected(read, selection, 0, [&visited](const mvccpb::KeyValue& kv) {
+             visited.insert(kv.key());
+             return Status();
+           }).ok());
+  for (const std::string& key : keys) {
+    MS_CHECK_MSG(visited.count(key) == (selection.Contains(key) ? 1 : 0), key);
+  }
+}
+
+void FuzzKeys(Input& in) {
+  std::set<std::string> keys;
+  for (int count = in.Byte() % 12; count > 0; --count) {
+    CheckKey(*keys.insert(Key(in)).first, in);
+  }
+  CheckSelection(keys, in);
+  CheckQuota(keys, in);
+}
+
+}  // namespace
+}  // namespace mainstay::fuzzing
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  mainstay::fuzzing::Input in(data, size);
+  in.OneIn(4) ? mainstay::fuzzing::FuzzKeys(in) : mainstay::fuzzing::FuzzValues(in);
+  return 0;
+}

@@ -1,0 +1,224 @@
+#include "tests/fuzz/member/member_rig.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+#include <utility>
+
+#include "base/common/log.h"
+#include "tests/support/file_backend.h"
+
+namespace mainstay::fuzzing {
+namespace {
+
+using namespace std::chrono_literals;
+
+// Lets the member format all of its log lines, because they contain untrusted input. Prints only
+// failed assertions, unless the environment variable FUZZ_LOG is set.
+class QuietLog : public LogSink {
+ public:
+  QuietLog() { SetLogSink(this); }
+  ~QuietLog() override { SetLogSink(nullptr); }
+  void Write(LogLevel level, std::string_view line) override {
+    if (verbose_ || level == LogLevel::kFatal) {
+      std::fprintf(stderr, "%.*s\n", static_cast<int>(line.size()), line.data());
+    }
+  }
+  void Flush() override {}
+
+ private:
+  const bool verbose_ = std::getenv("FUZZ_LOG") != nullptr;
+};
+
+}  // namespace
+
+server::Options MemberOptions(int members, Input& in) {
+  server::Options options;
+  options.name = "m1";
+  options.data_dir = "/data";
+  for (int i = 1; i <= members; ++i) {
+    const std::string name = "m" + std::to_string(i);
+    options.initial_cluster.push_back({name, {"http://" + name + ":2380"}});
+  }
+  options.advertise_client_urls = {"http://m1:2379"};
+  options.heartbeat = 500ms;  // Fewer ticks make simulated time cheaper.
+  options.election_timeout = 2500ms;
+  options.bcrypt_cost = 4;
+  options.wal_segment_bytes = 32 << 10;
+  options.max_request_bytes = 64 << 10;
+  options.watch_progress_interval = 5s;
+  if (in.OneIn(2)) {
+    options.snapshot_count = 16;
+    options.snapshot_catchup_entries = 4;
+    options.max_wals = 1;
+    options.compaction_batch_limit = 2;
+    options.watch_log_bytes = options.watch_chunk_bytes = options.record_cache_bytes = 1 << 10;
+    options.garbage_bytes_min = options.index_changes_min = 1;
+  }
+  options.quota_backend_bytes = in.Pick<int64_t>({0, 0, -1, 200 << 10});
+  options.managed_quota_bytes_min = in.Pick<int64_t>({16 << 20, 1});
+  options.emergency_retention = 1s;
+  options.lease_checkpoint = options.compact_hash_check = in.OneIn(2);
+  options.corrupt_check_time = options.compact_hash_check_time = 10s;
+  return options;
+}
+
+void PlayedPeers::Stop() {
+  host = nullptr;
+  messages_.clear();
+  for (OpenCall& call : std::exchange(calls, {})) {
+    call.done(Unavailable("the member has stopped"));
+  }
+}
+
+void PlayedPeers::Send(std::vector<raft::Message> messages) {
+  if (host != nullptr) {
+    messages_.insert(messages_.end(), messages.begin(), messages.end());
+  }
+}
+
+void PlayedPeers::SendCall(MemberId to,
+                           transport::Call call,
+                           std::chrono::nanoseconds timeout,
+                           transport::CallDone done) {
+  if (host == nullptr) {
+    return done(Unavailable("the member has stopped"));
+  }
+  calls.push_back({to, std::move(call), clock_.Now() + timeout, std::move(done)});
+}
+
+bool PlayedPeers::Step() {
+  bool any = false;
+  for (const raft::Message& message : std::exchange(messages_, {})) {
+    if (message.type == raft::MessageType::kSnap) {
+      host->OnSnapshotSent(message.to, helpful);
+      any = true;
+    }
+    if (helpful) {
+      Acknowledge(message);
+      any = true;
+    }
+  }
+  for (OpenCall& call : std::exchange(calls, {})) {
+    if (helpful) {
+      host->OnCall(call.to, std::move(call.call), std::move(call.done));
+    } else if (call.deadline <= clock_.Now()) {
+      call.done(absl::DeadlineExceededError("no response"));
+    } else {
+      calls.push_back(std::move(call));
+      continue;
+    }
+    any = true;
+  }
+  return any;
+}
+
+void PlayedPeers::Acknowledge(const raft::Message& message) {
+  using enum raft::MessageType;
+  raft::Message response{.to = message.from, .from = message.to, .term = message.term};
+  switch (message.type) {
+    case kPreVote:
+      response.type = kPreVoteResp;
+      break;
+    case kVote:
+      response.type = kVoteResp;
+      break;
+    case kHeartbeat:
+      response.type = kHeartbeatResp;
+      response.context = message.context;
+      break;
+    case kApp:
+      response.type = kAppResp;
+      response.index = Index(message.index.value() + message.entries.size());
+      break;
+    case kSnap:
+      response.type = kAppResp;
+      response.index = message.snapshot->meta.index;
+      break;
+    default:
+      return;
+  }
+  host->OnMessage(std::move(response));
+}
+
+MemberRig::MemberRig(server::Options options) : options_(std::move(options)) {
+  static QuietLog log;
+  const Status started = Start();
+  MS_CHECK_MSG(started.ok(), started.ToString());
+}
+
+Status MemberRig::Start() {
+  server_ = nullptr;
+  fatal_ = absl::OkStatus();
+  metrics_ = std::make_unique<MetricRegistry>();
+  const auto open_store = [this](const std::string& dir) {
+    return testing::FileBackend::Open(
+        disk_, dir, {.segment_bytes_min = 16 << 10, .new_store_id = random_.Next64() | 1});
+  };
+  const auto get = [this](const std::string&, const char*) -> StatusOr<server::PeerDocument> {
+    if (!peer_document) {
+      return Unavailable("no response");
+    }
+    return *peer_document;
+  };
+  MS_ASSIGN_OR_RETURN(
+      server_, server::Server::Open(options_, {clock, disk_, random_, executor_, pool, pool,
+                                               *metrics_, open_store, &peers, nullptr, get}));
+  server_->OnFatal([this](const Status& status) { fatal_ = status; });
+  server_->Start();
+  return absl::OkStatus();
+}
+
+void MemberRig::Stop() {
+  if (server_ != nullptr) {
+    server_->Stop();
+    pool.Run();
+  }
+}
+
+void MemberRig::CutPower(sim::Survival survival) {
+  disk_.PowerOff();
+  Stop();
+  disk_.PowerOn(survival, random_);
+}
+
+bool MemberRig::Step() {
+  const bool tasks = executor_.RunRound();
+  const bool jobs = pool.Run();
+  return peers.Step() || tasks || jobs;
+}
+
+void MemberRig::Settle() {
+  for (int rounds = 0; Step(); ++rounds) {
+    MS_CHECK_MSG(rounds < 10'000, "the member does not become idle");
+  }
+}
+
+void MemberRig::AwaitLeadership() {
+  const MonoTime deadline = clock.Now() + 20 * options_.election_timeout;
+  for (Settle(); fatal_.ok() && !(server_->ready() && server_->GetHealth().is_leader); Settle()) {
+    MS_CHECK_MSG(clock.Now() < deadline, "the member does not become the leader");
+    clock.Advance(options_.heartbeat);
+  }
+}
+
+}  // namespace mainstay::fuzzing
+
+extern "C" size_t LLVMFuzzerMutate(uint8_t* data, size_t size, size_t size_max);
+
+// A member can run only a few inputs per second, and libFuzzer's own mutations change about one request
+// of each. Most mutations therefore replace a large part of the input with random bytes instead.
+extern "C" size_t LLVMFuzzerCustomMutator(uint8_t* data,
+                                          size_t size,
+                                          size_t size_max,
+                                          unsigned seed) {
+  mainstay::SeededRandom random(seed);
+  if (size > size_max || random.Below(4) == 0) {
+    return LLVMFuzzerMutate(data, size, size_max);
+  }
+  const size_t begin = random.Below(size);
+  const size_t end = begin + 1 + random.Below(size_max - begin);
+  std::generate(data + begin, data + end,
+                [&random] { return static_cast<uint8_t>(random.Next64()); });
+  return std::max(size, end);
+}
