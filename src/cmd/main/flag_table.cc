@@ -190,7 +190,8 @@ const FlagRow kMemberFlags[] = {
     {.name = "snapshot-count",
      .value = Into(&server::Options::snapshot_count),
      .help = "Number of applied Raft entries after which the WAL is truncated. It is truncated "
-             "earlier if the entries are large."},
+             "earlier if the entries are large, but never before the store has been flushed to "
+             "disk, which can take a minute."},
     {.name = "snapshot-catchup-entries",
      .value = Into(&server::Options::snapshot_catchup_entries),
      .help = "Number of Raft entries to keep so that a slow follower can catch up without a "
