@@ -316,7 +316,8 @@ void Range(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return FinishError(call, error);
   }
-  if (range.serializable) {
+  // The failpoint plants a stale read, to show that etcd's robustness suite detects one.
+  if (range.serializable || MS_FAILPOINT_RETURNS(plantedStaleRead)) {
     return Serve(call, std::move(request), range);
   }
   AfterBarrier(call, [call, request, range] { Serve(call, request, range); });

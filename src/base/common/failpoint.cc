@@ -24,7 +24,7 @@ namespace {
 constexpr int kPanicExitStatus = 2;  // The exit status of a Go program that panics.
 
 struct Action {
-  enum class Kind : uint8_t { kOff, kPanic, kPrint, kSleep };
+  enum class Kind : uint8_t { kOff, kPanic, kPrint, kReturn, kSleep };
   Kind kind = Kind::kOff;
   std::chrono::nanoseconds sleep{0};
 };
@@ -49,8 +49,7 @@ std::optional<std::chrono::nanoseconds> ParseSleep(std::string_view argument) {
   return parsed.ok() ? std::optional(parsed.value) : std::nullopt;
 }
 
-// Parses `ACTION` or `ACTION(ARGUMENT)`. Only `sleep` uses its argument. `return` does nothing, as
-// it does at a gofail failpoint that has no code attached.
+// Parses `ACTION` or `ACTION(ARGUMENT)`. Only `sleep` uses its argument.
 std::optional<Action> ParseAction(std::string_view text) {
   const std::string_view name = text.substr(0, text.find('('));
   std::string_view argument = text.substr(name.size());
@@ -60,8 +59,11 @@ std::optional<Action> ParseAction(std::string_view text) {
     }
     argument = argument.substr(1, argument.size() - 2);
   }
-  if (name == "off" || name == "return") {
+  if (name == "off") {
     return Action{Action::Kind::kOff};
+  }
+  if (name == "return") {
+    return Action{Action::Kind::kReturn};
   }
   if (name == "panic") {
     return Action{Action::Kind::kPanic};
@@ -199,9 +201,13 @@ Failpoint& Declare(std::string_view name) {
   return at->second;
 }
 
-void Reach(Failpoint& failpoint) {
-  if (!failpoint.enabled.load(std::memory_order_relaxed)) {
-    return;
+bool IsEnabled(const Failpoint& failpoint) {
+  return failpoint.enabled.load(std::memory_order_relaxed);
+}
+
+bool Reach(Failpoint& failpoint) {
+  if (!IsEnabled(failpoint)) {
+    return false;
   }
   switch (const Action action = Registry::Get().NextAction(failpoint); action.kind) {
     case Action::Kind::kOff:
@@ -210,12 +216,15 @@ void Reach(Failpoint& failpoint) {
       fmt::print("failpoint print: {}\n", failpoint.name);
       std::fflush(stdout);
       break;
+    case Action::Kind::kReturn:
+      return true;
     case Action::Kind::kSleep:
       std::this_thread::sleep_for(action.sleep);
       break;
     case Action::Kind::kPanic:
       Registry::Get().Panic(failpoint);
   }
+  return false;
 }
 
 std::vector<std::string> Names() {

@@ -137,6 +137,11 @@ bool Shard::RunOnce() {
 }
 
 bool Shard::MayRunInline() const {
+  // A task that runs inline must not wait. A sleep at this failpoint would stop the apply thread, and
+  // thus all writes. In etcd, it delays only watch responses.
+  if (MS_FAILPOINT_ENABLED(beforeSendWatchResponse)) {
+    return false;
+  }
   return light_.load() && new_events_.load() <= kInlineEventsMax && inbox_->empty();
 }
 

@@ -19,14 +19,11 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
 from harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until  # noqa: E402
-from harness.failpoints import Failpoints  # noqa: E402
+from harness.failpoints import DAMAGE, Failpoints  # noqa: E402
 from harness.member_state import describe, files, revision, unpack_etcd_member  # noqa: E402
 
 SELECTED = os.environ.get('MAINSTAY_FAILPOINT', '.*')
 HITS = int(os.environ.get('MAINSTAY_FAILPOINT_HITS', 1))
-# Matches a line of the server log that reports damage, a repair or a divergence. Sending a snapshot is none of these.
-DAMAGE = re.compile(r'^.*"msg":"(?!sending a snapshot)[^"]*'
-                    r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$', re.M)
 SNAPSHOT_RECORD = 'raftBeforeWALSaveSnaphot'  # The spelling is etcd's.
 PATTERNS = []  # The patterns of all scenarios.
 
@@ -264,6 +261,14 @@ class CrashTest(TestCase):
             connection.request('POST', '/v3/watch', requests)
             connection.getresponse().readline()
         self.crash_while_running(rig, names, watch)
+
+    @scenario('plantedStaleRead')
+    def test_range(self, names):
+        rig = self.started(1)
+
+        def read():
+            rig.victim.connect().request('POST', '/v3/kv/range', '{"key": "%s"}' % encode('key1'))
+        self.crash_while_running(rig, names, read)
 
     @scenario('beforeRangeStreamChunk')
     def test_range_stream(self, names):

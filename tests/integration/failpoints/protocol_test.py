@@ -9,7 +9,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, binary, main  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, binary, encode, main, wait_until  # noqa: E402
 from harness.failpoints import Failpoints  # noqa: E402
 
 DEFRAG = 'defragBeforeCopy'  # Each Defragment request reaches this failpoint exactly once.
@@ -76,6 +76,18 @@ class ProtocolTest(FastTestCase):
         member.begin_call('kv/put', {'key': 'a2V5'})
         member.process.wait(TIMEOUT_S)
         self.assertTrue(failpoints.panicked_at('raftBeforeLeaderSend'), member.log())
+
+    def test_a_sleep_before_a_watch_response_delays_no_write(self):
+        member, failpoints = self.start()
+        connection = member.connect()
+        connection.request('POST', '/v3/watch', '{"create_request": {"key": "%s"}}' % encode('key'))
+        self.assertIn(b'"created":true', connection.getresponse().readline())
+        member.put({'key': 'first'})
+        failpoints.enable('beforeSendWatchResponse', 'sleep("1h")')
+        member.put({'key': 'second'})
+        wait_until(lambda: failpoints.count('beforeSendWatchResponse'))
+        written = member.put({'key': 'third'})
+        self.assertEqual(member.contents(), written)
 
     def test_malformed_settings_stop_the_startup(self):
         member, _ = self.launch('raftBeforeSave=panik')

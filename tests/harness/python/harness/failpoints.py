@@ -1,7 +1,12 @@
 """Controls the failpoints of a member that was built with them. See docs/internals/failpoints.md."""
+import re
+
 from .cluster import http_request
 
 PANIC_STATUS = 2  # The exit status after the action `panic`.
+# Matches a line of the server log that reports damage, a repair or a divergence. Sending a snapshot is none of these.
+DAMAGE = re.compile(r'^.*"msg":"(?!sending a snapshot)[^"]*'
+                    r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$', re.M)
 
 
 class Failpoints:
