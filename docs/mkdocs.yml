@@ -131,6 +131,7 @@ nav:
       - internals/simulator.md
       - internals/simulator-backups.md
       - internals/failpoints.md
+      - internals/robustness-suite.md
       - internals/power-cuts.md
       - internals/fault-testing.md
       - internals/partial-failures.md
