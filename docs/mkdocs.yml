@@ -29,6 +29,7 @@ nav:
       - kubernetes/kubeadm-stacked.md
       - kubernetes/kubeadm-external.md
       - kubernetes/replace-etcd.md
+      - kubernetes/kubeadm-maintenance.md
       - kubernetes/sizing.md
       - kubernetes/failures.md
   - Migration:
@@ -135,6 +136,7 @@ nav:
       - internals/power-cuts.md
       - internals/fault-testing.md
       - internals/partial-failures.md
+      - internals/kubeadm-tests.md
       - internals/kubernetes-benchmark.md
       - internals/rejoin-model.md
       - internals/dependencies.md

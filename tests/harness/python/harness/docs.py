@@ -17,3 +17,11 @@ def marked_commands(directory, name):
     pages = ''.join(path.read_text() for path in (ROOT / 'docs' / directory).glob('*.md'))
     block, = re.findall(rf'<!-- run: {name} -->\s*?\n' + _SHELL_BLOCK, pages, re.MULTILINE | re.DOTALL)
     return textwrap.dedent(block)
+
+
+def section_blocks(page, heading, language='sh'):
+    """Returns the code blocks in `language` that the section `heading` of docs/`page` contains, in their order."""
+    sections = re.split(r'^## ', (ROOT / 'docs' / page).read_text(), flags=re.MULTILINE)
+    matching = [text for text in sections if text.partition('\n')[0].removeprefix('# ') == heading]
+    assert len(matching) == 1, f'docs/{page} has {len(matching)} sections with the heading "{heading}"'
+    return list(map(textwrap.dedent, re.findall(rf'^ *```{language}\n(.*?)^ *```', matching[0], re.MULTILINE | re.DOTALL)))

@@ -1,0 +1,142 @@
+"""Installs and configures a kubeadm cluster as the documentation says."""
+import dataclasses
+import pathlib
+import re
+import shutil
+
+import yaml
+from harness.docs import section_blocks
+
+import images
+from nodes import start_nodes
+
+# Each cluster starts with one of these versions of Kubernetes. The documentation is written for the newer one.
+OLD_KUBERNETES, KUBERNETES = '1.33.4', '1.34.3'
+STACKED = 'kubernetes/kubeadm-stacked.md'
+BACKUPS = ('backups/kubeadm.md', 'Backups under kubeadm')
+MANIFEST = '/etc/kubernetes/manifests/etcd.yaml'
+
+# The documents of settings.yaml, by their kind.
+TEST_SETTINGS = {document['kind']: document for document in
+                 yaml.safe_load_all(pathlib.Path(__file__).with_name('settings.yaml').read_text())}
+
+
+@dataclasses.dataclass
+class Software:
+    """What is installed on the nodes."""
+    package: pathlib.Path  # The output of tools/package.
+    kubernetes: pathlib.Path  # Contains VERSION/bin for each version of Kubernetes.
+    etcd: pathlib.Path  # The binary of etcd, or None if no stage needs it.
+
+
+def merge(base, addition):
+    """Returns the YAML value `base` extended by `addition`. As in a patch, list items with the same name are merged."""
+    if isinstance(base, dict):
+        return base | {key: merge(base.get(key), value) for key, value in addition.items()}
+    if isinstance(base, list):
+        items = {item['name']: item for item in base}
+        return list((items | {item['name']: merge(items.get(item['name']), item) for item in addition}).values())
+    return addition
+
+
+def substitute(text, example, actual):
+    """Returns `text` with the value `actual` in place of the documentation's `example`, which must occur in it."""
+    assert example in text, f'the documentation no longer shows "{example}" in:\n{text}'
+    return text.replace(example, actual)
+
+
+def published_image():
+    """Returns the version of Mainstay that the documentation publishes, and the name that the image gets."""
+    command, = section_blocks(STACKED, '1. Publish the image')
+    return re.search(r'oci:build/package/image:(\S+)[\s\\]+docker://(\S+)', command).groups()
+
+
+class Cluster:
+    """Three nodes, of which `joined` are in the cluster. With `store` "etcd", it is a stock cluster of OLD_KUBERNETES."""
+
+    def __init__(self, software, store, work, logs):
+        """Starts the nodes and installs the software on them."""
+        self.store = store
+        self.version = OLD_KUBERNETES if store == 'etcd' else KUBERNETES
+        self.joined = []
+        self.join_command = None  # The output of the last command that printed a `kubeadm join`.
+        self.pause_image = images.image_names(software.kubernetes, self.version)['pause']
+        self.nodes = start_nodes(work, 3, software.kubernetes, self.pause_image, logs / 'commands.log')
+        for node in self.nodes:
+            node.install_kubernetes(self.version)
+            self._install_mainstay(node, software.package)
+        self._import_images(software, work)
+        self._prepare_backups_and_patch()
+
+    def _install_mainstay(self, node, package):
+        shutil.copytree(package, node.path('/root/build/package'), ignore=shutil.ignore_patterns('*.deb'))
+        node.sh(section_blocks('operations/install.md', 'Archive')[0])
+        documented_version, name = published_image()
+        # The package of an earlier release has another version than the documentation shows.
+        version = re.search(r'Mainstay Version: (\S+)', node.sh('mainstay --version'))[1]
+        import_image = section_blocks('operations/install.md', 'Static pod')[0]
+        node.sh(substitute(import_image, f'localhost/mainstay:{documented_version}', f'localhost/mainstay:{version}'))
+        node.sh(f'ctr -n k8s.io images tag localhost/mainstay:{version} {name}')  # This stands for a pull.
+
+    def _import_images(self, software, work):
+        layouts = {}
+        for version in {self.version, KUBERNETES}:
+            names = images.image_names(software.kubernetes, version)
+            layout = images.make_kubernetes_image(software.kubernetes, version, work)
+            layouts[layout] = [names[name] for name in (*images.CONTROL_PLANE, 'pause')]
+        if self.store == 'etcd':
+            layouts[images.make_etcd_image(software.etcd, work)] = [images.image_names(software.kubernetes, self.version)['etcd']]
+        for node in self.nodes:
+            for layout, names in layouts.items():
+                node.import_image(layout, names)
+
+    def _prepare_backups_and_patch(self):
+        create_key, = section_blocks(*BACKUPS)
+        self.nodes[0].sh(f'mkdir -p /mnt/backups/mainstay\n{create_key}')
+        self.key_file = re.search(r'> (\S+)\)', create_key)[1]
+        self._key = self.nodes[0].path(self.key_file).read_text()
+        probe, = section_blocks(STACKED, '3. Lengthen the startup probe', 'yaml')
+        volume = section_blocks(*BACKUPS, 'yaml')[1]
+        for node in self.nodes:
+            self.copy_backup_key(node)
+            node.path('/etc/kubernetes/patches/etcd.yaml').write_text(yaml.safe_dump(merge(yaml.safe_load(probe), yaml.safe_load(volume))))
+
+    def copy_backup_key(self, node):
+        """Writes the cluster's backup key to the node."""
+        node.sh(f'install -D -m 600 /dev/stdin {self.key_file}', self._key)
+
+    def init(self):
+        """Runs `kubeadm init` on the first node. With Mainstay as the store, backups are turned on."""
+        text = section_blocks(STACKED, '2. Configure kubeadm', 'yaml')[0]
+        documents = {document['kind']: document for document in yaml.safe_load_all(text)}
+        for kind in ('InitConfiguration', 'ClusterConfiguration', 'KubeletConfiguration'):
+            documents[kind] = merge(documents.get(kind), TEST_SETTINGS[kind])
+        configuration = documents['ClusterConfiguration']
+        configuration |= {'kubernetesVersion': f'v{self.version}', 'imageRepository': images.REPOSITORY}
+        if self.store == 'etcd':
+            del configuration['etcd']
+        else:
+            configuration |= merge(configuration, yaml.safe_load(section_blocks(*BACKUPS, 'yaml')[0]))
+        first = self.nodes[0]
+        first.path('/root/kubeadm.yaml').write_text(yaml.safe_dump_all(documents.values()))
+        self.join_command = first.sh(section_blocks(STACKED, '4. Create the cluster')[0])
+        self.joined.append(first)
+
+    def join(self, node):
+        """Runs `kubeadm join` on the node, with the values from `join_command`."""
+        text, = section_blocks(STACKED, '4. Create the cluster', 'yaml')
+        for placeholder, flag in (('TOKEN', 'token'), ('HASH', 'discovery-token-ca-cert-hash'), ('KEY', 'certificate-key')):
+            text = substitute(text, placeholder, '"%s"' % re.search(rf'--{flag} (\S+)', self.join_command)[1])
+        node.path('/root/join.yaml').write_text(yaml.safe_dump(merge(yaml.safe_load(text), TEST_SETTINGS['JoinConfiguration'])))
+        node.sh(section_blocks(STACKED, '4. Create the cluster')[1])
+        self.joined.append(node)
+
+    def others(self, node):
+        """Returns the joined nodes except `node`."""
+        return [other for other in self.joined if other is not node]
+
+    def route_endpoint_to(self, target):
+        """Points cp.example.com at the node `target`, as a load balancer would."""
+        for node in self.nodes:
+            hosts = node.path('/etc/hosts')
+            hosts.write_text(re.sub(r'\S+(?= cp\.example\.com)', target.address, hosts.read_text()))

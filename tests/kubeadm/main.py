@@ -1,0 +1,186 @@
+"""Takes kubeadm clusters with real kubelets through their life cycle. See docs/internals/kubeadm-tests.md.
+
+A stage also runs the stages that it builds on. The logs are in build/kubeadm/logs.
+"""
+import argparse
+import dataclasses
+import fcntl
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import traceback
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+from harness import ROOT, golang, releases  # noqa: E402
+from harness.prepare import cannot_run, prepare, run_or_exit  # noqa: E402
+
+import stages  # noqa: E402
+from checks import Checks, Split  # noqa: E402
+from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software  # noqa: E402
+from images import CONTROL_PLANE  # noqa: E402
+from nodes import stop_nodes  # noqa: E402
+
+OUT = ROOT / 'build/kubeadm'
+WORK = OUT / 'nodes'
+
+
+@dataclasses.dataclass
+class Stage:
+    store: str  # The store with which this stage's cluster is created. The stages of one store share a cluster.
+    function: callable
+    needs: str = None  # The name of the stage that this one builds on.
+
+
+STAGES = {
+    'init': Stage('mainstay', stages.init),
+    'join': Stage('mainstay', stages.join, 'init'),
+    'renew': Stage('mainstay', stages.renew, 'join'),
+    'lost-disk': Stage('mainstay', stages.lost_disk, 'join'),
+    'founder-window': Stage('mainstay', stages.founder_window, 'join'),
+    'restore': Stage('mainstay', stages.restore, 'join'),
+    'reset': Stage('mainstay', stages.reset, 'join'),
+    'etcd-init': Stage('etcd', stages.init),
+    'etcd-join': Stage('etcd', stages.join, 'etcd-init'),
+    'takeover': Stage('etcd', stages.takeover, 'etcd-join'),
+    'upgrade': Stage('etcd', stages.upgrade, 'takeover'),
+    'rollback': Stage('etcd', stages.rollback, 'takeover'),
+}
+
+
+def select_stages(names):
+    """Returns the names together with those of the stages that they build on, in the order of STAGES."""
+    selected = set(names or STAGES)
+    for name in reversed(STAGES):
+        if name in selected:
+            selected.add(STAGES[name].needs)
+    return [name for name in STAGES if name in selected]
+
+
+def check_machine():
+    """Exits with an explanation if the machine cannot run the nodes. tools/kubeadm has checked the user and the cgroups."""
+    tools = ('busybox', 'containerd', 'ctr', 'curl', 'ip', 'iptables', 'nsenter', 'openssl', 'pgrep', 'runc', 'umoci', 'unshare')
+    if missing := [tool for tool in tools if not shutil.which(tool, path='/usr/sbin:/usr/bin')]:
+        cannot_run(f'/usr/bin and /usr/sbin lack these programs: {" ".join(missing)}; install them')
+    if 'overlay' not in pathlib.Path('/proc/filesystems').read_text():
+        cannot_run('containerd needs the overlay file system; run `modprobe overlay`')
+    probe = 'ip link add type bridge && ip link add type veth'
+    done = subprocess.run(['unshare', '-m', '-p', '-n', '-u', '-i', '-C', '--fork', 'sh', '-c', probe], capture_output=True, text=True)
+    if done.returncode != 0:
+        cannot_run(f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine')
+
+
+def install_kubernetes(version):
+    """Makes sure that build/kubernetes/`version`/bin contains the programs of Kubernetes."""
+    prefix, programs = ROOT / 'build/kubernetes' / version, ('kubeadm', 'kubectl', 'kubelet', *CONTROL_PLANE)
+    if all((prefix / 'bin' / program).exists() for program in programs):
+        return
+    if not shutil.which('micromamba'):
+        cannot_run(f'Kubernetes {version} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
+    prepare(f'installing Kubernetes {version}', lambda: run_or_exit(
+        'micromamba', 'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge',
+        f'kubernetes-server={version}', f'kubernetes-client={version}'))
+
+
+def build_package(args):
+    """Returns the output directory of tools/package for the version of Mainstay that the arguments select."""
+    if args.package:
+        if not (args.package / 'image/index.json').exists():
+            sys.exit(f'{args.package} is not the output of tools/package')
+        return args.package.resolve()
+    source, binaries = ROOT, args.bin
+    if args.release:
+        source, binaries = releases.source_of(args.release), releases.build_release(args.release)
+    if binaries and not (binaries.resolve().parent / 'CMakeCache.txt').exists():
+        sys.exit(f'{binaries} is not in a CMake build directory, which tools/package needs. Use --package instead.')
+    run_or_exit(source / 'tools/package', binaries.resolve().parent if binaries else 'release')
+    return source / 'build/package'
+
+
+def prepare_software(args, stores):
+    """Builds and installs what the clusters with these `stores` need, and returns it."""
+    install_kubernetes(KUBERNETES)
+    etcd = None
+    if 'etcd' in stores:
+        install_kubernetes(OLD_KUBERNETES)
+        etcd = prepare('building etcd', lambda: golang.build(ROOT / 'tests/kubeadm/etcd', 'go.etcd.io/etcd/server/v3', OUT / 'etcd'))
+    return Software(prepare('packaging Mainstay', lambda: build_package(args)), ROOT / 'build/kubernetes', etcd)
+
+
+def run_cluster(software, store, names, results):
+    """Runs the stages on a new cluster until one fails. Adds each one's exception to `results`, or None if it passed."""
+    logs = OUT / 'logs' / store
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    print(f'== a cluster that is created with {store}')
+    cluster = None
+    try:
+        for name in names:
+            began = time.monotonic()
+            try:
+                if not cluster:
+                    cluster = Cluster(software, store, WORK, logs)
+                    checks = Checks(cluster)
+                STAGES[name].function(cluster, checks)
+                checks.check_all()
+            except Exception as error:
+                results[name] = error
+                print(f'{name:<16}{time.monotonic() - began:5.0f} s  FAILED\n{traceback.format_exc()}The logs are in {logs}.')
+                return
+            results[name] = None
+            print(f'{name:<16}{time.monotonic() - began:5.0f} s  passed, with {len(checks.records)} records on every member')
+    finally:
+        stop_nodes(WORK, logs)
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(prog='tools/kubeadm', description=__doc__)
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='package the CMake build directory that contains DIR')
+    source.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
+    source.add_argument('--release', choices=releases.RELEASES, help='build and test this earlier release')
+    parser.add_argument('--expect-split', action='store_true', help='succeed only if a stage finds that the cluster has split')
+    parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')
+    args = parser.parse_args()
+    if unknown := set(args.stages) - set(STAGES):
+        parser.error(f'unknown stage {min(unknown)}; the stages are: {" ".join(STAGES)}')
+    return args
+
+
+def report(names, results, expect_split):
+    """Prints the summary, and returns the exit status."""
+    failed = [name for name, error in results.items() if error]
+    counts = f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run'
+    if not expect_split:
+        print(counts)
+        return 1 if failed else 0
+    caught = failed and all(isinstance(results[name], Split) for name in failed)
+    print(f'{counts}; {f"{failed[0]} caught the expected split" if caught else "the expected split was NOT caught"}')
+    return 0 if caught else 1
+
+
+def main():
+    args = parse_arguments()
+    sys.stdout.reconfigure(line_buffering=True)
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit('interrupted'))
+    check_machine()
+    OUT.mkdir(parents=True, exist_ok=True)
+    with open(OUT / 'lock', 'w') as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f'another run of tools/kubeadm is using {OUT}')
+        stop_nodes(WORK)  # A run that ended with SIGKILL has left its nodes behind.
+        names, results = select_stages(args.stages), {}
+        stores = list(dict.fromkeys(STAGES[name].store for name in names))
+        software = prepare_software(args, stores)
+        for store in stores:
+            run_cluster(software, store, [name for name in names if STAGES[name].store == store], results)
+    sys.exit(report(names, results, args.expect_split))
+
+
+if __name__ == '__main__':
+    main()

@@ -1,0 +1,127 @@
+"""Starts the isolated nodes of nodes.sh, and runs commands on them."""
+import concurrent.futures
+import json
+import pathlib
+import shlex
+import shutil
+import subprocess
+import time
+
+from harness import wait_until
+from harness.docs import section_blocks
+
+SCRIPT = pathlib.Path(__file__).with_name('nodes.sh')
+# The limit of every command and every wait. Most of them take a few seconds, but test machines are often overloaded.
+TIMEOUT_S = 900
+
+
+class CommandFailed(AssertionError):
+    """A command on a node exited with a status other than 0."""
+
+
+class NotYet(AssertionError):
+    """A condition does not hold, but it may hold later."""
+
+
+def require(condition, problem):
+    """Raises NotYet with the message `problem` unless `condition` is true."""
+    if not condition:
+        raise NotYet(problem)
+
+
+def eventually(function, timeout=TIMEOUT_S):
+    """Calls `function` until it raises neither CommandFailed nor NotYet, and returns its result.
+
+    Any other exception, such as a failed assertion, ends the wait at once.
+    """
+    problem = None
+
+    def attempt():
+        nonlocal problem
+        try:
+            return [function()]
+        except (CommandFailed, NotYet) as error:
+            problem = error
+            return None
+    return wait_until(attempt, lambda: problem, timeout, interval=2)[0]
+
+
+class Node:
+    """One running node. Its commands and their output are appended to the file `log`."""
+
+    def __init__(self, work, number, log):
+        self.work, self.number, self.log = work, number, log
+        self.name, self.address = f'node{number}', f'10.77.0.{number}'
+        self._connection_variables, _ = section_blocks('kubernetes/replace-etcd.md', '1. Prepare')
+
+    def path(self, path):
+        """Returns where this machine sees the node's file `path`. That does not work for the node's own mounts."""
+        return self.work / self.name / path.lstrip('/')
+
+    def sh(self, script, stdin=''):
+        """Runs a Bash script as root in /root, and returns its standard output. Raises CommandFailed if it fails."""
+        with open(self.log, 'a') as log:
+            print(f'[{time.strftime("%T")}] {self.name}$ {script.strip()}', file=log, flush=True)
+            command = [SCRIPT, self.work, 'on', str(self.number), 'bash', '-eo', 'pipefail', '-c', self._connection_variables + script]
+            done = subprocess.run(command, input=stdin, capture_output=True, text=True, errors='replace', timeout=TIMEOUT_S)
+            log.write(done.stdout[-8000:] + done.stderr[-8000:])
+        if done.returncode != 0:
+            raise CommandFailed(f'{self.name}$ {script.strip()}\n{done.stdout[-2000:]}{done.stderr[-2000:]}')
+        return done.stdout
+
+    def kubectl(self, arguments, stdin=''):
+        """Runs kubectl against this node's own API server, and returns the output."""
+        return self.sh(f'kubectl --server https://{self.address}:6443 --request-timeout 30s {arguments}', stdin)
+
+    def ctl(self, arguments):
+        """Runs mainstayctl against this node's own member, and returns the parsed JSON output."""
+        return json.loads(self.sh(f'mainstayctl {arguments} -w json'))
+
+    def pids(self, program):
+        """Returns the IDs of the node's processes that have the name `program`."""
+        return self.sh(f'pgrep -x {program} || [ $? = 1 ]').split()
+
+    def install_kubernetes(self, version):
+        """Makes kubeadm, kubectl and the kubelet those of `version`. A running kubelet is not restarted."""
+        self.sh(f'ln -sf /opt/kube/{version}/bin/{{kubeadm,kubectl,kubelet}} /usr/local/bin/')
+
+    def import_image(self, layout, names):
+        """Imports the OCI layout, whose only tag must be "latest", and gives the image the full `names`."""
+        shutil.copytree(layout, self.path(f'/root/images/{layout.name}'))
+        self.sh(f"""tar -c -C images/{layout.name} . | ctr -n k8s.io images import --base-name localhost/{layout.name} -
+                    ctr -n k8s.io images tag localhost/{layout.name}:latest {shlex.join(names)}""")
+
+    def kill_member(self):
+        """Sends SIGKILL to the member's container, and waits until its process is gone."""
+        containers = self.sh("""ctr -n k8s.io containers list -q 'labels."io.kubernetes.container.name"==etcd'""").split()
+        running, = set(containers) & set(self.sh('ctr -n k8s.io tasks list -q').split())
+        self.sh(f'ctr -n k8s.io tasks kill --signal SIGKILL {running}')
+        eventually(lambda: require(not self.pids('etcd'), f'the member on {self.name} still runs'))
+
+
+def run_on_all(nodes, script):
+    """Runs the script on the nodes at the same time. Raises CommandFailed if it fails on one of them."""
+    pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
+    results = pool.map(lambda node: node.sh(script), nodes)
+    pool.shutdown(wait=False)  # After a signal, the nodes must be stopped without waiting for the script.
+    list(results)
+
+
+def start_nodes(work, count, kubernetes, pause_image, log):
+    """Starts `count` nodes in the new directory `work`, and returns them. Call stop_nodes() even if this fails."""
+    done = subprocess.run([SCRIPT, work, 'up', str(count), kubernetes, pause_image], capture_output=True, text=True)
+    assert done.returncode == 0, f'cannot start the nodes: {done.stdout}{done.stderr}'
+    return [Node(work, number, log) for number in range(1, count + 1)]
+
+
+def stop_nodes(work, logs=None):
+    """Ends the nodes in `work`, if there are any, and deletes that directory. First copies their logs to `logs`."""
+    if not work.exists():
+        return
+    try:
+        for root in work.glob('node?') if logs else []:
+            # The pods keep writing and deleting logs, so cp may miss a file.
+            subprocess.run(['cp', '-r', root / 'var/log', logs / root.name])
+    finally:
+        # A session of its own keeps a second Ctrl-C from interrupting the script.
+        subprocess.run([SCRIPT, work, 'down'], check=True, start_new_session=True)

@@ -1,0 +1,271 @@
+"""The stages of a cluster's life cycle. After each stage, the caller runs Checks.check_all()."""
+import datetime
+import json
+import re
+import shlex
+
+import yaml
+from harness.docs import section_blocks
+
+from checks import Split, runs_mainstay
+from cluster import KUBERNETES, MANIFEST, published_image, substitute
+from nodes import eventually, require, run_on_all
+
+MAINTENANCE = 'kubernetes/kubeadm-maintenance.md'
+REPLACE = 'kubernetes/replace-etcd.md'
+PKI = '/etc/kubernetes/pki/etcd'
+
+
+def _container(node):
+    """Returns the member's container in the node's manifest."""
+    return yaml.safe_load(node.path(MANIFEST).read_text())['spec']['containers'][0]
+
+
+def _flag(node, name):
+    """Returns the value of a flag in the node's manifest."""
+    return dict(flag.split('=', 1) for flag in _container(node)['command'][1:])[name]
+
+
+def _check_patch(node):
+    container = _container(node)
+    assert container['startupProbe']['failureThreshold'] > 24, f"{node.name} has kubeadm's own startup probe"
+    assert '/mnt/backups/mainstay' in [mount['mountPath'] for mount in container['volumeMounts']], f'{node.name} lacks the backup volume'
+
+
+def init(cluster, checks):
+    """Creates a cluster of one node."""
+    cluster.init()
+    checks.create_workload()
+    first = cluster.nodes[0]
+    _check_patch(first)
+    if cluster.store == 'mainstay':
+        quota = eventually(lambda: first.ctl('endpoint status'))[0]['Status']['dbSizeQuota']
+        assert quota == 8 << 30, f'the quota is {quota}, but the documentation says 8 GiB'
+
+
+def join(cluster, checks):
+    """Adds the other two nodes."""
+    for node in cluster.nodes[1:]:
+        cluster.join(node)
+        _check_patch(node)
+        checks.check_member(node)
+
+
+def _certificates(node):
+    """Returns the fingerprints of the member's certificate files, by name."""
+    return {name: node.sh(f'openssl x509 -noout -fingerprint -in {PKI}/{name}.crt') for name in ('server', 'peer', 'healthcheck-client')}
+
+
+def _check_served_certificates(node):
+    files = _certificates(node)
+    for name, port in (('server', 2379), ('peer', 2380)):
+        connect = (f'openssl s_client -connect {node.address}:{port} -verify_return_error -CAfile {PKI}/ca.crt '
+                   f'-cert {PKI}/peer.crt -key {PKI}/peer.key | openssl x509 -noout -fingerprint')
+        served = eventually(lambda: node.sh(connect))
+        assert served == files[name], f'port {port} of {node.name} does not present {name}.crt'
+
+
+def renew(cluster, checks):
+    """Renews the certificates on every node. Each member must present the new ones without a restart."""
+    for node in cluster.nodes:
+        before, pids = _certificates(node), node.pids('etcd')
+        node.sh(*section_blocks(MAINTENANCE, 'Renew the certificates'))
+        unchanged = before.items() & _certificates(node).items()
+        assert not unchanged, f'these certificates of {node.name} were not renewed: {unchanged}'
+        _check_served_certificates(node)
+        assert node.pids('etcd') == pids, f'the member on {node.name} has restarted'
+
+
+def _erase_member(cluster, checks, node):
+    """Stops the node's kubelet, kills the member and deletes its data. The other members then accept a write."""
+    node.sh('systemctl stop kubelet')
+    node.kill_member()
+    node.sh('find /var/lib/etcd -mindepth 1 -delete')
+    checks.write_record(cluster.others(node)[0])
+
+
+def lost_disk(cluster, checks):
+    """Restarts members on an empty data directory. Each must rejoin, and must never serve an empty store."""
+    first, second, _ = cluster.nodes
+    assert ',' not in _flag(first, '--initial-cluster'), 'the first node is not a founder'
+    # Whether a founder serves before its peers reach it can be a race, so the first node gets three tries.
+    for node in (first, second, first, first):
+        _erase_member(cluster, checks, node)
+        node.sh('systemctl start kubelet')
+        checks.check_member(node)
+        checks.write_record(node)
+
+
+def _check_stays_stopped(node):
+    """Waits until the kubelet has restarted the node's member twice. The member must not serve in the meantime."""
+    def starts():
+        # The name of a log file is the number of the container's start.
+        return max(int(path.stem) for path in node.path('/var/log/pods').glob('kube-system_etcd-*/etcd/*.log'))
+
+    def restarted():
+        if node.sh('mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone --print-value-only || true').strip():
+            raise Split(f'the member on {node.name} serves its own store again after it has stopped')
+        require(starts() >= before + 2, f'the member on {node.name} no longer exits')
+    eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} has not exited'))
+    before = starts()
+    eventually(restarted)
+
+
+def founder_window(cluster, checks):
+    """Restarts the first node's member empty and cut off, and writes to it. It must stop once its peers reach it."""
+    first, *others = cluster.nodes
+    _erase_member(cluster, checks, first)
+    for other in others:
+        first.sh(f'ip route add blackhole {other.address}')
+    first.sh('systemctl start kubelet')
+    eventually(lambda: first.ctl('put /written-alone yes'))
+    for other in others:
+        first.sh(f'ip route delete blackhole {other.address}')
+    try:
+        eventually(lambda: first.sh('test -e /var/lib/etcd/member/split'), timeout=180)
+    except AssertionError as error:
+        for node in cluster.nodes:
+            eventually(lambda: node.ctl(f'put /written-on {node.name}'), timeout=60)
+        raise Split('node1 and the other two members both accept writes, three minutes after they could reach each other') from error
+    _check_stays_stopped(first)
+    first.sh(*section_blocks('kubernetes/failures.md', 'A member loses its disk'))
+    checks.check_member(first)
+    assert 'kvs' not in eventually(lambda: first.ctl('get /written-alone')), 'the write to the lone member has reached the cluster'
+    del checks.workload_pids[first.name]  # The kubelet may have ended the pods that the empty store did not contain.
+    listed = eventually(lambda: first.sh('mainstayctl backup list'))
+    for directory in re.findall(r'in\s+(\S+)/:[^;]*;\s+members\s+"node1";', listed):
+        first.sh(f'rm -r /mnt/backups/mainstay/{directory}')
+
+
+def _wait_for_archive(node):
+    """Waits until the backups contain every write that has been acknowledged."""
+    revision = eventually(lambda: node.ctl('get /'))['header']['revision']
+
+    def archived():
+        status = node.sh('mainstayctl backup status')
+        assert '(encrypted)' in status, status
+        found = re.search(r'Archived WAL: .* at revision (\d+)', status)
+        require(found and int(found[1]) >= revision, f'revision {revision} is not archived:\n{status}')
+    eventually(archived)
+
+
+def restore(cluster, checks):
+    """Restores all members to a point in time. Earlier records must be back, and later ones must be gone."""
+    first = cluster.nodes[0]
+    stop_clients, stop_member, plan, start, restart_kubelet = section_blocks('backups/restore.md', 'Under Kubernetes')
+    _wait_for_archive(first)
+    checks.write_record(first)
+    moment = datetime.datetime.now(datetime.timezone.utc).strftime('%Y-%m-%dT%H:%M:%S.%fZ')
+    discarded = checks.write_record(first)
+    _, discarded_revision = checks.records.pop(discarded)
+    _wait_for_archive(first)
+    settings = f'URL={_flag(first, "--backup-to")} KEY={_flag(first, "--backup-key-file")}\n'
+    run_on_all(cluster.nodes, stop_clients)
+    run_on_all(cluster.nodes, stop_member)
+    printed = first.sh(settings + substitute(plan, '-10m', moment))
+    for node in cluster.nodes:
+        command, = re.findall(rf'mainstayutl restore --plan .*--name {node.name}\b.*', printed)
+        node.sh(command)
+    run_on_all(cluster.nodes, start)
+    run_on_all(cluster.nodes, restart_kubelet)
+    # A restore derives the IDs anew from the peer URLs.
+    checks.cluster_id, checks.member_ids = None, {}
+    for node in cluster.nodes:
+        checks.check_member(node)
+        assert discarded not in eventually(lambda: checks.stored_records(node)), f'{node.name} has a record from after the chosen time'
+    _, revision = checks.records[checks.write_record(first)]
+    assert revision > discarded_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
+    _wait_for_archive(first)
+
+
+def reset(cluster, checks):
+    """Resets the first node and joins it again, at first without its backup key. It must become a new member."""
+    first, second, _ = cluster.nodes
+    reset_node, print_join_command = section_blocks(MAINTENANCE, 'Reset a node and join it again')
+    cluster.route_endpoint_to(second)
+    first.sh(reset_node)
+    cluster.joined.remove(first)
+    old_id = checks.member_ids.pop(first.name)
+    del checks.workload_pids[first.name]
+    assert not first.path(cluster.key_file).exists(), 'the reset has kept the backup key'
+    cluster.join_command = second.sh(print_join_command)
+    checks.check_all()
+    cluster.join(first)
+    checks.check_member(first)
+    assert eventually(lambda: first.ctl('member list'))['header']['member_id'] != old_id, 'the member has kept its ID'
+    cluster.copy_backup_key(first)
+    eventually(lambda: first.sh('mainstayctl backup check'))
+
+
+def _wait_for_switch(cluster, checks, node, store):
+    """Waits until the node runs `store` and all members are healthy. The member must have kept its data."""
+    eventually(lambda: require(runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}'))
+    checks.stores[node.name] = store
+    checks.check_member(node)
+    eventually(lambda: node.sh('mainstayctl endpoint health --cluster'))
+    checks.write_record(node)
+
+
+def _edit_cluster_configuration(node, edit):
+    """Calls `edit` on the ClusterConfiguration in the ConfigMap kubeadm-config, and stores the result."""
+    text = eventually(lambda: node.kubectl('-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'))
+    configuration = yaml.safe_load(text)
+    edit(configuration)
+    patch = json.dumps({'data': {'ClusterConfiguration': yaml.safe_dump(configuration)}})
+    eventually(lambda: node.kubectl(f'-n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}'))
+
+
+def takeover(cluster, checks):
+    """Replaces etcd with Mainstay, one node at a time. All IDs, records and resource versions must stay."""
+    switch, wait = section_blocks(REPLACE, '2. Switch each node')
+    cluster.nodes[0].sh(section_blocks(REPLACE, '1. Prepare')[1])
+    for node in cluster.nodes:
+        if node is cluster.nodes[-1]:
+            # The installation guide has its own command, whose image does not come from a registry.
+            _, change_image = section_blocks('operations/install.md', 'Static pod')[1].split('\n', 1)
+            switch = switch[:switch.index('sed ')] + change_image
+        node.sh(switch)
+        checks.write_record(cluster.others(node)[0])
+        eventually(lambda: node.sh(wait))
+        _wait_for_switch(cluster, checks, node, 'mainstay')
+        assert node.path('/var/lib/etcd/member/snap.etcd').exists(), f"{node.name} has not taken over etcd's files"
+    image = yaml.safe_load(*section_blocks(REPLACE, '3. Tell kubeadm', 'yaml'))
+    _edit_cluster_configuration(cluster.nodes[0], lambda configuration: configuration['etcd']['local'].update(image['etcd']['local']))
+
+
+def upgrade(cluster, checks):
+    """Upgrades Kubernetes by one minor version. The members must keep Mainstay's image, their patch and their data."""
+    on_first, on_others = (block.strip() for block in section_blocks(MAINTENANCE, 'Upgrade Kubernetes'))
+    # The cluster has no DNS, and the check CreateJob allows only 15 seconds.
+    ignore = ' --ignore-preflight-errors SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob'
+    for node in cluster.nodes:
+        before, pids = _certificates(node), node.pids('etcd')
+        node.install_kubernetes(KUBERNETES)
+        node.sh((on_first + ' --yes' if node is cluster.nodes[0] else on_others) + ignore)
+        node.sh('systemctl restart kubelet')
+        assert node.pids('etcd') != pids, f'the upgrade has not restarted the member on {node.name}'
+        assert _container(node)['image'] == published_image()[1], f'{node.name} has the image {_container(node)["image"]}'
+        assert not before.items() & _certificates(node).items(), f'the new manifest of {node.name} came without new certificates'
+        _check_patch(node)
+        _check_served_certificates(node)
+        _wait_for_switch(cluster, checks, node, 'mainstay')
+    for node in cluster.nodes:
+        version = json.loads(eventually(lambda: node.kubectl('get --raw /version')))['gitVersion']
+        assert version == f'v{KUBERNETES}', f'the API server on {node.name} has the version {version}'
+    # The documentation warns that an upgrade renews nothing if the member's manifest stays the same.
+    last = cluster.nodes[-1]
+    before = _certificates(last)
+    last.sh(on_others + ignore)
+    assert _certificates(last) == before, f'the warning in docs/{MAINTENANCE} is out of date'
+
+
+def rollback(cluster, checks):
+    """Returns to etcd, one node at a time. All IDs, records and resource versions must stay."""
+    stop, convert = section_blocks(REPLACE, 'Switch back')
+    for node in cluster.nodes:
+        node.sh(stop)
+        eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} still runs'))
+        checks.write_record(cluster.others(node)[0])
+        version = re.search(r'image: .*:(\d+\.\d+)', node.path('/root/etcd.yaml.before').read_text())[1]
+        node.sh(substitute(convert, '--storage-version 3.6', f'--storage-version {version}'))
+        _wait_for_switch(cluster, checks, node, 'etcd')
