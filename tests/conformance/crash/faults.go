@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -203,20 +205,11 @@ func (p *clusterProgram) round(f fault) error {
 	return nil
 }
 
-// runCluster injects `rounds` faults, one at a time, in an order that the seed determines.
-func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) error {
+// withLoad starts the cluster and connects a client and a watcher to each member. It then calls `inject`, which runs the
+// rounds, and prints how soon writes resumed after each kind of fault.
+func withLoad(c *cluster, seed int64, roundMs int, inject func(p *clusterProgram) error) error {
 	p := &clusterProgram{c: c, check: history.NewChecker(true), rng: rand.New(rand.NewSource(seed)), roundMs: roundMs,
 		recovery: map[string][]time.Duration{}}
-	var chosen []fault
-	for _, f := range faults {
-		possible := (!f.namespaces || c.bridge != "") && (!f.secure || c.certs != nil) && (!f.disk || c.diskShim != "")
-		if possible && (names == "" || strings.Contains(","+names+",", ","+f.name+",")) {
-			chosen = append(chosen, f)
-		}
-	}
-	if len(chosen) == 0 {
-		return errors.New("no such fault, or it needs -namespaces or -tls")
-	}
 	if err := c.startAll(); err != nil {
 		return err
 	}
@@ -232,32 +225,50 @@ func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) e
 	if err := c.agree(60 * time.Second); err != nil {
 		return err
 	}
-	injected := map[string]int{}
-	for round := 1; round <= rounds; round++ {
-		f := chosen[p.rng.Intn(len(chosen))]
-		injected[f.name]++
-		if err := p.round(f); err != nil {
-			for i, failure := range p.check.Failures() {
-				if i < 20 {
-					fmt.Println("FAILED:", failure)
-				}
-			}
-			return fmt.Errorf("round %d, %s: %w", round, f.name, err)
+	if err := inject(p); err != nil {
+		failures := p.check.Failures()
+		for _, failure := range failures[:min(20, len(failures))] {
+			fmt.Println("FAILED:", failure)
 		}
-		if round%25 == 0 || round == rounds {
-			acked, replayed := p.check.Counts()
-			fmt.Printf("%d rounds: %d writes acknowledged, %d revisions replayed\n", round, acked, replayed)
-		}
+		return err
 	}
-	var kinds []string
-	for name := range injected {
-		kinds = append(kinds, name)
-	}
-	sort.Strings(kinds)
-	for _, name := range kinds {
-		fmt.Printf("%-12s %4d times, writes resumed after %s\n", name, injected[name], spread(p.recovery[name]))
+	for _, name := range slices.Sorted(maps.Keys(p.recovery)) {
+		fmt.Printf("%-12s %4d times, writes resumed after %s\n", name, len(p.recovery[name]), spread(p.recovery[name]))
 	}
 	return nil
+}
+
+// possibleFaults returns the faults that the cluster supports. `names` is empty, or selects faults in a list with commas.
+func (c *cluster) possibleFaults(names string) []fault {
+	var chosen []fault
+	for _, f := range faults {
+		possible := (!f.namespaces || c.bridge != "") && (!f.secure || c.certs != nil) && (!f.disk || c.diskShim != "")
+		if possible && (names == "" || slices.Contains(strings.Split(names, ","), f.name)) {
+			chosen = append(chosen, f)
+		}
+	}
+	return chosen
+}
+
+// runCluster injects `rounds` faults, one at a time, in an order that the seed determines.
+func runCluster(c *cluster, names string, rounds int, seed int64, roundMs int) error {
+	chosen := c.possibleFaults(names)
+	if len(chosen) == 0 {
+		return errors.New("no such fault, or it needs -namespaces or -tls")
+	}
+	return withLoad(c, seed, roundMs, func(p *clusterProgram) error {
+		for round := 1; round <= rounds; round++ {
+			f := chosen[p.rng.Intn(len(chosen))]
+			if err := p.round(f); err != nil {
+				return fmt.Errorf("round %d, %s: %w", round, f.name, err)
+			}
+			if round%25 == 0 || round == rounds {
+				acked, replayed := p.check.Counts()
+				fmt.Printf("%d rounds: %d writes acknowledged, %d revisions replayed\n", round, acked, replayed)
+			}
+		}
+		return nil
+	})
 }
 
 // runHold runs a cluster for external clients, and writes its endpoints to `file`. At intervals of

@@ -115,9 +115,10 @@ func run() error {
 	hold := flag.String("hold", "", "run a cluster for external clients, and write its endpoints to this file")
 	span := flag.Duration("for", 30*time.Minute, "with -hold: how long to inject faults")
 	every := flag.Duration("every", 10*time.Second, "with -hold: time between faults")
-	other := flag.String("other", "", "run this binary on every second member, to mix Mainstay and etcd")
+	other := flag.String("other", "", "run this binary on every second member, to mix Mainstay with etcd or with another release")
 	mixed := flag.Int64("mixed", 0, "replace -other by -server and back during this many operations; see mixed.go")
 	short := flag.Bool("short", false, "with -mixed: use a light load, and do not change back")
+	upgrade := flag.Bool("upgrade", false, "upgrade from -other to -server and back, with -rounds faults after each member")
 	extra := flag.String("flags", "", "additional flags for every member, separated by spaces")
 	flag.Parse()
 	if *dir == "" {
@@ -155,6 +156,8 @@ func run() error {
 			err = runHold(c, *hold, *span, *every, *seed)
 		} else if *mixed > 0 {
 			err = runMixed(c, *other, *binary, *mixed, *seed, *short)
+		} else if *upgrade {
+			err = runUpgrade(c, *other, *binary, *rounds, *seed, *roundMs)
 		} else if *gap != "" {
 			signals := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "TERM": syscall.SIGTERM, "STOP": syscall.SIGSTOP}
 			err = runGap(c, *rounds, signals[*gap])

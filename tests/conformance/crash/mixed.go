@@ -16,24 +16,20 @@ import (
 	"mainstay/harness"
 )
 
-// mixture is a cluster in which etcd and Mainstay members join, leave, lead and restart while clients write.
+// mixture is a cluster in which members of two kinds join, leave, lead and restart while clients write.
 type mixture struct {
-	c              *cluster
-	etcd, mainstay string
-	rng            *rand.Rand
-	names          int
-	logKept        int   // The number of Raft entries that a member retains for slow followers.
-	turns          int64 // How often the leadership changes sides in together.
-	load           *mixedLoad
-	began          time.Time
+	c             *cluster
+	before, after string            // The binaries. `before` is etcd or an earlier release, and `after` is the Mainstay under test.
+	kinds         map[string]string // The name and version of each binary.
+	rng           *rand.Rand
+	names         int
+	logKept       int   // The number of Raft entries that a member retains for slow followers.
+	turns         int64 // How often the leadership changes sides in together.
+	load          *mixedLoad
+	began         time.Time
 }
 
-func (p *mixture) kind(m *member) string {
-	if m.Binary == p.etcd {
-		return "etcd"
-	}
-	return "Mainstay"
-}
+func (p *mixture) kind(m *member) string { return p.kinds[m.Binary] }
 
 func (p *mixture) say(format string, args ...any) {
 	fmt.Printf("%6.1f s, %6d operations: %s\n", time.Since(p.began).Seconds(), p.load.done.Load(), fmt.Sprintf(format, args...))
@@ -220,7 +216,7 @@ func (p *mixture) serves(m *member) error {
 func (p *mixture) install(m, leader *member) error {
 	// A Mainstay leader retains its Raft log for 30 seconds after it has sent a snapshot, for example to
 	// a member that has just joined. A restart ends that retention.
-	if leader.Binary == p.mainstay {
+	if strings.HasPrefix(p.kind(leader), "Mainstay") {
 		if err := p.restart(leader); err != nil {
 			return err
 		}
@@ -463,7 +459,7 @@ func (p *mixture) auth() error {
 			if err == nil && s.Enabled {
 				err = errors.New("authentication is enabled")
 			}
-			if err != nil || m.Binary != p.etcd {
+			if err != nil || m.Binary != p.before {
 				return err
 			}
 			if _, err = cl.UserList(ctx); err == nil {
@@ -488,11 +484,11 @@ func (p *mixture) oneOf(binary string) *member {
 	return nil
 }
 
-// together tests a cluster that has both etcd and Mainstay members. It repeatedly moves the
-// leadership between etcd and Mainstay and restarts members of both kinds. It stops when the load
+// together tests a cluster that has members of both kinds. It repeatedly moves the
+// leadership from one kind to the other and restarts members of both kinds. It stops when the load
 // has completed `operations` requests.
 func (p *mixture) together(operations int64) error {
-	for _, way := range [][2]string{{p.etcd, p.mainstay}, {p.mainstay, p.etcd}} {
+	for _, way := range [][2]string{{p.before, p.after}, {p.after, p.before}} {
 		follower, leader := p.oneOf(way[0]), p.oneOf(way[1])
 		if err := p.leases(follower, leader); err != nil {
 			return err
@@ -510,7 +506,7 @@ func (p *mixture) together(operations int64) error {
 		return err
 	}
 	for turn := int64(1); turn <= p.turns; turn++ {
-		leader := p.oneOf([]string{p.etcd, p.mainstay}[turn%2])
+		leader := p.oneOf([]string{p.before, p.after}[turn%2])
 		if err := p.lead(leader); err != nil {
 			return err
 		}
@@ -521,7 +517,7 @@ func (p *mixture) together(operations int64) error {
 		if err := p.equal(); err != nil {
 			return err
 		}
-		if err := p.restart(p.oneOf([]string{p.etcd, p.mainstay}[turn/2%2])); err != nil {
+		if err := p.restart(p.oneOf([]string{p.before, p.after}[turn/2%2])); err != nil {
 			return err
 		}
 	}
@@ -562,19 +558,23 @@ func (p *mixture) replace(by string, half func() error) error {
 	return nil
 }
 
-// runMixed replaces three etcd members with Mainstay and back, one member at a time and under load.
-// While the cluster is mixed, it sends `operations` requests and tests every interaction between
-// etcd and Mainstay members. With `short`, it uses a light load and does not change back to etcd.
-func runMixed(c *cluster, etcd, mainstay string, operations, seed int64, short bool) error {
+// runMixed replaces three members that run the binary `before` with members that run `after`, and back, one member at a
+// time and under load. While the cluster is mixed, it sends `operations` requests and tests every interaction between the
+// two kinds of members. With `short`, it uses a light load and does not change back.
+func runMixed(c *cluster, before, after string, operations, seed int64, short bool) error {
+	kinds, err := describeBinaries(before, after)
+	if err != nil {
+		return err
+	}
 	const count, catchup = 500, 200
 	c.extra = append(c.extra, fmt.Sprintf("--snapshot-count=%d", count), fmt.Sprintf("--snapshot-catchup-entries=%d", catchup),
 		// Enable the members' own corruption checks, and lease checkpoints in the Raft log.
 		"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,LeaseCheckpoint=true,LeaseCheckpointPersist=true",
 		"--corrupt-check-time=5s", "--compact-hash-check-time=5s")
-	p := &mixture{c: c, etcd: etcd, mainstay: mainstay, rng: rand.New(rand.NewSource(seed)), names: len(c.members),
+	p := &mixture{c: c, before: before, after: after, kinds: kinds, rng: rand.New(rand.NewSource(seed)), names: len(c.members),
 		logKept: count + catchup, turns: 10, began: time.Now()}
 	for _, m := range c.members {
-		m.Binary = etcd
+		m.Binary = before
 	}
 	if err := c.startAll(); err != nil {
 		return err
@@ -582,9 +582,9 @@ func runMixed(c *cluster, etcd, mainstay string, operations, seed int64, short b
 	if err := c.agree(time.Minute); err != nil {
 		return err
 	}
-	workers, idlePause, directions := 100, time.Duration(0), []string{mainstay, etcd}
+	workers, idlePause, directions := 100, time.Duration(0), []string{after, before}
 	if short {
-		workers, idlePause, directions, p.turns = 16, 200*time.Millisecond, []string{mainstay}, 4
+		workers, idlePause, directions, p.turns = 16, 200*time.Millisecond, []string{after}, 4
 	}
 	p.load = newMixedLoad(c, seed, workers, idlePause)
 	defer p.load.stop()

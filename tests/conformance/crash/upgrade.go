@@ -1,0 +1,71 @@
+package main
+
+import (
+	"fmt"
+	"math/rand"
+	"os/exec"
+	"regexp"
+	"syscall"
+	"time"
+)
+
+// describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.2.0 (COMMIT)".
+func describeBinaries(binaries ...string) (map[string]string, error) {
+	kinds := map[string]string{}
+	for _, binary := range binaries {
+		out, err := exec.Command(binary, "--version").Output()
+		if err != nil {
+			return nil, fmt.Errorf("%s --version: %w", binary, err)
+		}
+		fields := map[string]string{}
+		for _, line := range regexp.MustCompile(`(?m)^(.*): (.*)$`).FindAllStringSubmatch(string(out), -1) {
+			fields[line[1]] = line[2]
+		}
+		kinds[binary] = "etcd " + fields["etcd Version"]
+		if version, ok := fields["Mainstay Version"]; ok {
+			kinds[binary] = fmt.Sprintf("Mainstay %s (%s)", version, fields["Git SHA"])
+		}
+	}
+	return kinds, nil
+}
+
+// changeBinary returns a fault that ends m with the signal. Its repair starts m with `binary`.
+func changeBinary(m *member, binary string, signal syscall.Signal) fault {
+	return fault{name: "new binary", inject: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
+		return func() error { m.Binary = binary; return c.start(m) }, m.Stop(signal, time.Minute)
+	}}
+}
+
+// runUpgrade restarts the members one at a time under load, first from the binary `before` to `after`, and then back. They
+// keep their data directories. After each member, it injects `rounds` other faults. The members are stopped with SIGTERM
+// and SIGKILL in turn, so that each binary opens both kinds of data directories of the other.
+func runUpgrade(c *cluster, before, after string, rounds int, seed int64, roundMs int) error {
+	kinds, err := describeBinaries(before, after)
+	if err != nil {
+		return err
+	}
+	for _, m := range c.members {
+		m.Binary = before
+	}
+	others := c.possibleFaults("kill,stop,pause,crash-all")
+	return withLoad(c, seed, roundMs, func(p *clusterProgram) error {
+		for _, binary := range []string{after, before} {
+			for turn, i := range p.rng.Perm(len(c.members)) {
+				m, signal := c.members[i], []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[turn%2]
+				plan := []fault{changeBinary(m, binary, signal)}
+				for round := range rounds {
+					plan = append(plan, others[round%len(others)])
+				}
+				for _, f := range plan {
+					if err := p.round(f); err != nil {
+						return fmt.Errorf("%s, when %s changed to %s: %w", f.name, m.Name, kinds[binary], err)
+					}
+				}
+				acked, replayed := p.check.Counts()
+				fmt.Printf("%s was %v and runs %s: %d writes acknowledged, %d revisions replayed\n", m.Name, signal, kinds[binary],
+					acked, replayed)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Usage: MAINSTAY_OLD_BIN=DIR data_test.py BIN_DIR [TEST...]
+
+Tests that this version and the release in MAINSTAY_OLD_BIN read each other's data directories, snapshots and backups,
+and that the command-line client of each works with the members of the other. tools/upgrade_tests runs this script.
+"""
+import os
+import pathlib
+import signal
+import sys
+
+sys.dont_write_bytecode = True
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ('harness/python', 'integration/backup')]
+from backups import BackupCluster, now, state  # noqa: E402
+from harness import TestCase, binary, check_output, encode, main, run, wait_until  # noqa: E402
+from harness.member_state import describe, disarm, write_history  # noqa: E402
+
+OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve()
+# This value is large enough to be compressed in the WAL, the value log and on peer links.
+LARGE = ''.join(f'line {n}\n' for n in range(5000))
+
+
+def new():
+    return binary('mainstay').parent
+
+
+def directions():
+    """Returns the directories of the binaries as (before, after): first for an upgrade, and then for the way back."""
+    return (OLD, new()), (new(), OLD)
+
+
+def switch(member, binaries, how=signal.SIGKILL):
+    """Ends the member with the signal `how`, and starts it with the server in the directory `binaries`."""
+    member.kill(how)
+    member.binary = binaries / 'mainstay'
+    member.start()
+
+
+class DataTest(TestCase):
+    def backup_cluster(self, size, binaries):
+        """Starts a cluster that runs the server in the directory `binaries` and writes encrypted backups."""
+        cluster = self.enterContext(BackupCluster(size))
+        cluster.configure(cluster.url, access=['--backup-key-file', cluster.key_file])
+        for member in cluster.members:
+            member.binary = binaries / 'mainstay'
+        cluster.start()
+        return cluster
+
+    def restored(self, cluster, binaries, *flags):
+        """Restores the cluster's backups with the programs in the directory `binaries`. Returns the running member."""
+        member, = self.cluster(1).members
+        check_output(binaries / 'mainstayutl', 'restore', '--from', cluster.url, *cluster.access, *member.identity_flags(),
+                     '--bump-revision=0', *flags)
+        switch(member, binaries)
+        return member
+
+    def test_the_two_versions_are_different_builds(self):
+        self.assertNotEqual(check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version'))
+
+    def test_a_data_directory_keeps_every_kind_of_state_in_both_directions(self):
+        for before, after in directions():
+            for how in signal.SIGTERM, signal.SIGKILL:
+                with self.subTest(before=before, signal=how.name):
+                    member, = self.cluster(1).members
+                    member.binary = before / 'mainstay'
+                    write_history(member)
+                    expected = describe(member)
+                    switch(member, after, how)
+                    self.assertEqual(describe(member), expected)
+                    disarm(member)
+                    member.put({'after': LARGE})
+                    expected = describe(member)
+                    switch(member, before, how)
+                    self.assertEqual(describe(member), expected)
+
+    def test_a_snapshot_is_restored_by_the_other_version(self):
+        for before, after in directions():
+            with self.subTest(before=before):
+                source, restored = (self.cluster(1).members[0] for _ in range(2))
+                switch(source, before)
+                source.put({'small': 'v', 'large': LARGE})
+                path = source.cluster.work / 'snapshot.db'
+                check_output(before / 'mainstayctl', '--endpoints', source.address, 'snapshot', 'save', path)
+                check_output(after / 'mainstayutl', 'snapshot', 'restore', path, *restored.identity_flags())
+                switch(restored, after)
+                self.assertEqual((state(restored), restored.contents()), (state(source), source.contents()))
+
+    def test_backups_are_restored_by_the_other_version(self):
+        for before, after in directions():
+            with self.subTest(before=before):
+                cluster = self.backup_cluster(1, before)
+                member, = cluster.members
+                member.put({'in the full backup': LARGE})
+                check_output(before / 'mainstayctl', '--endpoints', member.address, 'backup', 'now')
+                member.put({'in the archived WAL': LARGE})
+                early, early_time = cluster.wait_until_archived(member), now()
+                member.call('lease/grant', {'ID': 7, 'TTL': 3600})
+                member.call('kv/put', {'key': encode('leased'), 'lease': 7})
+                member.call('kv/deleterange', {'key': encode('in the full backup')})
+                last, contents = cluster.wait_until_archived(member), member.contents()
+                member.kill()
+                self.assertEqual(state(self.restored(cluster, after, '--at', early_time)), early)
+                restored = self.restored(cluster, after, '--at', 'latest')
+                self.assertEqual((state(restored), restored.contents()), (last, contents))
+                self.assertEqual(restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')])
+
+    def test_backups_continue_through_an_upgrade_and_the_way_back(self):
+        cluster = self.backup_cluster(3, OLD)
+        states = [cluster.wait_until_archived(cluster.members[0])]
+        for binaries in new(), OLD:
+            for member in cluster.members:
+                switch(member, binaries, signal.SIGTERM)
+                member.put({f'key{len(states)}': LARGE})
+                states.append(cluster.wait_until_archived(member))
+        for member in cluster.members:
+            member.stop()
+        self.assertEqual(len(cluster.histories()), 1)
+        for binaries in new(), OLD:
+            for expected in states[1:]:
+                self.assertEqual(state(self.restored(cluster, binaries, '--revision', expected[0])), expected)
+
+    def test_a_prefix_quota_holds_on_members_of_both_versions(self):
+        cluster = self.cluster(3)
+        for member in cluster.members:
+            member.binary = OLD / 'mainstay'
+        first, *_ = cluster.start()
+        check_output(OLD / 'mainstayctl', '--endpoints', first.address, 'quota', 'set', '/limited/', '--keys=1')
+        first.put({'/limited/1': 'v'})
+        for binaries in new(), OLD:
+            for switched in cluster.members:
+                switch(switched, binaries)
+                for member in cluster.members:
+                    def refuses():
+                        key = {'key': encode('/limited/2')}
+                        member.call('kv/deleterange', key)
+                        return 'quota' in member.post('kv/put', key)[1]
+                    wait_until(refuses, cluster.logs)
+
+    def test_the_client_of_each_version_inspects_a_mixed_cluster(self):
+        cluster = self.cluster(3)
+        cluster.members[0].binary = OLD / 'mainstay'
+        cluster.start()[0].put({'key': 'value'})
+        for binaries in new(), OLD:
+            for member in cluster.members[:2]:
+                def output(*arguments):
+                    done = run(binaries / 'mainstayctl', '--endpoints', member.address, *arguments)
+                    return done.stdout + done.stderr
+                with self.subTest(client=binaries, member=member.binary):
+                    wait_until(lambda: '3 of 3 voters healthy' in output('status'), lambda: output('status'))
+                    wait_until(lambda: 'have the same hash' in output('endpoint', 'hashkv', '--cluster', '--compare'), cluster.logs)
+                    self.assertIn('written at revision 2', output('history', 'key'))
+
+
+if __name__ == '__main__':
+    main()

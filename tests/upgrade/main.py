@@ -1,0 +1,51 @@
+"""Tests this version together with each earlier release. See docs/internals/upgrade-tests.md.
+
+The logs are in build/upgrade_tests.
+"""
+import argparse
+import pathlib
+import sys
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / 'harness/python'))
+from harness import ROOT, golang, releases  # noqa: E402
+from harness.prepare import build_preset, prepare  # noqa: E402
+from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps  # noqa: E402
+
+CRASH = golang.TOOLS / 'crash'
+
+
+def define_steps(old, new, seed):
+    """Returns the steps by name. `old` and `new` are directories of binaries."""
+    cluster = [CRASH, '-server', new / 'mainstay', '-other', old / 'mainstay', '-members', 3, '-seed', seed]
+    return {
+        # A long election timeout keeps the leader in place on a loaded machine.
+        'membership': Step([*cluster, '-mixed', 20000, '-flags', '--heartbeat-interval=200 --election-timeout=2500']),
+        'rolling': Step([*cluster, '-upgrade', '-tls', '-rounds', 6, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
+        'data': Step([sys.executable, HERE / 'data_test.py', new, '-v'], env={'MAINSTAY_OLD_BIN': old}),
+    }
+
+
+def main():
+    parser = argparse.ArgumentParser(prog='tools/upgrade_tests', description=__doc__)
+    parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
+    parser.add_argument('--seed', type=int, help='the seed of the load and the faults (default: derived from the commit)')
+    parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')
+    args = parser.parse_args()
+    exit_on_sigterm()
+    seed = seed_of_commit() if args.seed is None else args.seed
+    names = select_steps(define_steps(ROOT, ROOT, seed), args.steps, parser)
+    new = args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay', 'mainstayctl', 'mainstayutl'))
+    prepare('building the load', lambda: golang.build(golang.CONFORMANCE, './crash', CRASH))
+    failed = 0
+    for version in releases.RELEASES:
+        old = prepare(f'building release {version}', lambda: releases.build_release(version))
+        print(f'== testing with release {version} and --seed {seed}')
+        steps = select_steps(define_steps(old, new.resolve(), seed), names, parser)
+        failed += run_steps(steps, ROOT / 'build/upgrade_tests' / version, limit_s=1800, parallel=2)
+    print(f'{len(names) * len(releases.RELEASES) - failed} passed, {failed} failed')
+    sys.exit(1 if failed else 0)
+
+
+if __name__ == '__main__':
+    main()
