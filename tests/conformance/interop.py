@@ -53,6 +53,7 @@ def define_steps(binaries, seed, full):
         'partial': Step([TOOLS / 'partial.test', '-test.v'], CONFORMANCE / 'partial'),
         'partial_table': Step([sys.executable, 'partial/report_test.py', '-v']),
         'runner': Step([sys.executable, '../harness/python/steps_test.py', '-v']),
+        'qualify': Step([sys.executable, '../qualify/qualification_test.py', '-v']),
     }
     if full:
         steps |= {

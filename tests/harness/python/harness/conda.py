@@ -1,0 +1,25 @@
+"""Installs programs that Debian lacks from conda-forge, below build/conda."""
+import shutil
+
+from .prepare import cannot_run, prepare, run_or_exit
+from .process import ROOT
+
+
+def install(name, packages, programs):
+    """Returns a directory that contains `programs`. Unless they are there already, installs `packages` with micromamba.
+
+    `name` identifies the installation and must change with the versions. `packages` are specifications such as "trivy=0.70".
+    """
+    prefix = ROOT / 'build/conda' / name
+    if not all((prefix / 'bin' / program).exists() for program in programs):
+        if not shutil.which('micromamba'):
+            cannot_run(f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
+        prepare(f'installing {name}', lambda: run_or_exit(
+            'micromamba', 'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge', *packages))
+    return prefix / 'bin'
+
+
+def kubernetes(version='1.34.3'):
+    """Returns a directory with kubeadm, kubectl, the kubelet and the control plane's programs."""
+    return install(f'kubernetes-{version}', [f'kubernetes-server={version}', f'kubernetes-client={version}'],
+                   ['kubeadm', 'kubectl', 'kubelet', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler'])

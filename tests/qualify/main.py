@@ -1,0 +1,68 @@
+"""Runs everything that a release must pass. See docs/internals/qualify.md.
+
+The steps run one after another. Their results and logs are kept in build/qualify/COMMIT, and a step that has passed for
+this commit does not run again. The exit status is 0 only if all selected steps have passed.
+"""
+import argparse
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+from harness import ROOT  # noqa: E402
+from harness.steps import exit_on_sigterm, select_steps  # noqa: E402
+from qualification import Qualification, ReleaseStep  # noqa: E402
+
+SUITE = 'python3 tests/qualify/suites.py'
+# The quick steps come first, so that most faults show early.
+STEPS = {
+    'test': ReleaseStep('tools/test', minutes=20),
+    'check': ReleaseStep('tools/install_dependencies check && tools/check --all', minutes=30),
+    'model': ReleaseStep('tools/model --large', minutes=3),
+    'storage': ReleaseStep('tools/storage_tests', minutes=8),
+    'upgrade': ReleaseStep('tools/upgrade_tests', minutes=15),
+    'robustness': ReleaseStep('tools/robustness', minutes=20),
+    'partial': ReleaseStep('tools/partial_failures', minutes=20),
+    'kubeadm': ReleaseStep('tools/kubeadm', minutes=40),
+    'planted_split': ReleaseStep('tools/kubeadm --release 0.2.0 --expect-split lost-disk founder-window', minutes=10),
+    'interop': ReleaseStep('tools/interop --full', minutes=30),
+    'old_etcd': ReleaseStep(f'{SUITE} old_etcd', minutes=10),
+    'clients': ReleaseStep(f'{SUITE} clients', minutes=10),
+    'apiserver': ReleaseStep(f'{SUITE} apiserver', minutes=40),
+    'seaweedfs': ReleaseStep(f'{SUITE} seaweedfs', minutes=5),
+    'packages': ReleaseStep(f'{SUITE} packages', minutes=15),
+    'debian12': ReleaseStep(f'{SUITE} debian12', minutes=25),
+    'debian13': ReleaseStep(f'{SUITE} debian13', minutes=25),
+    'asan': ReleaseStep('tools/sanitize address', minutes=45),
+    'tsan': ReleaseStep('tools/sanitize thread', minutes=45),
+    'coverage': ReleaseStep('tools/coverage', minutes=45),
+    'faults': ReleaseStep(f'{SUITE} faults', minutes=45),
+    'power_cuts': ReleaseStep('tools/soak --power-cuts 10000', minutes=20),
+    'drills': ReleaseStep('tools/soak --drills', minutes=60),
+    'mutations': ReleaseStep('tools/soak --mutations', minutes=45),
+    'simulator': ReleaseStep('tools/soak', minutes=60),
+    'fuzz': ReleaseStep('tools/fuzz --seconds 600', minutes=80),
+}
+
+
+def main():
+    parser = argparse.ArgumentParser(prog='tools/qualify', description=__doc__)
+    action = parser.add_mutually_exclusive_group()
+    action.add_argument('--status', action='store_true', help='print the table, and run nothing')
+    action.add_argument('--again', action='store_true', help='also run the steps that have already passed')
+    parser.add_argument('steps', metavar='STEP', nargs='*', help=f'any of {", ".join(STEPS)} (default: all)')
+    args = parser.parse_args()
+    exit_on_sigterm()
+    selected = select_steps(STEPS, args.steps, parser)
+    qualification = Qualification(ROOT, STEPS)
+    try:
+        if not args.status:
+            qualification.run(selected, args.again)
+    except KeyboardInterrupt:
+        print('Interrupted. Run the command again to continue.')
+    finally:
+        print(qualification.table())
+    sys.exit(0 if all(map(qualification.has_passed, selected)) else 1)
+
+
+if __name__ == '__main__':
+    main()

@@ -1,0 +1,133 @@
+"""Usage: suites.py NAME
+
+Installs what one step of tools/qualify needs, and runs that step. These steps combine tests that have no command in tools/.
+"""
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
+import debian  # noqa: E402
+from harness import ROOT, Cluster, conda, golang, set_bin_dir  # noqa: E402
+from harness.prepare import build_preset, cannot_run, prepare  # noqa: E402
+from harness.steps import exit_on_sigterm, seed_of_commit  # noqa: E402
+
+OLD_ETCD = ['v3.5.36', 'v3.6.17']  # One version of each older release that Mainstay takes over.
+
+
+def run(*command, **env):
+    """Runs a command with these additional variables and shows its output. Exits with its status if it fails."""
+    print('$', *command)
+    if status := subprocess.run(list(map(str, command)), cwd=ROOT, env=os.environ | {k: str(v) for k, v in env.items()}).returncode:
+        sys.exit(status)
+
+
+def require_root(purpose):
+    if os.geteuid() != 0:
+        cannot_run(f'this step needs root for {purpose}; run the command with sudo')
+
+
+def build_programs(group='go'):
+    """Installs a group of Debian packages and builds Mainstay's programs. Returns the directory of the programs."""
+    run('tools/install_dependencies', group)
+    return prepare('building Mainstay', lambda: build_preset('release', 'programs'))
+
+
+def use_recent_go():
+    """Puts a recent Go first in the PATH, for scripts that run the go command themselves."""
+    os.environ['PATH'] = f'{pathlib.Path(golang.find_go()).parent}:{os.environ["PATH"]}'
+    os.environ.update(golang.GO_ENV, GOROOT='')
+
+
+def build_old_etcd(version):
+    """Builds this version of etcd and etcdutl. Returns the path of etcd. Go verifies the modules in its checksum database."""
+    module = ROOT / 'build/qualify/etcd' / version
+    module.mkdir(parents=True, exist_ok=True)
+    commands = {name: golang.ETCD_COMMANDS[name] for name in ('etcd', 'etcdutl')}
+    (module / 'go.mod').write_text('module old\n\ngo 1.26.0\n')
+    golang.go(module, 'get', *(f'{package}@{version}' for package in commands.values()))
+    for name, package in commands.items():
+        golang.build(module, package, module / name)
+    return module / 'etcd'
+
+
+def old_etcd():
+    binaries = build_programs()
+    for version in OLD_ETCD:
+        etcd = prepare(f'building etcd {version}', lambda: build_old_etcd(version))
+        for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
+            run('tests/conformance/migration', mode, etcd, binaries, *arguments)
+    print(f'Takeover, rollback and live migration work with etcd {" and ".join(OLD_ETCD)}.')
+
+
+def clients():
+    binaries = build_programs('clients')
+    if not shutil.which('cargo'):
+        cannot_run('the Rust client needs cargo; install the current Rust toolchain with rustup')
+    etcd = prepare('building etcd', golang.build_etcd)
+    old = conda.install('etcd-3.4.16', ['etcd=3.4.16'], ['etcdctl'])
+    run('tests/conformance/run', binaries / 'mainstay', 'python', 'node', 'rust', 'etcdctl34', 'etcdctl37',
+        ETCDCTL37=etcd / 'etcdctl', PATH=f'{old}:{os.environ["PATH"]}')
+    print('The Python, Node.js and Rust clients work, and so do etcdctl 3.4 and 3.7.')
+
+
+def apiserver():
+    require_root('network namespaces')
+    binaries, kube = build_programs('namespaces'), conda.kubernetes()
+    use_recent_go()
+    set_bin_dir(binaries)
+    with Cluster(1) as cluster:
+        member, = cluster.start()
+        run('tests/conformance/kube/kube.py', '--apiserver-dir', kube, '--etcd', f'http://{member.address}',
+            '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
+    for flags in [], ['--encrypt']:
+        run('tests/conformance/kube/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
+    run('tests/conformance/kube/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp())
+    print('A real API server works with the store, also under faults and after an undelete.')
+
+
+def seaweedfs():
+    binaries = build_programs()
+    weed = conda.install('seaweedfs-4.18', ['seaweedfs=4.18'], ['weed']) / 'weed'
+    for test in 's3_test.py', 'cloud_test.py':
+        run(sys.executable, f'tests/integration/backup/{test}', binaries, MAINSTAY_WEED=weed)
+    print('The backup tests pass against SeaweedFS.')
+
+
+def packages():
+    require_root('containers')
+    run('tools/install_dependencies', 'package_tests')
+    scanners = conda.install('trivy-0.70-spdx-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5'], ['trivy', 'pyspdxtools'])
+    # Debian 12 has promtool only in a package that also starts a Prometheus server.
+    promtool = conda.install('prometheus-2.34', ['prometheus=2.34'], ['promtool'])
+    path = [os.environ['PATH'], prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, promtool]
+    run('tools/package')
+    run('tests/package/run', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
+    print('The Debian packages, the archive and the image pass their tests.')
+
+
+def follow_readme(version):
+    require_root('debootstrap and chroot')
+    run('tools/install_dependencies', 'debootstrap')
+    debian.follow_readme(version)
+
+
+def faults():
+    require_root('network namespaces')
+    binaries = build_programs('namespaces')
+    crash = golang.build(golang.CONFORMANCE, './crash', golang.TOOLS / 'crash')
+    run(crash, '-server', binaries / 'mainstay', '-seed', seed_of_commit(), '-rounds', 1000, '-members', 3, '-namespaces', '-tls')
+    print('Three members lost nothing in 1,000 process, network and disk faults.')
+
+
+SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, seaweedfs, packages, faults)} | {
+    'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13)}
+
+if __name__ == '__main__':
+    if len(sys.argv) != 2 or sys.argv[1] not in SUITES:
+        sys.exit(f'usage: suites.py {"|".join(SUITES)}')
+    exit_on_sigterm()
+    SUITES[sys.argv[1]]()
