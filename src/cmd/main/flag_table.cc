@@ -644,6 +644,11 @@ const FlagRow kFeatureFlags[] = {
      .value = Into(&server::Options::watch_progress_interval),
      .help = "Interval between progress notifications to idle watchers that request them. 0 means "
              "10m, and the minimum is 100ms."},
+    {.name = "watch-follow-up-notifications",
+     .value = Into(&server::Options::watch_follow_ups),
+     .help = "After a progress request, report new revisions to the watch stream for 120ms. This "
+             "speeds up consistent reads in Kubernetes. With false, only the request gets a "
+             "response, as in etcd."},
     {.name = "downgrade-check-time",
      .value = Discard<Config::Ns>(std::chrono::seconds(5)),
      .no_effect = "versions are checked at a fixed interval"},

@@ -28,6 +28,7 @@ constexpr int kDrainRoundsMax = 10000;
 watch::HubOptions HubOptionsOf(const Options& options) {
   watch::HubOptions out;
   out.progress_interval = options.watch_progress_interval;
+  out.follow_ups = options.watch_follow_ups;
   out.log_bytes_max = options.watch_log_bytes;
   out.chunk_bytes_max = options.watch_chunk_bytes;
   return out;

@@ -137,6 +137,8 @@ struct Options {
   std::chrono::nanoseconds warning_apply_duration = std::chrono::milliseconds(100);
   // The interval between progress notifications to idle watchers. 0 means 10 minutes.
   std::chrono::nanoseconds watch_progress_interval{0};
+  // Whether new revisions are reported to a watch stream for a while after its progress request.
+  bool watch_follow_ups = true;
   bool lease_checkpoint = false;  // The feature gate LeaseCheckpoint.
 
   // The following limits have no flags. Tests lower them to exercise what happens when they are

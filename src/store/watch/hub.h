@@ -149,6 +149,9 @@ struct HubOptions {
   // selects 10 minutes. Other values are raised to at least 100 ms. Each stream adds a random
   // jitter of up to 10%.
   std::chrono::nanoseconds progress_interval = std::chrono::minutes(10);
+  // Whether a stream gets follow-up notifications after a progress request
+  // (--watch-follow-up-notifications).
+  bool follow_ups = true;
   // Maximum size of the in-memory log of recent events.
   size_t log_bytes_max = 16 << 20;
   // Maximum number of response bytes that one stream may buffer before they are written to its

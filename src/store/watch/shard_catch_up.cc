@@ -377,7 +377,7 @@ bool Shard::RespondToProgressRequests() {
 
 void Shard::StartFollowUps(const Stream& stream) {
   const auto notifies = [](const auto& entry) { return entry.second->progress_notify; };
-  if (stream.watchers.size() <= kFollowUpWatchersMax &&
+  if (p_.options.follow_ups && stream.watchers.size() <= kFollowUpWatchersMax &&
       std::any_of(stream.watchers.begin(), stream.watchers.end(), notifies)) {
     follow_up_until_[stream.number] = now_ + kFollowUpPeriod;
     followed_up_ = std::min(followed_up_, stream.progress_revision);

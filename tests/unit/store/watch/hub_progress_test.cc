@@ -263,6 +263,13 @@ TEST_F(HubFollowUpTest, NeedsBothARequestAndProgressNotify) {
   EXPECT_TRUE(Quiet(never_asks));
 }
 
+TEST_F(HubFollowUpTest, CanBeTurnedOff) {
+  Start({.follow_ups = false});
+  TestStream& s = OpenAndRequest();
+  PutAfter(milliseconds(10), "other");
+  EXPECT_TRUE(Quiet(s));
+}
+
 TEST_F(HubFollowUpTest, AnEventMakesTheNotificationUnnecessary) {
   TestStream& s = OpenAndRequest();
   PutAfter(milliseconds(0), "k");
