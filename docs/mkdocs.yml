@@ -127,8 +127,11 @@ nav:
       - internals/backup-format.md
       - internals/peer-protocol.md
       - internals/testing.md
+      - internals/qualify.md
       - internals/interoperability.md
       - internals/fuzzing.md
+      - internals/storage-tests.md
+      - internals/upgrade-tests.md
       - internals/simulator.md
       - internals/simulator-backups.md
       - internals/failpoints.md
