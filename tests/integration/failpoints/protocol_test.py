@@ -81,8 +81,10 @@ class ProtocolTest(FastTestCase):
         member, failpoints = self.start()
         connection = member.connect()
         connection.request('POST', '/v3/watch', '{"create_request": {"key": "%s"}}' % encode('key'))
-        self.assertIn(b'"created":true', connection.getresponse().readline())
+        responses = connection.getresponse()
+        self.assertIn(b'"created":true', responses.readline())
         member.put({'key': 'first'})
+        self.assertIn(b'"events"', responses.readline())  # This response must have passed the failpoint.
         failpoints.enable('beforeSendWatchResponse', 'sleep("1h")')
         member.put({'key': 'second'})
         wait_until(lambda: failpoints.count('beforeSendWatchResponse'))
