@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -35,15 +36,14 @@ type finding struct {
 	Summary string `json:"summary"`
 }
 
-// askHealth runs all health checks of all members at the same time, and logs their full responses.
+// askHealth runs the health checks of all members, and logs their full responses. It runs mainstayctl afterwards,
+// because starting that program takes enough processor time to change the verdicts on a busy machine.
 func (r *run) askHealth() *health {
 	checks := map[string]func(i int) string{"readyz": r.httpCheck("/readyz"), "livez": r.httpCheck("/livez"), "grpc": r.grpcCheck}
 	h := &health{Checks: map[string]string{}}
 	var asking sync.WaitGroup
 	if r.ctl != "" {
 		checks["can-stop"] = r.httpCheck("/can-stop")
-		asking.Go(func() { h.Status = summary(r.runCtl("status")) })
-		asking.Go(func() { h.Doctor = problems(r.runCtl("doctor", "-w", "json")) })
 	}
 	verdicts := map[string][]string{}
 	for name, check := range checks {
@@ -56,6 +56,11 @@ func (r *run) askHealth() *health {
 	asking.Wait()
 	for name, byMember := range verdicts {
 		h.Checks[name] = strings.Join(byMember, "")
+	}
+	if r.ctl != "" {
+		asking.Go(func() { h.Status = summary(r.runCtl("status")) })
+		asking.Go(func() { h.Doctor = problems(r.runCtl("doctor", "-w", "json")) })
+		asking.Wait()
 	}
 	return h
 }
@@ -95,6 +100,7 @@ func (r *run) runCtl(args ...string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, r.ctl, append(args, "--endpoints", r.members[len(r.members)-1].ClientURL(),
 		"--cacert", r.certs.Path("ca"), "--cert", r.certs.Path("cert"), "--key", r.certs.Path("key"))...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // As for the members; see newCluster.
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output() // The commands exit with an error when they find a problem.

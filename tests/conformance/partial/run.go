@@ -155,7 +155,7 @@ func (r *run) injectFault(background *sync.WaitGroup) (err error) {
 		err = r.act(r, end)
 	} else {
 		background.Go(func() {
-			time.Sleep(r.length * 6 / 10)
+			time.Sleep(r.length / 2)
 			r.result.Health = r.askHealth()
 		})
 		time.Sleep(time.Until(end))
