@@ -29,6 +29,8 @@ import (
 // A member reaches this failpoint after it has dropped old Raft entries. The spelling is etcd's.
 const snapshotRecordFailpoint = "raftBeforeWALSaveSnaphot"
 
+const failpointSleep = time.Second // The duration of each sleep in the suite's faults.
+
 // confirmedFault is a fault of the suite whose injection fails unless the fault took effect.
 type confirmedFault struct {
 	failpoint.Failpoint
@@ -50,7 +52,8 @@ func (f confirmedFault) Inject(ctx context.Context, t *testing.T, logger *zap.Lo
 		}
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	if name, sleeps := strings.CutSuffix(f.Name(), "=sleep"); sleeps {
+	name, sleeps := strings.CutSuffix(f.Name(), "=sleep")
+	if sleeps {
 		// Poll during the injection, because disabling a failpoint discards its count.
 		group.Go(func() error { return waitForFailpoint(ctx, name, cluster.Procs...) })
 	}
@@ -58,6 +61,9 @@ func (f confirmedFault) Inject(ctx context.Context, t *testing.T, logger *zap.Lo
 	group.Go(func() (err error) {
 		if reports, err = f.Failpoint.Inject(ctx, t, logger, cluster, baseTime, ids); err != nil {
 			return err
+		}
+		if sleeps {
+			time.Sleep(failpointSleep) // A sleep that began just before the failpoint was disabled can still stall the disk.
 		}
 		if f.Failpoint == failpoint.BlackholeUntilSnapshot {
 			if err := waitForSnapshot(ctx, cluster.Procs); err != nil {
