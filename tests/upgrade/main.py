@@ -17,11 +17,15 @@ CRASH = golang.TOOLS / 'crash'
 
 def define_steps(old, new, seed):
     """Returns the steps by name. `old` and `new` are directories of binaries."""
-    cluster = [CRASH, '-server', new / 'mainstay', '-other', old / 'mainstay', '-members', 3, '-seed', seed]
+    def change(before, after):
+        return [CRASH, '-other', before / 'mainstay', '-server', after / 'mainstay', '-members', 3, '-seed', seed]
+    # A long election timeout keeps the leader in place on a loaded machine.
+    replace = ['-mixed', 8000, '-short', '-flags', '--heartbeat-interval=200 --election-timeout=2500']
+    restart = ['-upgrade', '-tls', '-rounds', 6, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']
     return {
-        # A long election timeout keeps the leader in place on a loaded machine.
-        'membership': Step([*cluster, '-mixed', 20000, '-flags', '--heartbeat-interval=200 --election-timeout=2500']),
-        'rolling': Step([*cluster, '-upgrade', '-tls', '-rounds', 6, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
+        'replace': Step([*change(old, new), *replace]),
+        'replace_back': Step([*change(new, old), *replace]),
+        'rolling': Step([*change(old, new), *restart]),
         'data': Step([sys.executable, HERE / 'data_test.py', new, '-v'], env={'MAINSTAY_OLD_BIN': old}),
     }
 

@@ -19,7 +19,7 @@ import (
 // mixture is a cluster in which members of two kinds join, leave, lead and restart while clients write.
 type mixture struct {
 	c             *cluster
-	before, after string            // The binaries. `before` is etcd or an earlier release, and `after` is the Mainstay under test.
+	before, after string            // The two server binaries: etcd and Mainstay, or two versions of Mainstay.
 	kinds         map[string]string // The name and version of each binary.
 	rng           *rand.Rand
 	names         int
