@@ -14,13 +14,12 @@ import time
 import traceback
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, golang, releases  # noqa: E402
+from harness import ROOT, conda, golang, releases  # noqa: E402
 from harness.prepare import cannot_run, prepare, run_or_exit  # noqa: E402
 
 import stages  # noqa: E402
 from checks import Checks, Split  # noqa: E402
 from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software  # noqa: E402
-from images import CONTROL_PLANE  # noqa: E402
 from nodes import stop_nodes  # noqa: E402
 
 OUT = ROOT / 'build/kubeadm'
@@ -72,18 +71,6 @@ def check_machine():
         cannot_run(f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine')
 
 
-def install_kubernetes(version):
-    """Makes sure that build/kubernetes/`version`/bin contains the programs of Kubernetes."""
-    prefix, programs = ROOT / 'build/kubernetes' / version, ('kubeadm', 'kubectl', 'kubelet', *CONTROL_PLANE)
-    if all((prefix / 'bin' / program).exists() for program in programs):
-        return
-    if not shutil.which('micromamba'):
-        cannot_run(f'Kubernetes {version} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
-    prepare(f'installing Kubernetes {version}', lambda: run_or_exit(
-        'micromamba', 'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge',
-        f'kubernetes-server={version}', f'kubernetes-client={version}'))
-
-
 def build_package(args):
     """Returns the output directory of tools/package for the version of Mainstay that the arguments select."""
     if args.package:
@@ -101,12 +88,12 @@ def build_package(args):
 
 def prepare_software(args, stores):
     """Builds and installs what the clusters with these `stores` need, and returns it."""
-    install_kubernetes(KUBERNETES)
+    conda.kubernetes(KUBERNETES)
     etcd = None
     if 'etcd' in stores:
-        install_kubernetes(OLD_KUBERNETES)
-        etcd = prepare('building etcd', lambda: golang.build(ROOT / 'tests/kubeadm/etcd', 'go.etcd.io/etcd/server/v3', OUT / 'etcd'))
-    return Software(prepare('packaging Mainstay', lambda: build_package(args)), ROOT / 'build/kubernetes', etcd)
+        conda.kubernetes(OLD_KUBERNETES)
+        etcd = prepare('building etcd', lambda: golang.build_old_etcd('3.5')) / 'etcd'
+    return Software(prepare('packaging Mainstay', lambda: build_package(args)), conda.PREFIXES / 'kubernetes', etcd)
 
 
 def run_cluster(software, store, names, results):

@@ -15,8 +15,6 @@ from harness import ROOT, Cluster, conda, golang, set_bin_dir  # noqa: E402
 from harness.prepare import build_preset, cannot_run, prepare  # noqa: E402
 from harness.steps import exit_on_sigterm, seed_of_commit  # noqa: E402
 
-OLD_ETCD = ['v3.5.36', 'v3.6.17']  # One version of each older release that Mainstay takes over.
-
 
 def run(*command, **env):
     """Runs a command with these additional variables and shows its output. Exits with its status if it fails."""
@@ -42,25 +40,13 @@ def use_recent_go():
     os.environ.update(golang.GO_ENV, GOROOT='')
 
 
-def build_old_etcd(version):
-    """Builds this version of etcd and etcdutl. Returns the path of etcd. Go verifies the modules in its checksum database."""
-    module = ROOT / 'build/qualify/etcd' / version
-    module.mkdir(parents=True, exist_ok=True)
-    commands = {name: golang.ETCD_COMMANDS[name] for name in ('etcd', 'etcdutl')}
-    (module / 'go.mod').write_text('module old\n\ngo 1.26.0\n')
-    golang.go(module, 'get', *(f'{package}@{version}' for package in commands.values()))
-    for name, package in commands.items():
-        golang.build(module, package, module / name)
-    return module / 'etcd'
-
-
 def old_etcd():
     binaries = build_programs()
-    for version in OLD_ETCD:
-        etcd = prepare(f'building etcd {version}', lambda: build_old_etcd(version))
+    for release in '3.5', '3.6':
+        etcd = prepare(f'building etcd {release}', lambda: golang.build_old_etcd(release)) / 'etcd'
         for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
             run('tests/conformance/migration', mode, etcd, binaries, *arguments)
-    print(f'Takeover, rollback and live migration work with etcd {" and ".join(OLD_ETCD)}.')
+    print('Takeover, rollback and live migration work with etcd 3.5 and 3.6.')
 
 
 def clients():

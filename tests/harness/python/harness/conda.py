@@ -4,13 +4,16 @@ import shutil
 from .prepare import cannot_run, prepare, run_or_exit
 from .process import ROOT
 
+PREFIXES = ROOT / 'build/conda'
+KUBERNETES = '1.34.3'  # The default version.
+
 
 def install(name, packages, programs):
     """Returns a directory that contains `programs`. Unless they are there already, installs `packages` with micromamba.
 
-    `name` identifies the installation and must change with the versions. `packages` are specifications such as "trivy=0.70".
+    `name` is the installation's directory below PREFIXES, and includes the versions. `packages` are specifications such as "trivy=0.70".
     """
-    prefix = ROOT / 'build/conda' / name
+    prefix = PREFIXES / name
     if not all((prefix / 'bin' / program).exists() for program in programs):
         if not shutil.which('micromamba'):
             cannot_run(f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
@@ -19,7 +22,7 @@ def install(name, packages, programs):
     return prefix / 'bin'
 
 
-def kubernetes(version='1.34.3'):
+def kubernetes(version=KUBERNETES):
     """Returns a directory with kubeadm, kubectl, the kubelet and the control plane's programs."""
-    return install(f'kubernetes-{version}', [f'kubernetes-server={version}', f'kubernetes-client={version}'],
+    return install(f'kubernetes/{version}', [f'kubernetes-server={version}', f'kubernetes-client={version}'],
                    ['kubeadm', 'kubectl', 'kubelet', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler'])

@@ -95,3 +95,11 @@ def build_etcd():
     for name, package in ETCD_COMMANDS.items():
         build(CONFORMANCE, package, TOOLS / name)
     return TOOLS
+
+
+def build_old_etcd(release):
+    """Builds etcd and etcdutl of the `release` "3.5" or "3.6", and returns their directory."""
+    directory = TOOLS.parent / f'etcd-{release}'
+    for name in 'etcd', 'etcdutl':
+        build(ROOT / f'tests/upstream/etcd-{release}', ETCD_COMMANDS[name], directory / name)
+    return directory
