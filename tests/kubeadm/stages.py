@@ -126,6 +126,8 @@ def founder_window(cluster, checks):
     except AssertionError as error:
         for node in cluster.nodes:
             eventually(lambda: node.ctl(f'put /written-on {node.name}'), timeout=60)
+        if len({node.sh('mainstayctl get /written-on --print-value-only') for node in cluster.nodes}) == 1:
+            raise  # The members share one store, so this is another failure.
         raise Split('node1 and the other two members both accept writes, three minutes after they could reach each other') from error
     _check_stays_stopped(first)
     first.sh(*section_blocks('kubernetes/failures.md', 'A member loses its disk'))

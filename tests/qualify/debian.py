@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from harness import ROOT, docs
-from harness.prepare import prepare, run_or_exit
+from harness.prepare import cannot_run, prepare, run_or_exit
 
 CODENAMES = {12: 'bookworm', 13: 'trixie'}
 ROOTS = ROOT / 'build/qualify/debian'
@@ -31,7 +31,10 @@ def bare_root(version):
 
 def _mirror():
     """Returns the URL of the Debian mirror that this machine uses."""
-    return run_or_exit('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Label: Debian').split()[0]
+    run_or_exit('apt-get', 'update')
+    urls = run_or_exit('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Label: Debian').split()
+    return next((url for url in urls if url.startswith('http')), None) or cannot_run(
+        "apt has no Debian mirror with an HTTP URL; add one to this machine's sources")
 
 
 def _files_with_hooks(directory, names):
@@ -49,6 +52,7 @@ def _run_inside(root, script, network=True):
     """
     mounts = 'mount -t proc proc proc; mount --rbind /dev dev'
     env = ['PATH=/usr/sbin:/usr/bin:/sbin:/bin', 'HOME=/root', 'TERM=dumb']
+    env += [f'{name}={value}' for name, value in os.environ.items() if name.lower().endswith('_proxy')]
     if 'CCACHE_DIR' in os.environ:
         mounts += '; mkdir -p ccache "$CCACHE_DIR"; mount --bind "$CCACHE_DIR" ccache'
         env.append('CCACHE_DIR=/ccache')

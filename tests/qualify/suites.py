@@ -71,7 +71,9 @@ def apiserver():
             '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
     for flags in [], ['--encrypt']:
         run('tests/conformance/kube/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
-    run('tests/conformance/kube/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp())
+    # The limit for an outage is generous, because the speed of the machine must not decide the result.
+    run('tests/conformance/kube/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp(),
+        '--outage', 60)
     print('A real API server works with the store, also under faults and after an undelete.')
 
 
@@ -89,7 +91,7 @@ def packages():
     scanners = conda.install('trivy-0.70-spdx-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5'], ['trivy', 'pyspdxtools'])
     # Debian 12 has promtool only in a package that also starts a Prometheus server.
     promtool = conda.install('prometheus-2.34', ['prometheus=2.34'], ['promtool'])
-    path = [os.environ['PATH'], prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, promtool]
+    path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, promtool, os.environ['PATH']]
     run('tools/package')
     run('tests/package/run', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
     print('The Debian packages, the archive and the image pass their tests.')

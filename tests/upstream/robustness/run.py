@@ -2,6 +2,7 @@
 import argparse
 import collections
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -23,7 +24,7 @@ RESULTS = WORK / 'results'
 ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its traffic.
 TIMEOUT_S = 600  # The suite allows one minute for the fault and five minutes for the linearizability check.
 # Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members when it exits.
-ISOLATED = ['unshare', '--map-root-user', '--net', '--pid', '--kill-child', '--mount-proc',
+ISOLATED = ['unshare', *(['--map-root-user'] if os.geteuid() else []), '--net', '--pid', '--kill-child', '--mount-proc',
             'sh', '-c', 'ip link set lo up && "$@"', 'sh']
 PATH = '/usr/sbin:/usr/bin:/sbin:/bin'
 

@@ -75,6 +75,7 @@ def run_step(step, log_path, limit_s, interrupted=None):
     """
     interrupted = interrupted or threading.Event()
     work = tempfile.mkdtemp(prefix='step-')
+    os.chmod(work, 0o711)  # Some tests run a program as another user.
     env = {name: str(value) for name, value in (step.env | {'TMPDIR': work, 'PYTHONDONTWRITEBYTECODE': 1}).items()}
     command, deadline = list(map(str, step.command)), time.monotonic() + limit_s
     with open(log_path, 'w') as log:
