@@ -21,7 +21,7 @@ void Faults::FailDisk(Span length) {
 
 void Faults::FailDiskSoon(Node& node, Span length) {
   node.disk().FailAt(node.disk().steps() + 1 + world_.random().Below(20),
-                     Internal("input/output error"));
+                     Internal(kInjectedDiskError));
   StartLater(node, length);
 }
 

@@ -116,8 +116,10 @@ Survival Faults::AnySurvival() {
 }
 
 // Returns true if an injected disk fault or a power loss explains why a startup failed.
+// If the WAL is damaged too, the member reports the injected error as a part of a DataLoss status.
 bool Faults::DiskFailed(Node& node, const Status& status) {
   return absl::IsResourceExhausted(status) || absl::IsInternal(status) ||
+         Message(status).find(kInjectedDiskError) != std::string_view::npos ||
          IsTransientDiskError(Message(status)) || !node.disk().powered();
 }
 

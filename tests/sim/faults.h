@@ -40,6 +40,9 @@ class Faults {
   static std::vector<std::string_view> Names();
 
  private:
+  // The error of the disk operation that FailDiskSoon() hits. A member does not retry it.
+  static constexpr const char* kInjectedDiskError = "input/output error";
+
   struct Kind {
     std::string_view name;
     void (Faults::*run)(Span length);
