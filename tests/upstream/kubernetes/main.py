@@ -84,7 +84,7 @@ class Suite:
                 or any(not name.endswith('/Non-consistent_request_after_consistent_read') for name in failed)
                 or ('FAIL' in results.values() and not failed)):
             sys.exit(f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. The log is {log}.')
-        print(f'With follow-up notifications, {len(failed)} lists of ConsistentList returned the newest revision instead of an older one.')
+        print(f'Lists in ConsistentList that follow-up notifications moved to the newest revision: {len(failed)}')
 
 
 def check_package(suite, args):
