@@ -4,9 +4,11 @@ The tests come unchanged from the module k8s.io/apiserver, which go.mod pins. Th
 """
 import argparse
 import collections
+import concurrent.futures
 import pathlib
 import re
 import sys
+import threading
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[1] / 'harness/python'))
@@ -36,6 +38,8 @@ TIMED = {
 }
 ATTEMPTS = 5
 
+interrupted = threading.Event()  # Ends the running tests when the command exits.
+
 
 class Suite:
     """The compiled tests of one package, and the server that they start."""
@@ -50,7 +54,7 @@ class Suite:
         """Runs the tests once. Returns the log's path, and PASS, FAIL or SKIP for the name of each test and subtest."""
         log = OUT / f'{self.name}{label}.log'
         failure = run_step(Step([self.binary, '-test.v', '-test.parallel=8', *test_flags], self.directory,
-                                {'STORAGE_TEST_SERVER': self.server, 'STORAGE_TEST_FLAGS': server_flags}), log, LIMIT_S)
+                                {'STORAGE_TEST_SERVER': self.server, 'STORAGE_TEST_FLAGS': server_flags}), log, LIMIT_S, interrupted)
         text = log.read_text(errors='replace')
         results = {name: result for result, name in re.findall(r'^\s*--- (PASS|FAIL|SKIP): (\S+)', text, re.MULTILINE)}
         # A binary that panics or hangs does not reach its last line, and leaves tests without a result.
@@ -99,6 +103,19 @@ def check_package(suite, args):
     return results | {name: result for name, result in idle.items() if results.get(name) != 'FAIL'}
 
 
+def check_packages(suites, args):
+    """Tests the packages at the same time, because their tests mostly wait. Returns a list of (name, result) pairs."""
+    results = []
+    with concurrent.futures.ThreadPoolExecutor(len(suites)) as pool:
+        try:
+            for suite, found in zip(suites, pool.map(lambda suite: check_package(suite, args), suites)):
+                print(f'{suite.name}: {summarize(found.items())}')
+                results += found.items()
+        finally:
+            interrupted.set()
+    return results
+
+
 def summarize(results):
     """Describes a list of (name, result) pairs."""
     tests = collections.Counter(result for name, result in results if '/' not in name)
@@ -122,11 +139,8 @@ def main():
     else:
         binary = (args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay'))).resolve() / 'mainstay'
     OUT.mkdir(parents=True, exist_ok=True)
-    results = []
-    for suite in prepare("building Kubernetes' tests", lambda: [Suite(name, binary) for name in names]):
-        found = prepare(f'testing {suite.name}', lambda: list(check_package(suite, args).items()))
-        print(f'   {summarize(found)}')
-        results += found
+    suites = prepare("building Kubernetes' tests", lambda: [Suite(name, binary) for name in names])
+    results = prepare('testing', lambda: check_packages(suites, args))
     print(summarize(results))
     sys.exit(1 if not results or any(result == 'FAIL' for _, result in results) else 0)
 
