@@ -25,6 +25,8 @@ def bare_root(version):
             'unshare', '--mount', 'debootstrap', '--variant=minbase', '--include=ca-certificates', CODENAMES[version], partial, _mirror()))
         # These files say how this machine reaches the mirror, for example through a proxy.
         shutil.copytree('/etc/apt/apt.conf.d', partial / 'etc/apt/apt.conf.d', dirs_exist_ok=True, ignore=_files_with_hooks)
+        # Debian's installer writes this file, but debootstrap does not.
+        (partial / 'etc/hosts').write_text('127.0.0.1 localhost\n::1 localhost\n')
         partial.rename(root)
     return root
 

@@ -88,7 +88,7 @@ def seaweedfs():
 def packages():
     require_root('containers')
     run('tools/install_dependencies', 'package_tests')
-    scanners = conda.install('trivy-0.70-spdx-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5'], ['trivy', 'pyspdxtools'])
+    scanners = conda.install('scanners-0.70-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'], ['trivy', 'pyspdxtools'])
     # Debian 12 has promtool only in a package that also starts a Prometheus server.
     promtool = conda.install('prometheus-2.34', ['prometheus=2.34'], ['promtool'])
     path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, promtool, os.environ['PATH']]
