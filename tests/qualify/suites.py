@@ -12,7 +12,7 @@ import tempfile
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
 import debian  # noqa: E402
 from harness import ROOT, Cluster, conda, golang, set_bin_dir  # noqa: E402
-from harness.prepare import build_preset, cannot_run, prepare  # noqa: E402
+from harness.prepare import build_preset, cannot_run, prepare, run_or_exit  # noqa: E402
 from harness.steps import exit_on_sigterm, seed_of_commit  # noqa: E402
 
 
@@ -85,13 +85,23 @@ def seaweedfs():
     print('The backup tests pass against SeaweedFS.')
 
 
+def unpack_promtool():
+    """Returns a directory with Debian's promtool. Installing it on Debian 12 would also start a Prometheus server."""
+    directory = ROOT / 'build/qualify/promtool'
+    if not (directory / 'usr/bin/promtool').exists():
+        package = 'prometheus' if 'VERSION_CODENAME=bookworm' in pathlib.Path('/etc/os-release').read_text() else 'promtool'
+        with tempfile.TemporaryDirectory() as download:
+            run_or_exit('apt-get', 'update')
+            run_or_exit('apt-get', 'download', package, cwd=download)
+            run_or_exit('dpkg-deb', '--extract', *pathlib.Path(download).iterdir(), directory)
+    return directory / 'usr/bin'
+
+
 def packages():
     require_root('containers')
     run('tools/install_dependencies', 'package_tests')
     scanners = conda.install('scanners-0.70-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'], ['trivy', 'pyspdxtools'])
-    # Debian 12 has promtool only in a package that also starts a Prometheus server.
-    promtool = conda.install('prometheus-2.34', ['prometheus=2.34'], ['promtool'])
-    path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, promtool, os.environ['PATH']]
+    path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, unpack_promtool(), os.environ['PATH']]
     run('tools/package')
     run('tests/package/run', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
     print('The Debian packages, the archive and the image pass their tests.')

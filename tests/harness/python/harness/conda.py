@@ -19,6 +19,8 @@ def install(name, packages, programs):
             cannot_run(f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
         prepare(f'installing {name}', lambda: run_or_exit(
             'micromamba', 'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge', *packages))
+        if missing := [program for program in programs if not (prefix / 'bin' / program).exists()]:
+            cannot_run(f'the packages {" ".join(packages)} lack {", ".join(missing)}; copy that to {prefix}/bin')
     return prefix / 'bin'
 
 
