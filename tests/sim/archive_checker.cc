@@ -8,7 +8,7 @@
 
 #include "fmt/format.h"
 
-#include "member/backup/server_source.h"
+#include "backup/scheduler/server_source.h"
 
 namespace mainstay::sim {
 namespace {
@@ -166,7 +166,7 @@ void ArchiveChecker::CheckGap(const Node& writer, const Label& label) {
 }
 
 bool ArchiveChecker::CanContinue(Node& node) {
-  const std::unique_ptr<backup::Target> target = bucket_.Connect();
+  const std::unique_ptr<objstore::Target> target = bucket_.Connect();
   const backup::FrameCodec codec;
   backup::Archive archive(*target, codec, backup::Archive::ListDirs(*target).value().front());
   const std::unique_ptr<backup::MemberSource> member = backup::NewServerSource(node.server(), {});
@@ -191,7 +191,7 @@ void ArchiveChecker::OnRemoved(const Node& node, const Label& label) {
   }
   // Compute the part of --backup-keep-log that must still be restorable. Retention measures age
   // with the times in the labels, and a jump in those times can cost a seventh of the period (I3 in
-  // member/backup/retention.h). Each jump counts twice, because it affects both the segments and
+  // backup/format/retention.h). Each jump counts twice, because it affects both the segments and
   // the backups. Two more sevenths allow for small differences between the members' clocks. After
   // three jumps the result is negative, so the check below accepts every deletion.
   const Span promised = keep_log_ * (5 - 2 * label_clock_jumps_) / 7;

@@ -17,7 +17,7 @@
 #include <string>
 #include <vector>
 
-#include "member/backup/archive.h"
+#include "backup/format/archive.h"
 #include "tests/sim/backup_bucket.h"
 #include "tests/sim/backup_counts.h"
 #include "tests/sim/cluster.h"

@@ -7,7 +7,7 @@
 
 namespace mainstay::sim {
 
-class Bucket::ClientUpload : public backup::Upload {
+class Bucket::ClientUpload : public objstore::Upload {
  public:
   ClientUpload(Bucket& bucket, const Link& link, std::string name)
       : bucket_(bucket), link_(link), name_(std::move(name)), id_(bucket.next_upload_++) {}
@@ -41,7 +41,7 @@ class Bucket::ClientUpload : public backup::Upload {
   bool begun_ = false;
 };
 
-class Bucket::Client : public backup::Target {
+class Bucket::Client : public objstore::Target {
  public:
   Client(Bucket& bucket, Link link) : bucket_(bucket), link_(std::move(link)) {}
 
@@ -49,8 +49,8 @@ class Bucket::Client : public backup::Target {
     return link_({Request::Kind::kPut, name},
                  [&] { return bucket_.Store(name, std::move(bytes)); });
   }
-  StatusOr<std::unique_ptr<backup::Upload>> BeginUpload(const std::string& name,
-                                                        uint64_t) override {
+  StatusOr<std::unique_ptr<objstore::Upload>> BeginUpload(const std::string& name,
+                                                          uint64_t) override {
     return std::make_unique<ClientUpload>(bucket_, link_, name);
   }
   StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
@@ -110,11 +110,11 @@ Status Bucket::Store(const std::string& name, std::string bytes) {
   return absl::OkStatus();
 }
 
-std::unique_ptr<backup::Target> Bucket::Connect(Link link) {
+std::unique_ptr<objstore::Target> Bucket::Connect(Link link) {
   return std::make_unique<Client>(*this, std::move(link));
 }
 
-std::unique_ptr<backup::Target> Bucket::Connect() {
+std::unique_ptr<objstore::Target> Bucket::Connect() {
   return Connect([](const Request&, absl::FunctionRef<Status()> execute) { return execute(); });
 }
 

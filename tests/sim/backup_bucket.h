@@ -12,7 +12,7 @@
 #include "absl/functional/function_ref.h"
 
 #include "base/env/clock.h"
-#include "member/backup/target.h"
+#include "objstore/target.h"
 
 namespace mainstay::sim {
 
@@ -41,9 +41,9 @@ class Bucket {
   Status CheckMutable(const std::string& name) const;
 
   // Returns a client whose requests pass through `link`. The bucket must outlive the client.
-  std::unique_ptr<backup::Target> Connect(Link link);
+  std::unique_ptr<objstore::Target> Connect(Link link);
   // Returns a client whose requests take no time and never fail.
-  std::unique_ptr<backup::Target> Connect();
+  std::unique_ptr<objstore::Target> Connect();
   size_t unfinished_uploads() const { return uploads_.size(); }
 
  private:

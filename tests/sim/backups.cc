@@ -7,8 +7,8 @@
 
 #include "fmt/format.h"
 
-#include "member/backup/scheduler.h"
-#include "member/backup/server_source.h"
+#include "backup/scheduler/scheduler.h"
+#include "backup/scheduler/server_source.h"
 #include "tests/sim/blocking_task.h"
 
 namespace mainstay::sim {

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "member/backup/settings.h"
+#include "backup/settings.h"
 #include "tests/sim/archive_checker.h"
 #include "tests/sim/backup_bucket.h"
 #include "tests/sim/backup_counts.h"

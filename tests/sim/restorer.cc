@@ -8,8 +8,8 @@
 
 #include "fmt/format.h"
 
+#include "backup/restore/catalog.h"
 #include "base/common/coding.h"
-#include "member/backup/catalog.h"
 #include "member/datadir/restore.h"
 #include "store/snapshot/import.h"
 #include "tests/support/file_backend.h"
@@ -76,7 +76,7 @@ StatusOr<backup::Rebuilt> Restorer::RebuildAndCompare(const backup::Moment& mome
       .open_target = nullptr,
       .open_store =
           [&disk](const std::string& dir) { return testing::FileBackend::Open(disk, dir); }};
-  const std::unique_ptr<backup::Target> target = bucket_.Connect();
+  const std::unique_ptr<objstore::Target> target = bucket_.Connect();
   const backup::FrameCodec codec;
   MS_ASSIGN_OR_RETURN(const backup::Catalog catalog, backup::ReadCatalog(*target, codec));
   MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,

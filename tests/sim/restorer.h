@@ -4,7 +4,7 @@
 
 #include <cstdint>
 
-#include "member/backup/rebuild.h"
+#include "backup/restore/rebuild.h"
 #include "tests/sim/archive_checker.h"
 
 namespace mainstay::sim {

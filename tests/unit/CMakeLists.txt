@@ -6,8 +6,9 @@ foreach(directory
     raft
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
     member member/transport
+    objstore backup
     api/rpc api/http
     client
-    cmd cmd/main)
+    cmd)
   add_subdirectory(${directory})
 endforeach()

@@ -1,5 +1,5 @@
 // Implements the Admin methods BackupStatus, BackupNow, BackupList and BackupCheck. They never wait
-// for the backup target. See member/backup/admin_responder.h.
+// for the backup target. See backup/scheduler/admin_responder.h.
 #include <utility>
 
 #include "api/rpc/admin.h"

@@ -1,22 +1,22 @@
 pkg_check_modules(NCURSES REQUIRED ncurses)
 
 mainstay_library(ctl
-  SRCS admin_output.cc
-       backup_commands.cc backup_output.cc
-       client_commands.cc
-       history_command.cc value_diff.cc value_lines.cc
-       console_command.cc console/access.cc console/handler.cc
-       endpoint_identity.cc status_command.cc
-       recover_command.cc survivors.cc
-       undelete_command.cc
-       doctor_checks.cc doctor_commands.cc tar_archive.cc
-       usage_commands.cc screen.cc
-       auth_commands.cc check_commands.cc cluster_commands.cc concurrency_commands.cc kv_commands.cc
-       kv_requests.cc lease_commands.cc member_commands.cc migrate_command.cc migrate_copy.cc migrate_source.cc
-       mirror_command.cc distributed_lock.cc quota_commands.cc root.cc snapshot_commands.cc txn_language.cc watch_command.cc
+  SRCS admin_output.cc root.cc
+       cluster/auth_commands.cc cluster/check_commands.cc cluster/cluster_commands.cc
+       cluster/member_commands.cc cluster/quota_commands.cc
+       console/access.cc console/console_command.cc console/handler.cc
+       health/doctor_checks.cc health/doctor_commands.cc health/endpoint_identity.cc
+       health/status_command.cc health/tar_archive.cc
+       inspect/client_commands.cc inspect/history_command.cc inspect/screen.cc inspect/usage_commands.cc
+       inspect/value_diff.cc inspect/value_lines.cc
+       kv/concurrency_commands.cc kv/distributed_lock.cc kv/kv_commands.cc kv/kv_requests.cc
+       kv/lease_commands.cc kv/mirror_command.cc kv/txn_language.cc kv/watch_command.cc
+       migrate/migrate_command.cc migrate/migrate_copy.cc migrate/migrate_source.cc
+       recovery/backup_commands.cc recovery/backup_output.cc recovery/recover_command.cc
+       recovery/snapshot_commands.cc recovery/survivors.cc recovery/undelete_command.cc
   DEPS common env fetch net membership snapshot transport backup client cli session utl undelete
   LIBS ms_proto_admin absl::strings absl::time ${NCURSES_LINK_LIBRARIES})
-set_source_files_properties(screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
+set_source_files_properties(inspect/screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
 
 # dtl 1.20 has a const method that assigns to a field, which Clang 19 rejects. Use a corrected copy of
 # its headers.

@@ -1,15 +1,13 @@
 pkg_check_modules(JEMALLOC IMPORTED_TARGET GLOBAL jemalloc)
-find_package(yaml-cpp REQUIRED)
 find_package(ZLIB REQUIRED)
 find_package(spdlog REQUIRED)
 
 mainstay_library(main
-  SRCS call_recorders.cc component_options.cc config_file.cc default_host.cc diagnostics.cc first_boot.cc flag_table.cc
-       flag_values.cc gateway_client.cc host_facts.cc join.cc listen.cc lock_memory.cc log_output.cc login_tokens.cc migration_port.cc
-       obsolete_flags.cc old_variables.cc open_files.cc parse.cc peer_links.cc peer_reporter.cc process.cc process_log.cc process_metrics.cc rotating_log.cc
-       running_cluster.cc shorthands.cc start_checks.cc token_discovery.cc validate.cc
-  DEPS common env x509 backend mvcc auth membership snapshot takeover net transport backup server rpc http profile release
-  LIBS yaml-cpp spdlog::spdlog ZLIB::ZLIB)
+  SRCS call_recorders.cc component_options.cc diagnostics.cc host_facts.cc listen.cc lock_memory.cc
+       log_output.cc login_tokens.cc migration_port.cc open_files.cc peer_links.cc peer_reporter.cc
+       process.cc process_log.cc process_metrics.cc rotating_log.cc start_checks.cc
+  DEPS common env x509 backend mvcc auth membership snapshot takeover net transport backup server rpc http profile release config bootstrap
+  LIBS spdlog::spdlog ZLIB::ZLIB)
 
 add_executable(mainstay main.cc)
 target_link_libraries(mainstay PRIVATE ms_main)

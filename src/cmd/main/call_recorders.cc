@@ -58,39 +58,7 @@ std::map<std::string, std::string> TraceResource(const Config& config) {
   return resource;
 }
 
-std::string CheckTracing(const Config& config) {
-  // The misspelled prefix is etcd's.
-  constexpr std::string_view kInvalid = "distributed tracing configurition is not valid";
-  if (config.tracing_sampling_rate < 0) {
-    return fmt::format("{}: (tracing sampling rate must be positive)", kInvalid);
-  }
-  if (config.tracing_sampling_rate > rpc::kSamplingRateMax) {
-    return fmt::format("{}: (tracing sampling rate must be less than {})", kInvalid,
-                       rpc::kSamplingRateMax);
-  }
-  return {};
-}
-
 }  // namespace
-
-std::string CheckCallRecorders(const Config& config) {
-  for (const char* flag : {"audit-log-exclude-users", "audit-log-rotation-config-json"}) {
-    if (config.audit_log_file.empty() && config.was_set(flag)) {
-      return fmt::format("--{} requires --audit-log-file", flag);
-    }
-  }
-  for (const std::string& user : config.audit_log_excluded_users) {
-    if (user.empty() || user.size() > rpc::kExcludedUserBytesMax) {
-      return fmt::format("each name in --audit-log-exclude-users must have 1 to {} bytes",
-                         rpc::kExcludedUserBytesMax);
-    }
-  }
-  if (!config.audit_log_file.empty() &&
-      std::ranges::count(config.log_outputs, config.audit_log_file) > 0) {
-    return "--audit-log-file must not be one of the files in --log-outputs";
-  }
-  return config.tracing_enabled ? CheckTracing(config) : "";
-}
 
 StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics) {
   rpc::CallRecorders recorders;

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 
 namespace mainstay::main {
 

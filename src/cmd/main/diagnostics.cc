@@ -12,7 +12,7 @@
 #include "base/common/text.h"
 #include "base/common/utf8.h"
 #include "base/release/release.h"
-#include "cmd/main/flag_table.h"
+#include "cmd/config/flag_table.h"
 #include "cmd/main/host_facts.h"
 #include "cmd/main/log_output.h"
 #include "member/server/admin_parts.h"

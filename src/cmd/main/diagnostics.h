@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "api/rpc/services.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "member/transport/probe_table.h"
 #include "proto/mainstay/diagnostics.pb.h"
 

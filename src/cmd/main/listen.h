@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "base/common/status.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "net/server/server.h"
 
 namespace mainstay::main {

@@ -11,7 +11,7 @@
 
 #include "base/common/log.h"
 #include "base/common/status.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 
 namespace mainstay::main {
 

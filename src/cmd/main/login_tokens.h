@@ -5,7 +5,7 @@
 
 #include "base/common/status.h"
 #include "base/env/file_system.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "member/state/options.h"
 
 namespace mainstay::main {

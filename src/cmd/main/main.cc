@@ -12,7 +12,7 @@
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
 #include "base/env/signals.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "cmd/main/failpoint_server.h"
 #include "cmd/main/log_output.h"
 #include "cmd/main/process.h"

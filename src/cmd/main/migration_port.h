@@ -13,7 +13,7 @@
 #include "api/rpc/grpc_handler.h"
 #include "api/rpc/migration.h"
 #include "base/common/status.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "net/server/server.h"
 
 namespace mainstay::main {

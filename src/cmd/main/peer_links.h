@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "base/common/status.h"
-#include "cmd/main/config.h"
-#include "cmd/main/running_cluster.h"
+#include "cmd/bootstrap/running_cluster.h"
+#include "cmd/config/config.h"
 #include "member/transport/network.h"
 #include "net/tls/tls.h"
 

@@ -14,7 +14,7 @@
 
 #include "base/env/clock.h"
 #include "base/env/executor.h"
-#include "cmd/main/running_cluster.h"
+#include "cmd/bootstrap/running_cluster.h"
 #include "member/server/server.h"
 
 namespace mainstay::main {

@@ -22,6 +22,8 @@
 #include "api/rpc/errors.h"
 #include "api/rpc/grpc_handler.h"
 #include "api/rpc/services.h"
+#include "backup/scheduler/scheduler.h"
+#include "backup/scheduler/server_source.h"
 #include "base/common/go_text.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
@@ -37,11 +39,11 @@
 #include "base/env/systemd.h"
 #include "base/profile/heap.h"
 #include "base/release/release.h"
+#include "cmd/bootstrap/first_boot.h"
+#include "cmd/bootstrap/join.h"
 #include "cmd/main/call_recorders.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/diagnostics.h"
-#include "cmd/main/first_boot.h"
-#include "cmd/main/join.h"
 #include "cmd/main/listen.h"
 #include "cmd/main/lock_memory.h"
 #include "cmd/main/login_tokens.h"
@@ -52,8 +54,6 @@
 #include "cmd/main/process_log.h"
 #include "cmd/main/process_metrics.h"
 #include "cmd/main/start_checks.h"
-#include "member/backup/scheduler.h"
-#include "member/backup/server_source.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/initial_cluster.h"
@@ -471,7 +471,8 @@ class Process {
         call_peer_);
     observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
     if (!config_.join_urls.empty()) {
-      promoter_.emplace(config_, SystemJoinTools(config_, call_peer_), SystemClock(), *server_);
+      promoter_.emplace(config_, SystemJoinTools(UrlCallerWith(JoinTls(config_)), call_peer_),
+                        SystemClock(), *server_);
       observers_.push_back(executor_->Start("promote", *promoter_));
     }
     if (!tls_monitor_->empty()) {
@@ -535,8 +536,9 @@ class Process {
     if (!server::HasMember(DataFileSystem(), *options)) {
       if (!config_.join_urls.empty()) {
         step_ = kJoin;
-        MS_ASSIGN_OR_RETURN(options->join,
-                            JoinCluster(config_, SystemJoinTools(config_, call_peer_)));
+        MS_ASSIGN_OR_RETURN(
+            options->join,
+            JoinCluster(config_, SystemJoinTools(UrlCallerWith(JoinTls(config_)), call_peer_)));
         return absl::OkStatus();
       }
       const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();

@@ -2,7 +2,7 @@
 // pools and backups. The member runs until a stop signal or a fatal error, and is then shut down.
 #pragma once
 
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 
 namespace mainstay::main {
 

@@ -4,7 +4,7 @@
 #include <string_view>
 
 #include "base/common/status.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "cmd/main/start_checks.h"
 
 namespace mainstay::main {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/common/metrics.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 
 namespace mainstay::main {
 

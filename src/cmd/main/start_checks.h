@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "base/common/status.h"
-#include "cmd/main/config.h"
+#include "cmd/config/config.h"
 #include "store/membership/cluster.h"
 
 namespace mainstay::main {

@@ -6,10 +6,10 @@
 
 #include "fmt/format.h"
 
+#include "backup/format/backup_lease.h"
+#include "backup/format/retention.h"
+#include "backup/restore/replay.h"
 #include "cmd/utl/local_snapshot.h"
-#include "member/backup/backup_lease.h"
-#include "member/backup/replay.h"
-#include "member/backup/retention.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -222,7 +222,7 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
     return window;
   }
   last_read_ = window->backup;
-  cli::Err(fmt::format("Searching the backup of {}.\n", backup::TimeText(window->backup.time)));
+  cli::Err(fmt::format("Searching the backup of {}.\n", TimeText(window->backup.time)));
   int64_t reached = 0;
   const auto on_revision = [&](const mvcc::ReadView& view, WallTime time) {
     return AddWrites(view, std::exchange(reached, view.revision()), time, log);

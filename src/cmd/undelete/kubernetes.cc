@@ -8,7 +8,7 @@
 
 #include "base/common/coding.h"
 #include "base/env/clock.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -59,7 +59,7 @@ int64_t IntegerField(std::string_view message, uint32_t number) {
 }  // namespace
 
 bool AlwaysTerminatesFirst(std::string_view key, std::string_view root) {
-  return std::ranges::count(kTerminatingResources, server::KubernetesResourceOf(key, root)) > 0;
+  return std::ranges::count(kTerminatingResources, kube::KubernetesResourceOf(key, root)) > 0;
 }
 
 int UsualStageOf(std::string_view resource, bool owners_known) {
@@ -81,7 +81,7 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
   if (!live) {
     return NamespaceState::kMissing;
   }
-  const server::ObjectMetadata metadata = server::ReadObjectMetadata(live->value());
+  const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(live->value());
   bool terminating = metadata.terminating;
   if (metadata.encrypted && live->version() > 1) {
     MS_ASSIGN_OR_RETURN(const auto account, cluster.Get(selection.DefaultAccountKey(name)));
@@ -91,7 +91,7 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
 }
 
 std::optional<std::vector<std::string>> AddressesOfService(std::string_view value) {
-  const std::string_view spec = server::ObjectFieldAt(value, {kSpecField});
+  const std::string_view spec = kube::ObjectFieldAt(value, {kSpecField});
   if (spec.empty()) {
     return std::nullopt;
   }
@@ -119,27 +119,27 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
                                          std::string_view key,
                                          std::string_view value) {
   const std::string_view claim = key.substr(key.rfind('/') + 1);
-  if (server::ObjectFieldAt(value, {kSpecField}).empty()) {
+  if (kube::ObjectFieldAt(value, {kSpecField}).empty()) {
     return fmt::format(
         "The claim {} cannot be read. Check with `kubectl get pv` that its volume still exists.",
         claim);
   }
-  const std::string_view name = server::ObjectFieldAt(value, {kSpecField, kVolumeNameField});
+  const std::string_view name = kube::ObjectFieldAt(value, {kSpecField, kVolumeNameField});
   if (name.empty()) {
     return std::string();
   }
   const std::string volume_key = fmt::format("{}persistentvolumes/{}", selection.root, name);
   MS_ASSIGN_OR_RETURN(const auto volume, cluster.Get(volume_key));
-  if (!volume || server::ReadObjectMetadata(volume->value()).terminating) {
+  if (!volume || kube::ReadObjectMetadata(volume->value()).terminating) {
     return fmt::format(
         "The volume of the claim {} was deleted, so the claim will be Lost. If the disk still "
         "exists, "
         "undelete {} afterward. Otherwise its data must come from a backup of the disk.",
         claim, volume_key);
   }
-  if (!server::ReadObjectMetadata(volume->value()).encrypted &&
-      server::ObjectFieldAt(volume->value(), {kSpecField, kClaimRefField, kReferenceUidField}) !=
-          server::ReadObjectMetadata(value).uid) {
+  if (!kube::ReadObjectMetadata(volume->value()).encrypted &&
+      kube::ObjectFieldAt(volume->value(), {kSpecField, kClaimRefField, kReferenceUidField}) !=
+          kube::ReadObjectMetadata(value).uid) {
     return fmt::format(
         "The volume {} is no longer reserved for the claim {}. Check who uses it with `kubectl get "
         "pv`.",
@@ -151,25 +151,25 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
 StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
                                          const Selection& selection,
                                          std::string_view value) {
-  if (server::ObjectFieldAt(value, {kSpecField}).empty()) {
+  if (kube::ObjectFieldAt(value, {kSpecField}).empty()) {
     return std::string(
         "it cannot be read, and Kubernetes might destroy its disk; create a new volume for the "
         "disk");
   }
   const auto reference = [value](uint32_t field) {
-    return server::ObjectFieldAt(value, {kSpecField, kClaimRefField, field});
+    return kube::ObjectFieldAt(value, {kSpecField, kClaimRefField, field});
   };
   // Kubernetes reclaims only a volume that has been bound, which gives its reference a UID.
   if (reference(kReferenceUidField).empty() ||
-      server::ObjectFieldAt(value, {kSpecField, kReclaimPolicyField}) == "Retain") {
+      kube::ObjectFieldAt(value, {kSpecField, kReclaimPolicyField}) == "Retain") {
     return std::string();
   }
   const std::string key =
       fmt::format("{}persistentvolumeclaims/{}/{}", selection.root,
                   reference(kReferenceNamespaceField), reference(kReferenceNameField));
   MS_ASSIGN_OR_RETURN(const auto claim, cluster.Get(key));
-  const server::ObjectMetadata metadata =
-      claim ? server::ReadObjectMetadata(claim->value()) : server::ObjectMetadata{};
+  const kube::ObjectMetadata metadata =
+      claim ? kube::ReadObjectMetadata(claim->value()) : kube::ObjectMetadata{};
   if (metadata.uid == reference(kReferenceUidField) && !metadata.terminating) {
     return std::string();
   }
@@ -199,7 +199,7 @@ StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
       age = std::chrono::milliseconds(history.time_ms() - history.revisions(0).time_ms());
     }
     const int64_t seconds =
-        IntegerField(server::ObjectFieldAt(lease->value(), {kSpecField}), kLeaseDurationField);
+        IntegerField(kube::ObjectFieldAt(lease->value(), {kSpecField}), kLeaseDurationField);
     if (age / std::chrono::seconds(1) >= (seconds > 0 ? seconds : kDefaultLeaseSeconds)) {
       return fence;
     }

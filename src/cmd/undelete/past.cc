@@ -3,7 +3,7 @@
 #include "fmt/format.h"
 
 #include "base/common/keys.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -31,8 +31,7 @@ Status ForEachInNamespace(const RangeReader& read,
       return ForEachInRange(read, {selection.NamespaceKey(selection.name), ""}, revision, visit);
     }
     const std::string& key = found.kvs(0).key();
-    const std::string_view resource =
-        server::ParseKubernetesKey(key, selection.root).resource_prefix;
+    const std::string_view resource = kube::ParseKubernetesKey(key, selection.root).resource_prefix;
     if (resource.empty()) {
       next.set_key(key + '\0');
       continue;
@@ -47,8 +46,7 @@ Status ForEachInNamespace(const RangeReader& read,
 
 bool Selection::Contains(std::string_view key) const {
   if (kind == Kind::kNamespace) {
-    return server::ParseKubernetesKey(key, root).namespace_name == name ||
-           key == NamespaceKey(name);
+    return kube::ParseKubernetesKey(key, root).namespace_name == name || key == NamespaceKey(name);
   }
   return kind == Kind::kPrefix ? key.starts_with(name) : key == name;
 }
@@ -77,7 +75,7 @@ StatusOr<Version> ValueFile::Add(const mvccpb::KeyValue& kv) {
         kKeyMemoryBytesMax >> 20));
   }
   MS_RETURN_IF_ERROR(file_->WriteAt(end_, kv.value()));
-  const server::ObjectMetadata metadata = server::ReadObjectMetadata(kv.value());
+  const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(kv.value());
   return Version{.create_revision = kv.create_revision(),
                  .mod_revision = kv.mod_revision(),
                  .lease = kv.lease(),
@@ -101,13 +99,13 @@ Status ChangeLog::Add(const mvccpb::Event& event, int64_t time_ms) {
   }
   if (!deleted) {
     // MayBeTerminatingObject() is much cheaper than reading the metadata.
-    if (!server::MayBeTerminatingObject(kv.value())) {
+    if (!kube::MayBeTerminatingObject(kv.value())) {
       return absl::OkStatus();
     }
-    const server::ObjectMetadata after = server::ReadObjectMetadata(kv.value());
+    const kube::ObjectMetadata after = kube::ReadObjectMetadata(kv.value());
     const bool may_begin =
         after.encrypted ? kv.key() == selection.NamespaceKey(selection.name) : after.terminating;
-    if (!may_begin || server::ReadObjectMetadata(event.prev_kv().value()).terminating) {
+    if (!may_begin || kube::ReadObjectMetadata(event.prev_kv().value()).terminating) {
       return absl::OkStatus();
     }
   }

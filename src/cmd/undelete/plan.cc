@@ -12,7 +12,7 @@
 
 #include "base/common/keys.h"
 #include "cmd/undelete/kubernetes.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -32,7 +32,7 @@ bool SpansResources(const Selection& selection) {
   return selection.kind == Selection::Kind::kPrefix &&
          (selection.root.starts_with(selection.name) ||
           selection.name.starts_with(selection.root)) &&
-         server::ParseKubernetesKey(selection.name, selection.root).resource_prefix.empty();
+         kube::ParseKubernetesKey(selection.name, selection.root).resource_prefix.empty();
 }
 
 // A Kubernetes object among the items.
@@ -40,7 +40,7 @@ struct Object {
   Item* item;
   std::string resource;
   std::string_view space;  // Its namespace, or empty.
-  server::ObjectMetadata metadata;
+  kube::ObjectMetadata metadata;
   std::vector<const Object*> owners{};  // Those of its owners that are among the items.
 
   bool restored() const { return item->skip_reason.empty(); }
@@ -105,13 +105,13 @@ class Planner {
         return absl::OkStatus();
       }
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item->version));
-      const server::ObjectMetadata now = server::ReadObjectMetadata(live.value());
+      const kube::ObjectMetadata now = kube::ReadObjectMetadata(live.value());
       const bool same_key = live.create_revision() == item->version.create_revision;
       item->exists = true;
       if (now.terminating) {
         item->skip_reason = "it is still being deleted; run the command again when it is gone";
         item->blocked = true;
-      } else if (now.uid != server::ReadObjectMetadata(value).uid) {
+      } else if (now.uid != kube::ReadObjectMetadata(value).uid) {
         item->skip_reason = "a new object has the same name";
       } else {
         item->skip_reason = kExistsReason;
@@ -134,8 +134,8 @@ class Planner {
   Status ListObjects() {
     for (Item& item : plan_.items) {
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item.version));
-      server::ObjectMetadata metadata = server::ReadObjectMetadata(value);
-      std::string resource = server::KubernetesResourceOf(item.key, selection_.root);
+      kube::ObjectMetadata metadata = kube::ReadObjectMetadata(value);
+      std::string resource = kube::KubernetesResourceOf(item.key, selection_.root);
       if (metadata.is_object && resource.empty() && !value.starts_with('{') &&
           item.skip_reason.empty()) {
         return FailedPrecondition(fmt::format(
@@ -145,7 +145,7 @@ class Planner {
       if (!resource.empty() &&
           (metadata.is_object || selection_.kind == Selection::Kind::kNamespace)) {
         objects_.push_back({&item, std::move(resource),
-                            server::ParseKubernetesKey(item.key, selection_.root).namespace_name,
+                            kube::ParseKubernetesKey(item.key, selection_.root).namespace_name,
                             std::move(metadata)});
       }
     }
@@ -175,8 +175,7 @@ class Planner {
   // Handles a live namespace that is not known to be the deleted one, `space`.
   Status CheckOtherNamespace(const Item& space) {
     MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(space.key));
-    if (live && !server::ReadObjectMetadata(live->value()).uid.empty() &&
-        !space.version.encrypted) {
+    if (live && !kube::ReadObjectMetadata(live->value()).uid.empty() && !space.version.encrypted) {
       plan_.warnings.emplace_back(
           "The namespace was created again with another UID, and may belong to someone else. This "
           "plan puts the objects of the old one into it, including Secrets and RoleBindings.");
@@ -199,7 +198,7 @@ class Planner {
   void SkipRestoredNamespace() {
     const bool owns_objects = std::ranges::any_of(objects_, [](const Object& object) {
       return std::ranges::count(object.metadata.owners, "Namespace",
-                                &server::ObjectMetadata::Owner::kind) > 0;
+                                &kube::ObjectMetadata::Owner::kind) > 0;
     });
     for (const Object& object : objects_) {
       if (owns_objects && object.restored() && !object.metadata.owners.empty()) {
@@ -298,7 +297,7 @@ class Planner {
       }
     }
     for (Object& object : objects_) {
-      for (const server::ObjectMetadata::Owner& owner : object.metadata.owners) {
+      for (const kube::ObjectMetadata::Owner& owner : object.metadata.owners) {
         if (const auto found = by_uid.find(owner.uid); found != by_uid.end()) {
           object.owners.push_back(found->second);
           continue;

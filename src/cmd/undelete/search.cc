@@ -12,7 +12,7 @@
 
 #include "cmd/undelete/backups.h"
 #include "cmd/undelete/kubernetes.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -466,7 +466,7 @@ class Search {
       plan.notes.push_back(fmt::format(
           "Earlier deletions under this prefix are not undone. The last of them began at {}. To "
           "undo it too, {}",
-          time == 0 ? "an unknown time" : backup::TimeText(std::chrono::milliseconds(time)),
+          time == 0 ? "an unknown time" : TimeText(std::chrono::milliseconds(time)),
           SecondRunAdvice(RevisionOf(*series.previous) - 1)));
     }
     return absl::OkStatus();
@@ -537,7 +537,7 @@ class Search {
         break;
       }
       MS_ASSIGN_OR_RETURN(const std::string value, log_.values.Read(first.second.before));
-      if (!server::ReadObjectMetadata(value).owners.empty()) {
+      if (!kube::ReadObjectMetadata(value).owners.empty()) {
         continue;  // Controllers replace their dependents all the time.
       }
       earliest = std::min(earliest, RevisionOf(first) - 1);

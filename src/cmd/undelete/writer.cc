@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "cmd/undelete/plan.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -65,7 +65,7 @@ class Writer {
     for (Item* item : items) {
       if (item->skip_reason.empty() && item->version.lease == 0) {
         MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(item->key));
-        if (!live || server::ReadObjectMetadata(live->value()).terminating) {
+        if (!live || kube::ReadObjectMetadata(live->value()).terminating) {
           deleted.push_back(item);
         }
       }

@@ -273,7 +273,7 @@ std::string CommandForMember(const Invocation& in,
 
 std::string DescribeDiscarded(const RestoreResult& result) {
   const int64_t first = result.state.revision + 1;
-  std::string out = "any write after " + backup::TimeText(result.last_seen);
+  std::string out = "any write after " + TimeText(result.last_seen);
   if (first == result.last_revision) {
     out = fmt::format("revision {}, and {}", first, out);
   } else if (first < result.last_revision) {
@@ -295,8 +295,8 @@ std::string RestoreSummary(const RestoreResult& result) {
   const auto line = [&out](std::string_view name, const std::string& value) {
     out += fmt::format("  {:<11}{}\n", name, value);
   };
-  line("State", fmt::format("revision {} of {}, {} keys", state.revision,
-                            backup::TimeText(state.time), state.keys));
+  line("State",
+       fmt::format("revision {} of {}, {} keys", state.revision, TimeText(state.time), state.keys));
   line("History", fmt::format("{}, because {}", backup::HistoryName(state.history), state.reason));
   line("Discards", DescribeDiscarded(result));
   line("Starts at", fmt::format("revision {}, {}", result.plan.start_revision,
@@ -363,8 +363,8 @@ std::string RestoreJson(const Invocation& in, const RestoreResult& result) {
       R"("time":"{}","hash":{},"keys":{},"last_revision":{},"start_revision":{},"members":[{}],)"
       R"("left_out":{})",
       result.written, result.plan.Text(), backup::HistoryName(state.history),
-      state.base.label.Text(), state.index, state.revision, backup::TimeText(state.time),
-      state.hash, state.keys, result.last_revision, result.plan.start_revision, Join(members, ","),
+      state.base.label.Text(), state.index, state.revision, TimeText(state.time), state.hash,
+      state.keys, result.last_revision, result.plan.start_revision, Join(members, ","),
       strings(result.cluster.left_out));
   if (result.written) {
     out += fmt::format(R"(,"name":{},"data_dir":{},"owner":{})", JsonString(result.member.name),

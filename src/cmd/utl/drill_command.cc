@@ -99,7 +99,7 @@ class DrillServer {
           return made;
         }
       }
-      std::this_thread::sleep_for(backup::kControlCheckPeriod);
+      std::this_thread::sleep_for(objstore::kControlCheckPeriod);
     }
     return Unavailable("the drill's server did not respond within --server-timeout");
   }
@@ -182,8 +182,7 @@ class Drill {
            Rounded(now - base.time),
            age_max.count() == 0 || std::chrono::abs(now - base.time) <= age_max);
     AddRow("log", "",
-           fmt::format("{} entries, to {}", rebuilt.index - base.index,
-                       backup::TimeText(rebuilt.time)),
+           fmt::format("{} entries, to {}", rebuilt.index - base.index, TimeText(rebuilt.time)),
            true);
     if (!rebuilt.doubt.empty()) {
       AddRow("later log", "saved", rebuilt.doubt, false);

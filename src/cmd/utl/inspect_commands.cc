@@ -13,6 +13,7 @@
 
 #include "fmt/format.h"
 
+#include "backup/restore/inventory.h"
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
@@ -22,7 +23,6 @@
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
-#include "member/backup/inventory.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"

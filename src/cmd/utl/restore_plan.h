@@ -9,9 +9,9 @@
 #include <string>
 #include <string_view>
 
+#include "backup/restore/catalog.h"
+#include "backup/restore/rebuild.h"
 #include "base/common/status.h"
-#include "member/backup/catalog.h"
-#include "member/backup/rebuild.h"
 #include "member/datadir/initial_cluster.h"
 
 namespace mainstay::cli {

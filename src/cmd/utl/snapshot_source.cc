@@ -35,7 +35,7 @@ std::optional<WallTime> ResolveTime(const std::string& text) {
     return std::nullopt;
   }
   // An absolute time is parsed again, because it may be more exact than a millisecond.
-  return *milliseconds > 0 ? backup::ParseTimeText(text)
+  return *milliseconds > 0 ? ParseTimeText(text)
                            : SystemClock().WallNow() + std::chrono::milliseconds(*milliseconds);
 }
 
@@ -150,7 +150,7 @@ std::optional<int64_t> ParseTimeOrAge(const std::string& text) {
       ago.ok() && text.starts_with('-')) {
     return ago.value / std::chrono::milliseconds(1);
   }
-  const std::optional<WallTime> time = backup::ParseTimeText(text);
+  const std::optional<WallTime> time = ParseTimeText(text);
   return time ? std::optional(std::max<int64_t>(*time / std::chrono::milliseconds(1), 1))
               : std::nullopt;
 }
@@ -164,8 +164,8 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
   MS_ASSIGN_OR_RETURN(out.codec,
                       backup::FrameCodec::Load(FlagOrServerVariable(flags, "backup-key-file")));
   MS_ASSIGN_OR_RETURN(
-      out.target, backup::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
-                                     FlagOrServerVariable(flags, "backup-credentials-file"), {}));
+      out.target, objstore::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
+                                       FlagOrServerVariable(flags, "backup-credentials-file"), {}));
   MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.codec));
   return out;
 }
@@ -257,7 +257,7 @@ Status CheckEndOfHistory(const FlagSet& flags,
 
 std::string Describe(const RebuiltState& rebuilt) {
   return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {} of history {}",
-                     rebuilt.revision, backup::TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
+                     rebuilt.revision, TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
                      rebuilt.keys, rebuilt.base.label.Text(), backup::HistoryName(rebuilt.history));
 }
 

@@ -10,10 +10,10 @@
 #include <string_view>
 #include <vector>
 
+#include "backup/restore/catalog.h"
+#include "backup/restore/rebuild.h"
 #include "cmd/cli/command.h"
 #include "cmd/utl/scratch_dir.h"
-#include "member/backup/catalog.h"
-#include "member/backup/rebuild.h"
 
 namespace mainstay::cli {
 
@@ -49,7 +49,7 @@ std::optional<int64_t> ParseTimeOrAge(const std::string& text);
 // An open backup target, which is the directory or bucket that holds backups. `codec` decrypts and
 // decompresses the files in it, and `catalog` lists the backups.
 struct OpenedBackups {
-  std::unique_ptr<backup::Target> target;
+  std::unique_ptr<objstore::Target> target;
   backup::FrameCodec codec;
   backup::Catalog catalog;
   // Returns a reader for the backups and archived WAL segments of one history. A history is a

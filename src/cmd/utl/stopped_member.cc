@@ -18,9 +18,9 @@
 #include "absl/cleanup/cleanup.h"
 #include "fmt/format.h"
 
+#include "backup/restore/replay.h"
 #include "base/common/log.h"
 #include "base/env/file_system.h"
-#include "member/backup/replay.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/history_file.h"

@@ -7,7 +7,7 @@
 
 #include "absl/container/flat_hash_map.h"
 
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 #include "member/space/usage_report.h"
 
 namespace mainstay::server {
@@ -103,7 +103,7 @@ void DescribeWrites(std::string_view key, const WriteTally& tally, WriteCount& t
   to.set_name(PrintablePrefix(key));
   key = key.substr(0, kGroupPrefixBytesMax);
   to.set_key(std::string(key));
-  to.set_resource(PrintablePrefix(KubernetesResourceOf(key)));
+  to.set_resource(PrintablePrefix(kube::KubernetesResourceOf(key)));
   to.set_writes(tally.writes);
   to.set_bytes(tally.bytes);
 }
@@ -121,7 +121,7 @@ Status AddHotKeys(const WriteTallies& keys,
       MS_ASSIGN_OR_RETURN(const Buffer encoded, view.Get(key, tally.last_put));
       value_bytes += encoded.size();
       if (mvcc::Record record; mvcc::DecodeRecord(encoded.view(), &record)) {
-        count.set_writer(PrintablePrefix(LastManagerOf(record.value)));
+        count.set_writer(PrintablePrefix(kube::LastManagerOf(record.value)));
       }
     }
   }
@@ -139,7 +139,7 @@ void AddHotGroups(const WriteTallies& keys,
     if (const Subgroup group = SubgroupOf(prefix, key); !group.is_key) {
       groups[std::string(group.prefix)].Add(tally);
     }
-    if (const std::string_view name = ParseKubernetesKey(key).namespace_name; !name.empty()) {
+    if (const std::string_view name = kube::ParseKubernetesKey(key).namespace_name; !name.empty()) {
       namespaces[std::string(name)].Add(tally);
     }
   }

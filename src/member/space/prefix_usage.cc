@@ -6,7 +6,7 @@
 #include "fmt/format.h"
 
 #include "base/common/keys.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::server {
 namespace {
@@ -86,12 +86,12 @@ std::string PrintablePrefix(std::string_view prefix) {
 
 Subgroup SubgroupOf(std::string_view parent, std::string_view key) {
   key = key.substr(0, kGroupPrefixBytesMax);
-  const std::string_view resource = ParseKubernetesKey(key).resource_prefix;
+  const std::string_view resource = kube::ParseKubernetesKey(key).resource_prefix;
   if (resource.size() > parent.size()) {
     return {resource};
   }
   // The directory of a key such as /registry/health would contain resources, and groups must not overlap.
-  const bool beside_resources = resource.empty() && key.starts_with(kKubernetesPrefix);
+  const bool beside_resources = resource.empty() && key.starts_with(kube::kKubernetesPrefix);
   const size_t slash = key.find('/', std::max<size_t>(parent.size(), 1));
   if (beside_resources || slash == std::string_view::npos) {
     return {key, key.size() < kGroupPrefixBytesMax};

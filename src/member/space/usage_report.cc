@@ -6,7 +6,7 @@
 #include <tuple>
 #include <utility>
 
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 
 namespace mainstay::server {
 namespace {
@@ -83,7 +83,7 @@ class UsageTreeBuilder {
     to.set_name(PrintablePrefix(from.group.prefix));
     to.set_prefix(std::string(from.group.prefix));
     to.set_is_key(from.group.is_key);
-    to.set_resource(PrintablePrefix(KubernetesResourceOf(from.group.prefix)));
+    to.set_resource(PrintablePrefix(kube::KubernetesResourceOf(from.group.prefix)));
     to.set_keys(from.usage.keys);
     to.set_live_bytes(from.usage.live_bytes);
     to.set_history_bytes(from.usage.history_bytes);
@@ -159,14 +159,14 @@ class UsageTreeBuilder {
   // Returns the Kubernetes resources among the requested keys, those with the fewest keys first.
   std::vector<MeasuredGroup> Resources(const MeasuredGroup& all, int64_t* skipped_bytes_max) {
     const std::string_view prefix = request_.prefix();
-    if (!ParseKubernetesKey(prefix).resource_prefix.empty()) {
+    if (!kube::ParseKubernetesKey(prefix).resource_prefix.empty()) {
       return {all};
     }
     std::vector<MeasuredGroup> resources =
-        List(kKubernetesPrefix.starts_with(prefix) ? kKubernetesPrefix : prefix,
+        List(kube::kKubernetesPrefix.starts_with(prefix) ? kube::kKubernetesPrefix : prefix,
              kResourcesExaminedMax, skipped_bytes_max);
     std::erase_if(resources, [](const MeasuredGroup& g) {
-      return ParseKubernetesKey(g.group.prefix).resource_prefix.empty();
+      return kube::ParseKubernetesKey(g.group.prefix).resource_prefix.empty();
     });
     std::ranges::stable_sort(resources, {}, [](const MeasuredGroup& g) { return g.usage.keys; });
     return resources;
@@ -185,7 +185,7 @@ class UsageTreeBuilder {
   void SubtractVanished(Namespaces& namespaces) const {
     for (const SampledGroup& resource : earlier_->children) {
       for (const SampledGroup& part : resource.children) {
-        const auto found = namespaces.find(ParseKubernetesKey(part.prefix).namespace_name);
+        const auto found = namespaces.find(kube::ParseKubernetesKey(part.prefix).namespace_name);
         if (found != namespaces.end() && part.prefix.starts_with(request_.prefix()) &&
             view_.UsageOfPrefix(part.prefix).bytes() == 0) {
           found->second.total.growth_bytes -= part.live_bytes;
@@ -203,7 +203,7 @@ class UsageTreeBuilder {
       int64_t skipped = 0;
       bool namespaced = false;
       for (const MeasuredGroup& part : List(resources[i].group.prefix, steps, &skipped)) {
-        const std::string_view name = ParseKubernetesKey(part.group.prefix).namespace_name;
+        const std::string_view name = kube::ParseKubernetesKey(part.group.prefix).namespace_name;
         if (!name.empty()) {
           namespaced = true;
           AddToNamespace(name, part, namespaces);

@@ -13,12 +13,12 @@
 #include <string>
 #include <vector>
 
+#include "backup/format/frame_codec.h"
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/compress/codec.h"
 #include "base/env/random.h"
 #include "cmd/utl/compressed_snapshot.h"
-#include "member/backup/frame_codec.h"
 #include "member/transport/compression.h"
 #include "store/backend/compressed_file.h"
 #include "store/snapshot/bolt_format.h"

@@ -15,10 +15,10 @@
 #include "base/common/keys.h"
 #include "base/common/text.h"
 #include "base/common/utf8.h"
-#include "cmd/ctl/value_diff.h"
-#include "cmd/ctl/value_lines.h"
+#include "cmd/ctl/inspect/value_diff.h"
+#include "cmd/ctl/inspect/value_lines.h"
 #include "cmd/undelete/kubernetes.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 #include "member/space/prefix_usage.h"
 #include "tests/fuzz/input.h"
 
@@ -112,16 +112,16 @@ std::string StoredValue(Input& in) {
 }
 
 void CheckValue(std::string_view value) {
-  const server::ObjectMetadata metadata = server::ReadObjectMetadata(value);
+  const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(value);
   MS_CHECK(metadata.is_object || (!metadata.terminating && !metadata.encrypted));
-  const bool may_terminate = server::MayBeTerminatingObject(value);
+  const bool may_terminate = kube::MayBeTerminatingObject(value);
   if (value.starts_with("k8s\0"s)) {
     MS_CHECK_EQ(metadata.terminating, may_terminate);
-    MS_CHECK_EQ(metadata.uid, server::ObjectFieldAt(value, {1, 5}));
+    MS_CHECK_EQ(metadata.uid, kube::ObjectFieldAt(value, {1, 5}));
   }
-  MS_CHECK_LE(server::LastManagerOf(value).size(), size_t{3 * 128 + 2});
+  MS_CHECK_LE(kube::LastManagerOf(value).size(), size_t{3 * 128 + 2});
   MS_CHECK_EQ(undelete::AddressesOfService(value).has_value(),
-              !server::ObjectFieldAt(value, {2}).empty());
+              !kube::ObjectFieldAt(value, {2}).empty());
 
   const StatusOr<std::vector<std::string>> lines = cli::ValueLines(value);
   if (lines.ok() && value.starts_with('{') && Json(value).ok()) {
@@ -165,9 +165,9 @@ std::string Key(Input& in) {
 }
 
 void CheckKey(const std::string& key, Input& in) {
-  const server::KubernetesKey parts = server::ParseKubernetesKey(key);
+  const kube::KubernetesKey parts = kube::ParseKubernetesKey(key);
   MS_CHECK(key.starts_with(std::string(parts.resource_prefix) + std::string(parts.namespace_name)));
-  const std::string resource = server::KubernetesResourceOf(key);
+  const std::string resource = kube::KubernetesResourceOf(key);
   MS_CHECK(resource.empty() || !parts.resource_prefix.empty());
   MS_CHECK_LT(undelete::UsualStageOf(resource, in.OneIn(2)), 5);
   MS_CHECK(!undelete::AlwaysTerminatesFirst(key, kRoot) || !resource.empty());

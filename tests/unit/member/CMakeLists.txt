@@ -13,7 +13,3 @@ mainstay_test(server_member_test
 mainstay_test(server_boot_test SRCS datadir/boot_test.cc datadir/boot_faults_test.cc datadir/initial_cluster_test.cc datadir/restore_test.cc takeover/takeover_test.cc DEPS server takeover proto sim_disk)
 file(ARCHIVE_EXTRACT INPUT ${CMAKE_SOURCE_DIR}/tests/integration/disk/etcd-3.5.tar.gz DESTINATION ${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5)
 target_compile_definitions(server_boot_test PRIVATE ETCD35_MEMBER_DIR="${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5/m1/member")
-# Tests of the AWS settings, the credential chain and the errors of S3.
-mainstay_test(backup_aws_test SRCS backup/aws_config_test.cc backup/aws_credentials_test.cc backup/s3_errors_test.cc DEPS backup sim_disk)
-# Tests of the member's side of `mainstayctl backup`.
-mainstay_test(backup_admin_test SRCS backup/admin_test.cc DEPS backup)

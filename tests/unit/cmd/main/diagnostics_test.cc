@@ -7,7 +7,7 @@
 #include <map>
 
 #include "base/common/secrets.h"
-#include "cmd/main/flag_table.h"
+#include "cmd/config/flag_table.h"
 #include "cmd/main/log_output.h"
 
 namespace mainstay::main {

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "base/common/coding.h"
-#include "member/space/kubernetes_values.h"
+#include "kube/objects.h"
 #include "member/space/prefix_usage.h"
 #include "tests/unit/member/harness.h"
 
@@ -44,16 +44,16 @@ TEST(KubernetesValuesTest, DeletionTimestampIsFoundInEveryEncoding) {
     AppendBytesField(&value, 2, object);
     return value;
   };
-  EXPECT_TRUE(MayBeTerminatingObject(protobuf(9)));
-  EXPECT_FALSE(MayBeTerminatingObject(protobuf(8)));  // Field 8 is the creation timestamp.
-  EXPECT_FALSE(MayBeTerminatingObject(protobuf(9).substr(0, 14)));
-  EXPECT_TRUE(MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":"2026"}})"));
-  EXPECT_FALSE(MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":null}})"));
-  EXPECT_TRUE(MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
-  EXPECT_TRUE(MayBeTerminatingObject("k8s:enc:kms:v2:"));
-  EXPECT_FALSE(MayBeTerminatingObject("deletionTimestamp"));
+  EXPECT_TRUE(kube::MayBeTerminatingObject(protobuf(9)));
+  EXPECT_FALSE(kube::MayBeTerminatingObject(protobuf(8)));  // Field 8 is the creation timestamp.
+  EXPECT_FALSE(kube::MayBeTerminatingObject(protobuf(9).substr(0, 14)));
+  EXPECT_TRUE(kube::MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":"2026"}})"));
+  EXPECT_FALSE(kube::MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":null}})"));
+  EXPECT_TRUE(kube::MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
+  EXPECT_TRUE(kube::MayBeTerminatingObject("k8s:enc:kms:v2:"));
+  EXPECT_FALSE(kube::MayBeTerminatingObject("deletionTimestamp"));
   // CBOR without an apiVersion belongs to another application, so undelete must not see a deletion in it.
-  EXPECT_FALSE(ReadObjectMetadata("\xd9\xd9\xf7\xa1QdeletionTimestamp").terminating);
+  EXPECT_FALSE(kube::ReadObjectMetadata("\xd9\xd9\xf7\xa1QdeletionTimestamp").terminating);
 }
 
 // Returns a protobuf object whose managedFields have the given managers and times.
@@ -76,31 +76,32 @@ constexpr std::string_view kManagedJson = R"({"metadata":{"managedFields":[
     {"manager":"helm","time":"2026-01-01T23:59:59Z"}]}})";
 
 TEST(KubernetesValuesTest, TheNewestManagedFieldsEntryNamesTheWriter) {
-  EXPECT_EQ(LastManagerOf(ManagedObject({{"kubectl", 5}, {"kubelet", 9}, {"scheduler", 7}})),
+  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{"kubectl", 5}, {"kubelet", 9}, {"scheduler", 7}})),
             "kubelet");
-  EXPECT_EQ(LastManagerOf(ManagedObject({{"a", 9}, {"a", 9}, {"b", 9}, {"c", 9}, {"d", 9}})),
+  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{"a", 9}, {"a", 9}, {"b", 9}, {"c", 9}, {"d", 9}})),
             "a,b,c");
-  EXPECT_EQ(LastManagerOf(kManagedJson), "operator");
-  EXPECT_EQ(LastManagerOf("k8s:enc:kms:v2:"), "(encrypted)");
+  EXPECT_EQ(kube::LastManagerOf(kManagedJson), "operator");
+  EXPECT_EQ(kube::LastManagerOf("k8s:enc:kms:v2:"), "(encrypted)");
 }
 
 TEST(KubernetesValuesTest, HostileValuesHaveNoWriterOrAShortOne) {
   for (const std::string& value : {ManagedObject({{"kubelet", 9}}), std::string(kManagedJson)}) {
     for (size_t size = 0; size < value.size(); ++size) {
-      EXPECT_EQ(LastManagerOf(value.substr(0, size)), "") << size;
+      EXPECT_EQ(kube::LastManagerOf(value.substr(0, size)), "") << size;
     }
   }
   for (const char* value : {R"({"metadata":1})", R"({"metadata":{"managedFields":{}}})",
                             R"({"metadata":{"managedFields":[1,null,{"manager":2,"time":[]}]}})"}) {
-    EXPECT_EQ(LastManagerOf(value), "") << value;
+    EXPECT_EQ(kube::LastManagerOf(value), "") << value;
   }
-  EXPECT_EQ(LastManagerOf(R"({"a":)" + std::string(100'000, '[')), "");
-  EXPECT_EQ(LastManagerOf(ManagedObject({{std::string(100'000, 'x'), 1}})).size(), 128U);
+  EXPECT_EQ(kube::LastManagerOf(R"({"a":)" + std::string(100'000, '[')), "");
+  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{std::string(100'000, 'x'), 1}})).size(), 128U);
 }
 
 TEST(KubernetesValuesTest, KeysNameTheirResourceAndNamespace) {
   const auto parsed = [](std::string_view key) {
-    return KubernetesResourceOf(key) + " in " + std::string(ParseKubernetesKey(key).namespace_name);
+    return kube::KubernetesResourceOf(key) + " in " +
+           std::string(kube::ParseKubernetesKey(key).namespace_name);
   };
   EXPECT_EQ(parsed("/registry/pods/team/a"), "pods in team");
   EXPECT_EQ(parsed("/registry/minions/node.example.com"), "nodes in ");

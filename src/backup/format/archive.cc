@@ -1,0 +1,449 @@
+#include "backup/format/archive.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "fmt/format.h"
+
+#include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/sha256.h"
+#include "base/common/text.h"
+#include "member/request/entry_codec.h"
+#include "raft/codec.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr uint64_t kFormat = 1;
+constexpr uint64_t kSegmentEntriesMax = 1 << 20;
+// Maximum length of a string in a HistoryRecord. It is far below the size limit of the whole JSON
+// object, because escaping can make a string six times as long.
+constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
+// The number of the protobuf field that ReplaceRequest() adds to an InternalRaftRequest. The field
+// holds a hash that identifies the original entry (see LogPoint::fingerprint). The state machine
+// ignores the field.
+constexpr uint32_t kFingerprintField = 20100;
+constexpr char kLabelTime[] = "%Y%m%dT%H%M%E3SZ";
+
+std::optional<Label> LabelOf(std::string_view name, std::string_view suffix) {
+  return name.ends_with(suffix) ? Label::Parse(name.substr(0, name.size() - suffix.size()))
+                                : std::nullopt;
+}
+
+Status CheckFormat(const std::string& name, const Json& json) {
+  if (json["format"].Unsigned() > kFormat) {
+    return absl::UnimplementedError(name + " has the format of a newer version of Mainstay");
+  }
+  return absl::OkStatus();
+}
+
+// Returns the bytes of `entry` that are hashed into LogPoint::fingerprint. For a request, these are
+// only its ID, time and size. The request's content is left out, because fingerprints are stored
+// unencrypted and could be used to guess keys and values.
+std::string IdentityOf(const raft::Entry& entry) {
+  server::DecodedEntry decoded;
+  if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
+      decoded.header.id != 0) {
+    return fmt::format("{} {} {}", decoded.header.id, decoded.header.wall_time_ns,
+                       entry.data.size());
+  }
+  return std::string(entry.data.view());
+}
+
+// Returns the hash that identifies a request entry (see LogPoint::fingerprint). If ReplaceRequest()
+// has changed the entry, returns the hash of the original, which is stored in the entry.
+std::string FingerprintOfRequest(const raft::Entry& entry) {
+  for (WireReader reader(entry.data.view()); reader.Next();) {
+    if (reader.tag() == BytesTag(kFingerprintField) && reader.bytes().size() == kSha256Bytes) {
+      return std::string(reader.bytes());
+    }
+  }
+  return Sha256Of(
+      fmt::format(" {} {} {}", entry.index.value(), entry.term.value(), IdentityOf(entry)));
+}
+
+bool DecodeEntries(const Buffer& bytes, ArchivedSegment* segment) {
+  const char* at = bytes.data();
+  const char* const end = at + bytes.size();
+  uint64_t index = segment->before.index;
+  while (at != end && segment->entries.size() < kSegmentEntriesMax) {
+    uint64_t size = 0;
+    if (!ConsumeVarint(&at, end, &size) || size > static_cast<uint64_t>(end - at)) {
+      return false;
+    }
+    StatusOr<raft::Entry> entry =
+        raft::DecodeEntry(bytes.Slice(static_cast<size_t>(at - bytes.data()), size));
+    if (!entry.ok() || entry->index.value() != ++index) {
+      return false;
+    }
+    segment->entries.push_back(*std::move(entry));
+    at += size;
+  }
+  return at == end && index == segment->label.index;
+}
+
+}  // namespace
+
+bool IsBadObject(const Status& status) {
+  return absl::IsDataLoss(status) || absl::IsNotFound(status) || absl::IsUnauthenticated(status) ||
+         absl::IsUnimplemented(status);
+}
+
+bool IsRefused(const Status& status) {
+  return objstore::IsImmutable(status) || absl::IsPermissionDenied(status) ||
+         absl::IsUnknown(status);
+}
+
+bool IsRequest(const raft::Entry& entry) {
+  return !entry.is_conf_change() && !entry.data.empty();
+}
+
+LogPoint Advance(LogPoint point, std::span<const raft::Entry> entries) {
+  size_t from = entries.size();
+  while (from > 0) {
+    --from;
+    if (IsRequest(entries[from])) {
+      break;
+    }
+  }
+  for (const raft::Entry& entry : entries.subspan(from)) {
+    point.index = entry.index.value();
+    if (IsRequest(entry)) {
+      point.fingerprint = Hex(FingerprintOfRequest(entry));
+    } else if (!point.fingerprint.empty()) {
+      point.fingerprint = Hex(Sha256Of(fmt::format("{} {} {} {}", point.fingerprint, point.index,
+                                                   entry.term.value(), IdentityOf(entry))));
+    }
+  }
+  return point;
+}
+
+void ReplaceRequest(std::string_view payload, raft::Entry* entry) {
+  std::string data(payload);
+  AppendBytesField(&data, kFingerprintField, FingerprintOfRequest(*entry));
+  entry->data = Buffer::Copy(data);
+}
+
+std::string Label::Text() const {
+  return fmt::format("{:08x}-{:016x}-{}-{}{}", timeline, index, FormatWallTime(kLabelTime, time),
+                     revision, first == 0 ? "" : fmt::format("-{:x}", first));
+}
+
+std::optional<Label> Label::Parse(std::string_view text) {
+  std::vector<std::string> parts = Split(text, '-');
+  parts.resize(5);
+  const Label out{.timeline = ToInteger<uint32_t>(parts[0], 16).value_or(0),
+                  .index = static_cast<uint64_t>(ToInteger<int64_t>(parts[1], 16).value_or(0)),
+                  .time = ParseWallTime("%E4Y%m%dT%H%M%E*SZ", parts[2]).value_or(WallTime(0)),
+                  .revision = ToInteger<int64_t>(parts[3]).value_or(0),
+                  .first = ToInteger<uint64_t>(parts[4], 16).value_or(0)};
+  // Validate the label by formatting it again. If any part failed to parse, the result differs from
+  // `text`.
+  return out.Text() == text && out.timeline > 0 && out.index > 0 && out.first <= out.index
+             ? std::optional(out)
+             : std::nullopt;
+}
+
+std::string HistoryDir::Path() const {
+  return suffix == 0 ? fmt::format("{:016x}/", cluster.value())
+                     : fmt::format("{:016x}-{:016x}/", cluster.value(), suffix);
+}
+
+void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
+  if (!earlier || (history.id != 0 && earlier->history.id != history.id)) {
+    return;
+  }
+  history.id = earlier->history.id;
+  if (history.parent == 0) {
+    history.parent = earlier->history.parent;
+  }
+  if (history.first_revision == 0) {
+    history.first_revision = earlier->history.first_revision;
+  }
+  if (earlier->parent_seen != WallTime(0)) {
+    parent_seen = earlier->parent_seen;
+    replaced = earlier->replaced;
+    replaced_seen = earlier->replaced_seen;
+  }
+}
+
+std::string HistoryToJson(const std::optional<HistoryRecord>& record) {
+  if (!record) {
+    return "null";
+  }
+  const History& history = record->history;
+  return fmt::format(
+      R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
+      R"("replaced":"{:016x}","replaced_seen":"{}","origin":{},"members":{}}})",
+      history.id, history.parent, TimeText(record->parent_seen), NameOf(history.start),
+      history.first_revision, record->replaced, TimeText(record->replaced_seen),
+      JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
+      JsonString(record->members.substr(0, kHistoryTextBytesMax)));
+}
+
+std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
+  if (!json.exists() || json.is_null()) {
+    return std::nullopt;
+  }
+  HistoryRecord out{
+      .history = {.id = ToInteger<uint64_t>(json["id"].String(), 16).value_or(0),
+                  .parent = ToInteger<uint64_t>(json["parent"].String(), 16).value_or(0),
+                  .first_revision = json["first_revision"].Signed(),
+                  .origin = json["origin"].String()},
+      .members = json["members"].String(),
+      .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0)),
+      .replaced = ToInteger<uint64_t>(json["replaced"].String(), 16).value_or(0),
+      .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0))};
+  for (const HistoryStart start :
+       {HistoryStart::kBootstrapped, HistoryStart::kRestored, HistoryStart::kForced}) {
+    if (json["start"].String() == NameOf(start)) {
+      out.history.start = start;
+    }
+  }
+  return out;
+}
+
+Archive::Archive(objstore::Target& target, const FrameCodec& codec, HistoryDir dir)
+    : target_(target), codec_(codec), dir_(dir), directory_(dir.Path()) {}
+
+StatusOr<std::vector<HistoryDir>> Archive::ListDirs(objstore::Target& target) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, target.List("", ""));
+  std::vector<HistoryDir> out;
+  for (const std::string& name : names) {
+    std::vector<std::string> parts = Split(name, '-');
+    parts.resize(2);
+    const HistoryDir dir{ClusterId(ToInteger<uint64_t>(parts[0], 16).value_or(0)),
+                         ToInteger<uint64_t>(parts[1], 16).value_or(0)};
+    if (dir.Path() == name + "/") {
+      out.push_back(dir);
+    }
+  }
+  return out;
+}
+
+std::string Archive::SnapshotName(const Label& backup) const {
+  return directory_ + "snapshots/" + backup.Text() + (codec_.encrypts() ? ".db.enc" : ".db.zst");
+}
+
+std::string Archive::ManifestName(const Label& backup) const {
+  return directory_ + "snapshots/" + backup.Text() + ".json";
+}
+
+std::string Archive::SegmentName(const Label& label) const {
+  return directory_ + "log/" + label.Text() + ".log";
+}
+
+Status Archive::AcceptExisting(const std::string& name, Status written) {
+  if (!IsRefused(written)) {
+    return written;
+  }
+  Status found = target_.Get(name, 0, 1).status();
+  if (found.ok() || objstore::IsImmutable(written)) {
+    return found;
+  }
+  return written;
+}
+
+Status Archive::PutAndCompare(const std::string& name, const std::string& bytes) {
+  const Status written = target_.Put(name, bytes);
+  MS_RETURN_IF_ERROR(AcceptExisting(name, written));
+  MS_ASSIGN_OR_RETURN(const std::string stored, target_.Get(name, 0, bytes.size() + 1));
+  if (stored == bytes) {
+    return absl::OkStatus();
+  }
+  if (!written.ok()) {
+    return Unavailable(name + " has other content and cannot be replaced; a new name will be used");
+  }
+  const Status removed = target_.Remove(name);
+  MS_RETURN_IF_ERROR(IsRefused(removed) ? absl::OkStatus() : removed);
+  return DataLoss(name + " differs from what was written when it is read back");
+}
+
+StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
+                      target_.List(directory_ + "snapshots/", ""));
+  std::vector<Label> out;
+  for (const std::string& name : names) {
+    if (const auto label = LabelOf(name, ".json"); label && label->first == 0) {
+      out.push_back(*label);
+    }
+    const auto label = LabelOf(name, name.ends_with(".enc") ? ".db.enc" : ".db.zst");
+    if (label && orphans != nullptr &&
+        !std::binary_search(names.begin(), names.end(), label->Text() + ".json")) {
+      orphans->push_back(*label);
+    }
+  }
+  return out;
+}
+
+Status Archive::WriteManifest(const Manifest& m) {
+  const std::string json = fmt::format(
+      R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
+      R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
+      R"("fingerprint":"{}","auth_enabled":{},"history":{},"requested":{}}})",
+      kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
+      TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history),
+      m.requested);
+  const std::string name = ManifestName(m.label);
+  return PutAndCompare(name, codec_.Sign(name, json));
+}
+
+StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
+  const std::string name = ManifestName(backup);
+  MS_ASSIGN_OR_RETURN(const std::string document, target_.Get(name, 0, kDocumentBytesMax));
+  MS_ASSIGN_OR_RETURN(const Json json, codec_.Verify(name, document));
+  MS_RETURN_IF_ERROR(CheckFormat(name, json));
+  Manifest out{.label = backup,
+               .fingerprint = json["fingerprint"].String(),
+               .member = json["member"].String(),
+               .version = json["version"].String(),
+               .compact_revision = json["compact_revision"].Signed(),
+               .hash = static_cast<uint32_t>(json["hash"].Unsigned()),
+               .keys = json["keys"].Signed(),
+               .size = json["size"].Unsigned(),
+               .packed_size = json["packed_size"].Unsigned(),
+               .sha256 = json["sha256"].String(),
+               .auth_enabled = json["auth_enabled"].Bool(),
+               .history = HistoryFromJson(json["history"]),
+               .requested = json["requested"].Bool()};
+  if (!json.ok() || out.packed_size == 0) {
+    return DataLoss(name + " is damaged: it is not a valid manifest");
+  }
+  MS_ASSIGN_OR_RETURN(const std::string end,
+                      target_.Get(SnapshotName(backup), out.packed_size - 1, 2));
+  if (end.size() != 1) {
+    return DataLoss(fmt::format("{} is damaged: it does not have {} bytes", SnapshotName(backup),
+                                out.packed_size));
+  }
+  return out;
+}
+
+Status Archive::ReadSnapshot(const Manifest& manifest,
+                             const std::function<Status(std::string_view)>& sink) {
+  const std::string name = SnapshotName(manifest.label);
+  RunningSha256 sha;
+  uint64_t offset = 0;
+  MS_ASSIGN_OR_RETURN(std::string head, target_.Get(name, 0, kFrameHeaderBytes));
+  for (uint64_t number = 0;
+       number * kFrameBytes < manifest.size && head.size() == kFrameHeaderBytes; ++number) {
+    // Each request also fetches the header of the next frame, which gives that frame's size.
+    const size_t size = std::min(FrameCodec::FrameBytes(head), EncodedBytesMax(kFrameBytes));
+    MS_ASSIGN_OR_RETURN(const std::string bytes,
+                        target_.Get(name, offset, size + kFrameHeaderBytes));
+    MS_ASSIGN_OR_RETURN(
+        const std::string plain,
+        codec_.Decode(name, number, std::string_view(bytes).substr(0, size), kFrameBytes));
+    sha.Add(plain);
+    MS_RETURN_IF_ERROR(sink(plain));
+    head = bytes.substr(std::min(size, bytes.size()));
+    offset += size;
+  }
+  return Hex(sha.Digest()) == manifest.sha256
+             ? absl::OkStatus()
+             : DataLoss(name + " is damaged: its SHA-256 does not match the manifest");
+}
+
+Status Archive::RemoveBackup(const Label& backup) {
+  MS_CHECK_EQ(backup.first, 0U);
+  MS_RETURN_IF_ERROR(target_.Remove(ManifestName(backup)));
+  return target_.Remove(SnapshotName(backup));
+}
+
+Status Archive::RemoveOrphan(const Label& backup) {
+  // Read the manifest again just before the deletion. The snapshot's writer may have completed the
+  // backup since the caller listed it.
+  const Status manifest = target_.Get(ManifestName(backup), 0, 1).status();
+  return absl::IsNotFound(manifest) ? target_.Remove(SnapshotName(backup)) : manifest;
+}
+
+StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> names,
+                      target_.List(directory_ + "log/",
+                                   fmt::format("{:08x}-{:016x}", after.timeline, after.index + 1)));
+  std::vector<Label> out;
+  for (const std::string& name : names) {
+    if (const auto label = LabelOf(name, ".log"); label && label->first != 0) {
+      out.push_back(*label);
+    }
+  }
+  return out;
+}
+
+StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
+  // List only the WAL segments after the last full backup of the oldest timeline (a gap-free run of
+  // backups and segments). Earlier segments cannot be the end of any timeline.
+  Label after;
+  for (size_t i = 0; i < backups.size() && backups[i].timeline == backups.front().timeline; ++i) {
+    after = backups[i];
+  }
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, ListSegments(after));
+  all.insert(all.end(), backups.begin(), backups.end());
+  std::sort(all.begin(), all.end());
+  std::vector<TimelineEnd> out;
+  for (const Label& label : all) {
+    if (out.empty() || out.back().last.timeline != label.timeline) {
+      out.emplace_back();
+    }
+    out.back() = {label, std::max(out.back().revision, label.revision)};
+  }
+  return out;
+}
+
+Status Archive::WriteSegment(const ArchivedSegment& segment) {
+  MS_CHECK(segment.label.first == segment.before.index + 1 &&
+           segment.label.index == segment.before.index + segment.entries.size());
+  const std::string name = SegmentName(segment.label);
+  std::string plain = fmt::format(
+      R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{},)"
+      R"("auth_enabled":{}}})",
+      kFormat, name, segment.before.fingerprint, segment.not_before.count(), segment.as_of.count(),
+      segment.keys, segment.auth_enabled);
+  plain += '\n';
+  uint64_t index = segment.before.index;
+  for (const raft::Entry& entry : segment.entries) {
+    MS_CHECK_EQ(entry.index.value(), ++index);
+    const size_t size = raft::EntrySize(entry);
+    AppendVarint(&plain, size);
+    plain.resize(plain.size() + size);
+    raft::PutEntry(&plain[plain.size() - size], entry);
+  }
+  return PutAndCompare(name, codec_.Encode(name, 0, plain));
+}
+
+StatusOr<ArchivedSegment> Archive::ReadSegment(const Label& label, size_t bytes_max) {
+  const std::string name = SegmentName(label);
+  MS_ASSIGN_OR_RETURN(const std::string frame, target_.Get(name, 0, EncodedBytesMax(bytes_max)));
+  MS_ASSIGN_OR_RETURN(const std::string plain, codec_.Decode(name, 0, frame, bytes_max));
+  const std::string_view text = plain;
+  const std::string_view head = text.substr(0, std::min(text.find('\n'), kDocumentBytesMax));
+  const Json json(head);
+  MS_RETURN_IF_ERROR(CheckFormat(name, json));
+  ArchivedSegment out{.label = label,
+                      .before = {label.first - 1, json["follows"].String()},
+                      .not_before = WallTime(json["not_before"].Signed()),
+                      .as_of = WallTime(json["as_of"].Signed()),
+                      .keys = json["keys"].Signed(),
+                      .auth_enabled = json["auth_enabled"].Bool()};
+  if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
+      !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
+    return DataLoss(name + " is damaged: its entries do not match its name");
+  }
+  return out;
+}
+
+Status Archive::RemoveSegment(const Label& label) {
+  MS_CHECK_NE(label.first, 0U);
+  return target_.Remove(SegmentName(label));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,193 @@
+#include "backup/restore/inventory.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+namespace mainstay::backup {
+namespace {
+
+// The end time of a span is looked for in this many of its last WAL segments.
+constexpr int kEndSegmentsMax = 4;
+
+// Returns the index that a replay reaches if it starts at the backup `base`, and the last revision
+// that a segment on the way records. REQUIRES: `segments` is sorted.
+Label ReachOf(const Label& base, const std::vector<Label>& segments) {
+  Label end = base;
+  for (auto it =
+           std::lower_bound(segments.begin(), segments.end(), Label{base.timeline, base.index + 1});
+       it != segments.end() && it->timeline == base.timeline; ++it) {
+    if (it->first > end.index + 1) {
+      continue;  // Segments may overlap, so a later one can still supply the missing entries.
+    }
+    end.index = it->index;
+    if (it->revision != 0) {
+      end.revision = it->revision;
+    }
+  }
+  return end;
+}
+
+// One span of time that can be restored.
+struct Stretch {
+  Label first, last;  // Its first and last backup.
+  Label reach;        // Where the WAL after `last` ends.
+};
+
+// Returns the latest time for which a restore knows that `stretch` has all writes. Like Rebuild(),
+// it uses only the last backup and what follows it. The time in a segment's name would be too late,
+// because it was taken after the writer had caught up with the cluster.
+StatusOr<WallTime> EndTimeOf(Archive& archive,
+                             const std::optional<BackupLeaseRecord>& lease,
+                             const std::vector<Label>& segments,
+                             const Stretch& stretch) {
+  const auto& [first, last, reach] = stretch;
+  // An idle cluster archives no segments. Its backup lease says how long the state has lasted.
+  if (lease && lease->timeline == reach.timeline && lease->point.index == reach.index) {
+    return std::max(last.time, lease->as_of);
+  }
+  const auto begin = std::ranges::lower_bound(segments, Label{last.timeline, last.index + 1});
+  auto it = std::ranges::lower_bound(segments, Label{last.timeline, reach.index + 1});
+  for (int reads = 0; it != begin && reads < kEndSegmentsMax;) {
+    --it;
+    // A restore uses only the first of several segments that end at the same index.
+    if (it->revision == 0 || (it != begin && std::prev(it)->index == it->index)) {
+      continue;
+    }
+    ++reads;
+    const StatusOr<ArchivedSegment> segment = archive.ReadSegment(*it);
+    MS_RETURN_IF_ERROR(IsBadObject(segment.status()) ? absl::OkStatus() : segment.status());
+    if (segment.ok() && segment->as_of != WallTime(0)) {
+      return std::max(last.time, segment->as_of);
+    }
+  }
+  return last.time;
+}
+
+// Returns true if the archived WAL ends at `reach` and the cluster is going to continue it there.
+// That is not so if archiving is off or fails, or if later entries have already been archived.
+bool WalWillContinue(const std::optional<BackupLeaseRecord>& lease,
+                     const std::vector<Label>& segments,
+                     const Label& reach) {
+  return lease && lease->log_every.count() > 0 && !lease->log_failing && !lease->gap &&
+         lease->timeline == reach.timeline && lease->saved <= reach.index &&
+         std::ranges::lower_bound(segments, Label{reach.timeline, reach.index + 1}) ==
+             segments.end();
+}
+
+// Returns why a restore of the newest state would have doubts about the backup lease, or "".
+std::string LeaseProblemOf(const StoredHistory& history) {
+  if (history.lease || history.backups.empty()) {
+    return "";
+  }
+  return LegibleText(fmt::format(
+      "a restore cannot tell whether it reaches the newest state without the backup lease: {}",
+      history.damage.ok() ? "it is missing" : Message(history.damage)));
+}
+
+BackupInfo InfoOfUnreadable(const Label& label, const Status& problem) {
+  BackupInfo out = InfoOf({.label = label});
+  out.set_problem(LegibleText(Message(problem)));
+  return out;
+}
+
+BackupHistory HeadingOf(const StoredHistory& history) {
+  BackupHistory out;
+  out.set_id(HistoryName(history.id));
+  out.set_description(LegibleText(DescribeHistory(history)));
+  return out;
+}
+
+}  // namespace
+
+std::string LegibleText(std::string_view text) {
+  std::string out(text);
+  std::ranges::replace_if(out, [](char c) { return c < ' ' || c > '~'; }, '?');
+  return out;
+}
+
+BackupInfo InfoOf(const Manifest& manifest) {
+  BackupInfo out;
+  out.set_name(manifest.label.Text());
+  out.set_time_ms(WholeMilliseconds(manifest.label.time));
+  out.set_revision(manifest.label.revision);
+  out.set_keys(manifest.keys);
+  out.set_size_bytes(static_cast<int64_t>(manifest.packed_size));
+  out.set_hash(manifest.hash);
+  out.set_requested(manifest.requested);
+  return out;
+}
+
+StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& history) {
+  MS_RETURN_IF_ERROR(history.error);
+  MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive.ListSegments({}));
+  BackupHistory out = HeadingOf(history);
+  out.set_problem(LeaseProblemOf(history));
+  std::vector<Stretch> stretches;
+  for (const Label& label : history.backups) {
+    const StatusOr<Manifest> manifest = archive.ReadManifest(label);
+    if (absl::IsNotFound(manifest.status())) {
+      MS_ASSIGN_OR_RETURN(const std::vector<Label> remaining, archive.ListBackups());
+      if (!std::ranges::binary_search(remaining, label)) {
+        continue;  // The backup has expired since it was listed.
+      }
+    }
+    if (IsBadObject(manifest.status())) {
+      *out.add_backups() = InfoOfUnreadable(label, manifest.status());
+      continue;
+    }
+    MS_RETURN_IF_ERROR(manifest.status());
+    const Label reach = ReachOf(label, segments);
+    BackupInfo& info = *out.add_backups() = InfoOf(*manifest);
+    info.set_log_revision(reach.revision);
+    const bool same_timeline =
+        !stretches.empty() && stretches.back().reach.timeline == label.timeline;
+    const bool continues = same_timeline && stretches.back().reach.index >= label.index;
+    if (same_timeline && !continues &&
+        WalWillContinue(history.lease, segments, stretches.back().reach)) {
+      continue;  // This is no gap. The span will include the backup after the next WAL upload.
+    }
+    Stretch& stretch =
+        continues ? stretches.back() : stretches.emplace_back(Stretch{label, {}, {}});
+    stretch = {stretch.first, label, reach};
+  }
+  for (const Stretch& stretch : stretches) {
+    MS_ASSIGN_OR_RETURN(const WallTime end, EndTimeOf(archive, history.lease, segments, stretch));
+    RestorableSpan& span = *out.add_spans();
+    span.set_from_ms(WholeMilliseconds(stretch.first.time));
+    span.set_from_revision(stretch.first.revision);
+    span.set_to_ms(WholeMilliseconds(end));
+    span.set_to_revision(stretch.reach.revision);
+  }
+  return out;
+}
+
+StatusOr<BackupListing> ReadListing(objstore::Target& target,
+                                    const FrameCodec& codec,
+                                    const Clock& clock,
+                                    const std::optional<HistoryDir>& current,
+                                    bool current_only) {
+  MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target, codec));
+  std::ranges::stable_sort(catalog, {}, &StoredHistory::last_seen);
+  BackupListing out;
+  for (const StoredHistory& history : catalog) {
+    BackupHistory& entry = *out.add_histories() = HeadingOf(history);
+    if (history.dir == current || !current_only) {
+      if (StatusOr<BackupHistory> read = ReadInventory({target, codec, history.dir}, history);
+          read.ok()) {
+        entry = *std::move(read);
+      } else {
+        entry.set_problem(LegibleText(Message(read.status())));
+      }
+    }
+    entry.set_current(history.dir == current);
+  }
+  out.set_target(LegibleText(target.Describe()));
+  out.set_time_ms(WholeMilliseconds(clock.WallNow()));
+  return out;
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,511 @@
+#include "backup/restore/rebuild.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <iterator>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "backup/format/backup_lease.h"
+#include "backup/format/retention.h"
+#include "backup/restore/replay.h"
+#include "backup/scheduler/member_source.h"
+#include "base/common/check.h"
+#include "base/common/log.h"
+#include "member/datadir/etcd_v2.h"
+#include "member/request/entry_codec.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr std::chrono::seconds kClockSkewMax{5};
+constexpr std::chrono::minutes kTimeDoubtMax{1};
+// A running cluster announces its applied index on the backup target shortly before it archives the
+// entries up to that index. Rebuild() waits for those entries for up to kAnnouncedRounds archiving
+// intervals (--backup-log-every) plus kAnnouncedWaitExtra. An interval counts as at most
+// kAnnouncedRoundMax.
+constexpr int kAnnouncedRounds = 3;
+constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
+constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
+constexpr std::chrono::milliseconds kAnnouncedPollPeriod{100};
+
+Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
+  return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
+                                        why, one.Text(), other.Text()));
+}
+
+// Fails if `revision` is ambiguous. A restored cluster assigns the same revision numbers again. So
+// `revision` may also occur in an older timeline (a gap-free run of backups and WAL segments) than
+// the one that contains `base`.
+Status CheckRevisionIsUnique(Archive& archive,
+                             const std::vector<Label>& backups,
+                             const Label& base,
+                             int64_t revision) {
+  // For each timeline (a gap-free run of backups and WAL segments) older than that of `base`, find
+  // the newest backup at or below `revision`.
+  std::map<uint32_t, Label> rivals;
+  for (const Label& backup : backups) {
+    if (backup.timeline < base.timeline && backup.revision <= revision) {
+      rivals[backup.timeline] = backup;
+    }
+  }
+  if (rivals.empty()) {
+    return absl::OkStatus();
+  }
+  const Label& first = *std::lower_bound(backups.begin(), backups.end(), Label{base.timeline});
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListSegments(rivals.begin()->second));
+  all.insert(all.end(), backups.begin(), backups.end());
+  for (const Label& label : all) {
+    if (rivals.contains(label.timeline) && label.revision >= revision && WentBack(label, first)) {
+      return Ambiguous(
+          fmt::format("the cluster went back, so revision {} may be in two histories", revision),
+          rivals[label.timeline], base);
+    }
+  }
+  return absl::OkStatus();
+}
+
+// Fails if it is unclear whether the operator wants the newest backups. Older Mainstay versions
+// wrote the backups from before and after a restore to the same directory. So the newest backups
+// may come from a mistaken restore, while the wanted data is in earlier ones. `identified` is true
+// if a newer version has since confirmed that the newest backups belong to the running cluster.
+Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
+  const Label& base = backups.back();
+  if (backups.front().timeline == base.timeline) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const std::vector<TimelineEnd> ends, archive.ListTimelineEnds(backups));
+  for (const TimelineEnd& end : ends) {
+    if (end.last.timeline >= base.timeline) {
+      break;
+    }
+    const auto next =
+        std::lower_bound(backups.begin(), backups.end(), Label{end.last.timeline + 1});
+    const bool went_back = end.revision > next->revision || end.last.index > next->index;
+    if (end.revision > base.revision || (went_back && !identified)) {
+      return FailedPrecondition(fmt::format(
+          "the cluster was restored or started empty after it had reached revision {}; add --at "
+          "latest for the later history, or --backup {} --at latest for the earlier one",
+          end.revision, (next == backups.begin() ? next : std::prev(next))->Text()));
+    }
+  }
+  if (!identified) {
+    MS_LOG(kWarn, "the backups have a gap and no history ID; earlier ones may be another cluster's")
+        .Str("chosen-backup", base.Text());
+  }
+  return absl::OkStatus();
+}
+
+// Returns the full backup on top of which the archived WAL must be replayed to reach `moment`.
+StatusOr<Label> ChooseBase(Archive& archive,
+                           const std::vector<Label>& backups,
+                           const Moment& moment) {
+  if (backups.empty()) {
+    return NotFound("the target has no backup");
+  }
+  const auto base = std::find_if(backups.rbegin(), backups.rend(), [&moment](const Label& backup) {
+    return (!moment.backup || backup == *moment.backup) &&
+           (moment.revision == 0 || backup.revision <= moment.revision) &&
+           (!moment.time || backup.time <= *moment.time);
+  });
+  if (base == backups.rend()) {
+    return absl::OutOfRangeError(
+        moment.backup ? "that backup is not on the target, or is later than the requested moment"
+                      : fmt::format("the oldest backup is of revision {} and {}",
+                                    backups.front().revision, TimeText(backups.front().time)));
+  }
+  if (moment.backup) {
+    return *base;
+  }
+  if (moment.revision != 0) {
+    MS_RETURN_IF_ERROR(CheckRevisionIsUnique(archive, backups, *base, moment.revision));
+  }
+  for (auto earlier = std::next(base); earlier != backups.rend(); ++earlier) {
+    if (moment.time && earlier->time > *moment.time) {
+      return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
+    }
+  }
+  return *base;
+}
+
+// Returns the time of a request according to its proposer's clock, clamped to the time range of the
+// WAL segment. Returns nullopt for a request without a time, such as one proposed by etcd.
+std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft::Entry& entry) {
+  server::DecodedEntry decoded;
+  if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
+    return std::nullopt;
+  }
+  return std::min(std::max(WallTime(decoded.header.wall_time_ns), segment.not_before),
+                  segment.label.time);
+}
+
+// Holds the state of one attempt of Rebuild(), or of Inspect() if there is an inspector.
+class Rebuilder {
+ public:
+  Rebuilder(const Environment& env,
+            Archive& archive,
+            const Moment& moment,
+            const std::string& path,
+            const Inspector* inspector = nullptr)
+      : env_(env), archive_(archive), moment_(moment), path_(path), inspector_(inspector) {}
+
+  bool base_is_gone() const { return base_is_gone_; }
+  StatusOr<Rebuilt> Run() {
+    // Read the backup lease, a status file in which the cluster records its applied index, before
+    // listing the WAL segments. In the opposite order, the file could report entries that were
+    // archived after the listing. Those entries would then appear to be missing.
+    const StatusOr<BackupLeaseRecord> backup_lease = ReadBackupLease(archive_);
+    MS_RETURN_IF_ERROR(IsBadObject(backup_lease.status()) ? absl::OkStatus()
+                                                          : backup_lease.status());
+    MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive_.ListBackups());
+    MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
+    if (wants_newest() && !moment_.backup && !moment_.confirmed) {
+      MS_RETURN_IF_ERROR(
+          CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
+    }
+    if (const Status status = DownloadOrEarlier(backups, base);
+        absl::IsDataLoss(status) || absl::IsNotFound(status)) {
+      base_is_gone_ = absl::IsNotFound(status);
+      return DataLoss(
+          fmt::format("{}; an older backup may do: see `snapshot ls --backups`, and use --backup "
+                      "NAME --at latest",
+                      Message(status)));
+    } else {
+      MS_RETURN_IF_ERROR(status);
+    }
+    if (inspector_ != nullptr) {
+      MS_RETURN_IF_ERROR(OpenReplay());
+      MS_RETURN_IF_ERROR(ShowRevision(WallTime(0)));
+    }
+    arrived_ = moment_.backup_only || at_requested_position();
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    if (wants_newest()) {
+      MS_RETURN_IF_ERROR(backup_lease.ok() ? AwaitAnnouncedEntries(*backup_lease)
+                                           : absl::OkStatus());
+      out_.doubt = DoubtAboutEnd(backup_lease);
+    }
+    if (inspector_ != nullptr && inspector_->on_end) {
+      MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+      MS_RETURN_IF_ERROR(inspector_->on_end(view));
+    }
+    if (!arrived_) {
+      MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
+    }
+    if (replay_ != nullptr) {
+      if (inspector_ == nullptr) {
+        MS_RETURN_IF_ERROR(Measure());
+        MS_RETURN_IF_ERROR(replay_->Export(path_));
+      }
+      replay_.reset();
+      MS_RETURN_IF_ERROR(env_.files.RemoveTree(path_ + ".store"));
+    }
+    return out_;
+  }
+
+ private:
+  bool wants_newest() const {
+    return !moment_.time && moment_.revision == 0 && moment_.index == 0 && !moment_.backup_only;
+  }
+  bool at_requested_position() const {
+    return moment_.index != 0 ? out_.index == moment_.index : out_.revision == moment_.revision;
+  }
+
+  // Downloads `base`. If its snapshot is missing, downloads the backup before it in the same
+  // timeline, from which the replay reaches the same state or fails. A manifest lacks its snapshot if
+  // the backup lease moved just before the manifest was written. The new holder then deletes the
+  // snapshot as a leftover.
+  Status DownloadOrEarlier(const std::vector<Label>& backups, const Label& base) {
+    for (auto at = std::find(backups.begin(), backups.end(), base);; --at) {
+      const Status status = Download(*at);
+      if (!absl::IsNotFound(status) || moment_.backup || at == backups.begin() ||
+          std::prev(at)->timeline != at->timeline) {
+        return status;
+      }
+      MS_LOG(kWarn, "a backup is incomplete; the restore begins at the backup before it")
+          .Error(Message(status));
+      MS_RETURN_IF_ERROR(env_.files.RemoveTree(path_));
+    }
+  }
+
+  Status Download(const Label& base) {
+    MS_ASSIGN_OR_RETURN(const Manifest manifest, archive_.ReadManifest(base));
+    out_ = {manifest, base.index, base.revision, base.time, manifest.hash, manifest.keys};
+    point_ = manifest.point();
+    known_until_ = base.time;
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                        env_.files.Open(path_, OpenMode::kCreate));
+    uint64_t size = 0;
+    return archive_.ReadSnapshot(manifest, [&](std::string_view bytes) {
+      return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
+    });
+  }
+
+  // Replays the archived WAL segments after `point_`. Stops at the requested moment, or when no
+  // segments are left.
+  Status FollowLog() {
+    const Label& base = out_.base.label;
+    MS_ASSIGN_OR_RETURN(std::vector<Label> segments,
+                        archive_.ListSegments({base.timeline, point_.index}));
+    later_timeline_ = !segments.empty() && segments.back().timeline != base.timeline;
+    // Skip any segment that is damaged or follows a gap. Segments may overlap, so a later segment
+    // may still supply the missing entries. The segments are sorted by their last index, so a
+    // skipped segment is never needed again afterward.
+    for (size_t i = 0; i < segments.size() && segments[i].timeline == base.timeline && !arrived_;
+         ++i) {
+      if (segments[i].index <= point_.index) {
+        continue;
+      }
+      const StatusOr<ArchivedSegment> segment = ReadContinuation(segments[i]);
+      if (segment.ok()) {
+        obstacle_ = absl::OkStatus();
+        MS_RETURN_IF_ERROR(ApplySegment(*segment));
+      } else if (IsBadObject(segment.status())) {
+        obstacle_.Update(segment.status());
+      } else {
+        return segment.status();
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // Returns true if the cluster had writes that have not been replayed yet. `lease` is the status
+  // file in which the cluster records its applied index and revision. Always false if the cluster
+  // does not archive its WAL.
+  bool Lacks(const BackupLeaseRecord& lease) const {
+    return lease.log_every.count() > 0 && lease.point.index > point_.index &&
+           lease.revision != out_.revision;
+  }
+
+  // Waits until the cluster has archived its WAL up to the index in `lease`, and replays the new
+  // entries. `lease` is the status file on the backup target. A running cluster records its applied
+  // index there shortly before it archives those entries.
+  Status AwaitAnnouncedEntries(const BackupLeaseRecord& lease) {
+    const Clock& clock = env_.clock;
+    const auto wait =
+        kAnnouncedRounds * std::min(lease.log_every, kAnnouncedRoundMax) + kAnnouncedWaitExtra;
+    const bool may_come = !lease.log_failing && lease.saved <= point_.index &&
+                          lease.as_of + wait + kTimeDoubtMax > clock.WallNow();
+    const MonoTime end = clock.Now() + wait;
+    while (may_come && Lacks(lease) && obstacle_.ok() && !later_timeline_ && clock.Now() < end) {
+      env_.sleep(kAnnouncedPollPeriod);
+      MS_RETURN_IF_ERROR(FollowLog());
+    }
+    return absl::OkStatus();
+  }
+
+  // Returns a message if the cluster may have had writes after the last replayed entry. Otherwise
+  // returns an empty string.
+  std::string DoubtAboutEnd(const StatusOr<BackupLeaseRecord>& lease) const {
+    if (later_timeline_) {
+      return "the target has later WAL segments, but no backup that they follow";
+    }
+    if (!lease.ok()) {
+      return fmt::format(
+          "the backup lease, which says how far the cluster came, is unreadable ({})",
+          Message(lease.status()));
+    }
+    if (lease->log_failing) {
+      return "the cluster fails to archive its WAL";
+    }
+    if (Lacks(*lease)) {
+      return fmt::format("{} Raft entries that the cluster had applied by {} are not on the target",
+                         lease->point.index - point_.index, TimeText(lease->as_of));
+    }
+    return "";
+  }
+
+  // Reads a WAL segment and returns only its entries after `point_`. Fails if there is a gap
+  // between `point_` and the segment, or if the segment comes from a different cluster's Raft log.
+  StatusOr<ArchivedSegment> ReadContinuation(const Label& label) {
+    if (label.first > point_.index + 1) {
+      return DataLoss(fmt::format("the archived WAL has a gap before {}", label.Text()));
+    }
+    MS_ASSIGN_OR_RETURN(ArchivedSegment segment, archive_.ReadSegment(label));
+    const auto rest =
+        segment.entries.begin() + static_cast<ptrdiff_t>(point_.index - segment.before.index);
+    segment.before = Advance(segment.before, {segment.entries.begin(), rest});
+    if (segment.before != point_ && !segment.before.fingerprint.empty() &&
+        !point_.fingerprint.empty()) {
+      return DataLoss(fmt::format("{} belongs to another history", label.Text()));
+    }
+    segment.entries.erase(segment.entries.begin(), rest);
+    return segment;
+  }
+
+  Status ApplySegment(const ArchivedSegment& segment) {
+    if (moment_.time && segment.label.time + kClockSkewMax < known_until_) {
+      return FailedPrecondition(fmt::format(
+          "a clock went back after revision {}, so that time is ambiguous; use --revision",
+          out_.revision));
+    }
+    for (const raft::Entry& entry : segment.entries) {
+      if (arrived_) {
+        return absl::OkStatus();
+      }
+      const std::optional<WallTime> stamp =
+          IsRequest(entry) ? TimeOfRequest(segment, entry) : out_.time;
+      const WallTime time = stamp.value_or(segment.label.time);
+      if (moment_.time && time > *moment_.time) {
+        arrived_ = true;
+        if (!stamp && *moment_.time - kTimeDoubtMax >
+                          std::max({segment.not_before, known_until_, out_.time})) {
+          return FailedPrecondition(fmt::format(
+              "the request after revision {} has no time and was saved late; use --revision",
+              out_.revision));
+        }
+        return absl::OkStatus();
+      }
+      MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
+      MS_RETURN_IF_ERROR(replay_->Apply(entry));
+      out_.index = entry.index.value();
+      out_.time = std::max(out_.time, time);
+      if (std::exchange(out_.revision, replay_->revision()) != replay_->revision()) {
+        MS_RETURN_IF_ERROR(ShowRevision(time));
+      }
+      arrived_ = at_requested_position();
+    }
+    point_ = Advance(segment.before, segment.entries);
+    if (segment.label.revision == 0) {
+      return absl::OkStatus();
+    }
+    known_until_ = std::max(known_until_, segment.as_of);
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    if (view.revision() != segment.label.revision || CountKeys(view) != segment.keys) {
+      return DataLoss(fmt::format(
+          "replaying {} gives revision {} with {} keys, but the cluster had revision {} with {}",
+          segment.label.Text(), view.revision(), CountKeys(view), segment.label.revision,
+          segment.keys));
+    }
+    return absl::OkStatus();
+  }
+
+  Status ShowRevision(WallTime time) {
+    if (inspector_ == nullptr || !inspector_->on_revision) {
+      return absl::OkStatus();
+    }
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    return inspector_->on_revision(view, time);
+  }
+
+  Status OpenReplay() {
+    MS_ASSIGN_OR_RETURN(replay_, Replay::Open(env_, path_, path_ + ".store"));
+    MS_RETURN_IF_ERROR(Measure());
+    if (out_.hash != out_.base.hash || replay_->applied().value() != out_.index ||
+        replay_->revision() != out_.revision) {
+      return DataLoss(fmt::format("backup {} does not hold the state that its manifest says",
+                                  out_.base.label.Text()));
+    }
+    return env_.files.Remove(path_);
+  }
+
+  // Stores the hash and the number of keys of the replayed state in `out_`.
+  Status Measure() {
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
+    MS_ASSIGN_OR_RETURN(const auto hash, view.HashKv(0));
+    MS_CHECK(hash.ok());
+    out_.hash = hash->hash;
+    out_.keys = CountKeys(view);
+    return absl::OkStatus();
+  }
+
+  // Called when the archived WAL has ended before the requested moment. Returns OK if the replayed
+  // state is still the right result, which is true in two cases:
+  //   - The newest state was requested, and no segment is missing.
+  //   - A time was requested, and the cluster is known to have been idle until that time.
+  Status CheckEndIsWanted(const std::vector<Label>& backups,
+                          const BackupLeaseRecord& backup_lease) {
+    if (backup_lease.point == point_) {
+      known_until_ = std::max(known_until_, backup_lease.as_of);
+    }
+    for (const Label& backup : backups) {
+      if (backup.timeline == out_.base.label.timeline && backup.index == point_.index) {
+        known_until_ = std::max(known_until_, backup.time);
+      } else if (backup.timeline == out_.base.label.timeline && backup.index > point_.index) {
+        obstacle_.Update(
+            DataLoss(fmt::format("the archived WAL does not reach the backup {}", backup.Text())));
+      }
+    }
+    const Label end{out_.base.label.timeline, out_.index, out_.time, out_.revision};
+    const auto next = std::find_if(backups.begin(), backups.end(), [&end](const Label& backup) {
+      return backup.timeline > end.timeline;
+    });
+    if (next != backups.end() && next->revision > end.revision && !WentBack(end, *next)) {
+      obstacle_.Update(
+          DataLoss(fmt::format("the archived WAL does not reach the backup {}", next->Text())));
+    }
+    if (backup_lease.timeline == end.timeline && backup_lease.saved > end.index) {
+      obstacle_.Update(DataLoss("the last WAL segments were archived, but are gone"));
+    }
+    if (moment_.time ? *moment_.time <= known_until_ : wants_newest() && obstacle_.ok()) {
+      if (!moment_.time && backup_lease.point.index > point_.index && out_.doubt.empty()) {
+        MS_LOG(kWarn, "the cluster had later entries that are not on the target")
+            .Unsigned("entries", backup_lease.point.index - point_.index)
+            .Str("as-of", TimeText(backup_lease.as_of));
+      }
+      return absl::OkStatus();
+    }
+    return absl::OutOfRangeError(
+        fmt::format("{}; the last state before that is --revision {}, of {}",
+                    obstacle_.ok() ? "the archived WAL ends too early" : Message(obstacle_),
+                    out_.revision, TimeText(std::max(known_until_, out_.time))));
+  }
+
+  const Environment& env_;
+  Archive& archive_;
+  const Moment& moment_;
+  const std::string& path_;
+  const Inspector* const inspector_;
+  std::unique_ptr<Replay> replay_;  // Null until the first entry has to be applied.
+  Rebuilt out_;
+  LogPoint point_;  // The Raft log position at the end of the last completely replayed WAL segment.
+  // The replayed entries are known to include every write up to this time.
+  WallTime known_until_{0};
+  Status obstacle_;  // Why the WAL segments after `point_` cannot be used.
+  // True if the backup target has WAL segments that follow a gap (a later timeline), so that they
+  // cannot be replayed on the chosen full backup.
+  bool later_timeline_ = false;
+  bool arrived_ = false;
+  bool base_is_gone_ = false;
+};
+
+}  // namespace
+
+StatusOr<Rebuilt> Rebuild(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path) {
+  // A rebuild deletes both paths along the way, so it must be the one that creates them.
+  for (const std::string& scratch : {path, path + ".store"}) {
+    if (env.files.Exists(scratch)) {
+      return absl::AlreadyExistsError(scratch + " already exists");
+    }
+  }
+  Rebuilder first(env, archive, moment, path);
+  if (StatusOr<Rebuilt> rebuilt = first.Run(); !first.base_is_gone()) {
+    return rebuilt;
+  }
+  // Try once more with another full backup. The chosen backup has disappeared since it was listed,
+  // probably because the running cluster deleted it as expired.
+  MS_RETURN_IF_ERROR(env.files.RemoveTree(path));
+  return Rebuilder(env, archive, moment, path).Run();
+}
+
+StatusOr<Rebuilt> Inspect(const Environment& env,
+                          Archive& archive,
+                          const Moment& moment,
+                          const std::string& path,
+                          const Inspector& inspector) {
+  return Rebuilder(env, archive, moment, path, &inspector).Run();
+}
+
+}  // namespace mainstay::backup

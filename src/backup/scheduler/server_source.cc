@@ -1,0 +1,93 @@
+#include "backup/scheduler/server_source.h"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/common/text.h"
+
+namespace mainstay::backup {
+namespace {
+
+class ServerAsSource : public MemberSource {
+ public:
+  ServerAsSource(server::Server& server, SleepFunction sleep)
+      : server_(server), sleep_(std::move(sleep)) {}
+
+  Condition condition() const override {
+    const server::HealthInfo health = server_.GetHealth();
+    const auto is_corrupt = [](const server::AlarmMember& alarm) {
+      return alarm.type == server::AlarmType::kCorrupt;
+    };
+    return {.healthy = !health.fatal && !health.store_faulty && !health.log_incomplete,
+            .disk_stalled = health.disk_stalled,
+            .leads_others = health.is_leader && server_.Members()->members.size() > 1,
+            .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt)};
+  }
+
+  History history() const override { return server_.history(); }
+
+  std::string member_names() const override {
+    const std::shared_ptr<const membership::View> cluster = server_.Members();
+    std::vector<std::string> names;
+    for (const auto& [id, member] : cluster->members) {
+      names.push_back(member.name);
+    }
+    std::erase(names, "");  // A member has no name before its first start.
+    std::sort(names.begin(), names.end());
+    return Join(names, ",");
+  }
+
+  Status CatchUp(const WorkControl& control) override {
+    if (server_.ReadBarrierInline()) {
+      return absl::OkStatus();
+    }
+    if (!server_.has_leader()) {
+      return Behind(Error::kNoLeader);
+    }
+    // The reply is shared with the callback, which may run after a canceled call has returned.
+    const auto result = std::make_shared<std::atomic<std::optional<Error>>>();
+    server_.ReadBarrier(server::Responder::Calling(
+        [result](const server::Reply& reply) { result->store(reply.error); }));
+    for (std::chrono::milliseconds pause(1); !result->load();
+         pause = std::min(2 * pause, objstore::kControlCheckPeriod)) {
+      MS_RETURN_IF_ERROR(control.Check());
+      sleep_(pause);
+    }
+    const Error error = *result->load();
+    return error == Error::kOk ? absl::OkStatus() : Behind(error);
+  }
+
+  server::PinnedState Pin() const override { return server_.PinState(); }
+
+  StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
+                                             Index to,
+                                             size_t bytes_max) const override {
+    return server_.ReadLog(from, to, bytes_max);
+  }
+
+ private:
+  static Status Behind(Error error) {
+    return FailedPrecondition(std::string("this member may not have the newest state: ") +
+                              (error == Error::kNoLeader ? "it has no leader"
+                               : error == Error::kStoreFault
+                                   ? "its store is faulty"
+                                   : "the leader did not confirm its commit index"));
+  }
+
+  server::Server& server_;
+  const SleepFunction sleep_;
+};
+
+}  // namespace
+
+std::unique_ptr<MemberSource> NewServerSource(server::Server& server, SleepFunction sleep) {
+  return std::make_unique<ServerAsSource>(server, std::move(sleep));
+}
+
+}  // namespace mainstay::backup

@@ -1,0 +1,660 @@
+#include "cmd/ctl/health/doctor_checks.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <map>
+#include <set>
+#include <span>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+
+#include "base/common/go_text.h"
+#include "base/common/text.h"
+#include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/health/endpoint_identity.h"
+#include "cmd/ctl/health/status_command.h"
+#include "cmd/ctl/recovery/backup_output.h"
+
+namespace mainstay::cli {
+namespace {
+
+constexpr int64_t kHourSeconds = 3600;
+constexpr int64_t kDaySeconds = 24 * kHourSeconds;
+
+// etcd's documentation recommends this limit for the 99th percentile of the WAL syncs.
+constexpr double kSyncP99SecondsMax = 0.010;
+constexpr int64_t kJudgedSyncsMin = 20;
+// etcd's documentation recommends an election timeout of at least ten round trips.
+constexpr double kRoundTripsPerElectionMin = 10;
+constexpr double kClockSkewSecondsMax = 1;
+// A daily compaction job passes this limit.
+constexpr int64_t kUncompactedSecondsMax = 26 * kHourSeconds;
+constexpr int64_t kQuotaPercentMax = 80;
+constexpr int64_t kQuotaWarningSeconds = 14 * kDaySeconds;
+constexpr int64_t kQuotaFailureSeconds = kHourSeconds;
+// A forecast from a shorter period would mistake a client's first writes for lasting growth.
+constexpr int64_t kForecastBasisSecondsMin = 600;
+constexpr int64_t kForecastSecondsMax = 365 * kDaySeconds;
+// A member needs this much free space for its WAL (docs/operations/capacity.md).
+constexpr int64_t kFreeDiskBytesMin = 500'000'000;
+constexpr int64_t kCertificateWarningSeconds = 30 * kDaySeconds;
+constexpr int64_t kCertificateFailureSeconds = 3 * kDaySeconds;
+constexpr size_t kCertificatesShown = 10;
+
+// The verdicts, from the best to the worst.
+enum class Verdict : uint8_t { kOk, kUnknown, kWarning, kFailure };
+constexpr const char* kVerdictNames[] = {"ok", "unknown", "warning", "failure"};
+
+// Collects the findings of all checks.
+class Findings {
+ public:
+  // Makes the following findings belong to the check `name`.
+  void Begin(const char* name) { check_ = name; }
+  // Adds a finding. `advice` is dropped if the verdict is kOk.
+  void Add(Verdict verdict, const std::string& summary, const std::string& advice = "") {
+    Finding& finding = *report_.add_findings();
+    finding.set_check(check_);
+    finding.set_verdict(kVerdictNames[static_cast<size_t>(verdict)]);
+    finding.set_summary(summary);
+    finding.set_advice(verdict == Verdict::kOk ? "" : advice);
+    worst_ = std::max(worst_, verdict);
+    report_.set_verdict(kVerdictNames[static_cast<size_t>(worst_)]);
+  }
+  const DoctorReport& report() const { return report_; }
+
+ private:
+  const char* check_ = "";
+  Verdict worst_ = Verdict::kOk;
+  DoctorReport report_;
+};
+
+Verdict VerdictOf(bool fails, bool warns) {
+  return fails ? Verdict::kFailure : warns ? Verdict::kWarning : Verdict::kOk;
+}
+
+// Formats a short duration, such as "0.4ms", "25ms" or "1.5s".
+std::string LatencyText(double seconds) {
+  return seconds < 0.00995 ? fmt::format("{:.1f}ms", seconds * 1000)
+         : seconds < 1     ? fmt::format("{:.0f}ms", seconds * 1000)
+                           : fmt::format("{:.1f}s", seconds);
+}
+
+// The names of the members that have each value.
+using MembersByValue = std::map<std::string, std::vector<std::string>>;
+
+// Returns a text such as "100 on m1, m2; 250 on m3".
+std::string DescribeValues(const MembersByValue& values) {
+  std::vector<std::string> parts;
+  for (const auto& [value, members] : values) {
+    // The value may contain control characters.
+    const std::string quoted = GoQuote(value);
+    parts.push_back(quoted.substr(1, quoted.size() - 2) + " on " + Join(members, ", "));
+  }
+  return Join(parts, "; ");
+}
+
+void AddFailedCall(const Status& status, Findings& out) {
+  const std::string quoted = GoQuote(Message(status));
+  out.Add(Verdict::kUnknown, "the request for the data failed: " + quoted,
+          "Run doctor again, or name another member in --endpoints.");
+}
+
+void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
+  const ClusterStatusResponse& status = facts.status;
+  const bool all_healthy = status.healthy_voters() == status.voters();
+  const int tolerance = status.failure_tolerance();
+  out.Add(VerdictOf(tolerance < 0, tolerance == 0 || !all_healthy), HealthLine(status),
+          tolerance < 0 ? "Start or reconnect the missing voters. If they are lost for good, see "
+                          "docs/operations/quorum-loss.md."
+          : all_healthy ? "Run three or five voters. See docs/operations/replace-member.md."
+                        : "Repair the unhealthy voters before you stop another member.");
+  if (status.voters() % 2 == 0 && status.voters() > 0) {
+    out.Add(Verdict::kWarning,
+            fmt::format("{} voters survive no more failures than {}", status.voters(),
+                        status.voters() - 1),
+            "Add or remove a voter, so that their number is odd.");
+  }
+}
+
+void CheckMembers(const ClusterFacts& facts, Findings& out) {
+  const int earlier_findings = out.report().findings_size();
+  std::set<std::string> silent;
+  if (!facts.split.ok()) {
+    out.Add(Verdict::kFailure, std::string(Message(facts.split)), kSplitAdvice);
+  }
+  for (const MemberReport& member : facts.status.members()) {
+    if (IsForeign(member)) {
+      silent.insert(member.name());
+      out.Add(Verdict::kFailure, member.name() + " " + member.problem(), kSplitAdvice);
+    } else if (member.version().empty()) {
+      silent.insert(member.name());
+      out.Add(
+          Verdict::kWarning,
+          fmt::format("{} {}, so it was not examined", member.name(), member.problem()),
+          "Start or reconnect the member, or replace it. See docs/operations/replace-member.md.");
+    } else if (!member.problem().empty()) {
+      out.Add(Verdict::kWarning, member.name() + " " + member.problem(),
+              "Read the member's server log. See docs/operations/troubleshooting.md.");
+    }
+  }
+  for (const MissingMember& member : facts.diagnostics.missing()) {
+    if (!silent.contains(member.name())) {
+      out.Add(Verdict::kUnknown,
+              fmt::format("{} {}, so it was not examined", member.name(), member.reason()),
+              "Only a current Mainstay reports its disk, settings and certificates. If the member "
+              "runs one, run doctor again.");
+    }
+  }
+  if (out.report().findings_size() == earlier_findings) {
+    out.Add(Verdict::kOk, Counted(facts.status.members_size(), "member") + " examined");
+  }
+}
+
+void CheckAlarms(const ClusterFacts& facts, Findings& out) {
+  for (const std::string& alarm : facts.status.alarms()) {
+    out.Add(Verdict::kFailure, alarm,
+            alarm.starts_with("NOSPACE")
+                ? "Free space, and then run `mainstayctl alarm disarm`. See "
+                  "docs/operations/full-store.md."
+                : "See docs/operations/damaged-store.md.");
+  }
+  if (facts.status.alarms().empty()) {
+    out.Add(Verdict::kOk, "none");
+  }
+}
+
+void CheckVersions(const ClusterFacts& facts, Findings& out) {
+  MembersByValue versions;
+  for (const MemberReport& member : facts.status.members()) {
+    if (!member.version().empty()) {
+      versions[member.version()].push_back(member.name());
+    }
+  }
+  out.Add(VerdictOf(false, versions.size() > 1), DescribeValues(versions),
+          "Finish the upgrade. See docs/operations/rolling-restart.md.");
+}
+
+void CheckSyncLatency(const ClusterFacts& facts, Findings& out) {
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    const SyncLatency& syncs = member.syncs();
+    const std::string figures =
+        fmt::format("{}: {} in {}: median {}, p99 {}, slowest {}", member.name(),
+                    Counted(syncs.count(), "WAL sync"), SpanText(syncs.window_seconds()),
+                    LatencyText(syncs.median_seconds()), LatencyText(syncs.p99_seconds()),
+                    LatencyText(syncs.slowest_seconds()));
+    const double stall_seconds = member.election_timeout_seconds() / 2;
+    if (syncs.disabled()) {
+      out.Add(Verdict::kWarning, member.name() + " does not sync its WAL",
+              "Remove --unsafe-no-fsync. With it, a crash of the host loses acknowledged writes.");
+    } else if (syncs.count() < kJudgedSyncsMin && syncs.slowest_seconds() < stall_seconds) {
+      out.Add(Verdict::kUnknown, figures,
+              fmt::format("A verdict needs {} syncs. Run doctor again after some writes.",
+                          kJudgedSyncsMin));
+    } else {
+      out.Add(VerdictOf(syncs.p99_seconds() >= stall_seconds,
+                        syncs.p99_seconds() > kSyncP99SecondsMax ||
+                            syncs.slowest_seconds() >= stall_seconds),
+              figures,
+              fmt::format("Every write waits for a sync. The p99 should be at most {}, and no sync "
+                          "should take half of --election-timeout. Put --wal-dir on an SSD that no "
+                          "other process keeps busy.",
+                          LatencyText(kSyncP99SecondsMax)));
+    }
+  }
+}
+
+// The judgment of what one member has measured about another.
+struct PairJudgment {
+  Verdict verdict;
+  double figure;  // A higher figure is worse.
+  std::string summary;
+  std::string advice;
+};
+using PairJudge = PairJudgment (*)(const MemberDiagnostics& from, const PeerMeasurement& to);
+
+// Adds a finding for each pair of members that has a problem. If there is none, adds one for the worst
+// pair. Both members of a pair measure it, and the worse result counts.
+void CheckPairs(const ClusterFacts& facts, PairJudge judge, Findings& out) {
+  const auto rank = [](const PairJudgment& j) { return std::pair(j.verdict, j.figure); };
+  std::map<std::set<std::string>, PairJudgment> pairs;
+  for (const MemberDiagnostics& from : facts.diagnostics.members()) {
+    for (const PeerMeasurement& to : from.peers()) {
+      const PairJudgment judgment = judge(from, to);
+      PairJudgment& kept = pairs.try_emplace({from.name(), to.member()}, judgment).first->second;
+      if (rank(judgment) > rank(kept)) {
+        kept = judgment;
+      }
+    }
+  }
+  const PairJudgment* worst = nullptr;
+  for (const auto& [names, judgment] : pairs) {
+    if (judgment.verdict != Verdict::kOk) {
+      out.Add(judgment.verdict, judgment.summary, judgment.advice);
+    }
+    worst = worst == nullptr || rank(judgment) > rank(*worst) ? &judgment : worst;
+  }
+  if (worst != nullptr && worst->verdict == Verdict::kOk) {
+    out.Add(Verdict::kOk, "at worst, " + worst->summary);
+  }
+  // CheckMembers() reports the members that do not respond, so their pairs are not listed here.
+  std::set<std::string> unmeasured;
+  for (const MemberDiagnostics& from : facts.diagnostics.members()) {
+    for (const MemberReport& to : facts.status.members()) {
+      if (to.id() != from.id() && !to.version().empty() &&
+          !pairs.contains({from.name(), to.name()})) {
+        unmeasured.insert(std::min(from.name(), to.name()) + "-" +
+                          std::max(from.name(), to.name()));
+      }
+    }
+  }
+  if (!unmeasured.empty()) {
+    out.Add(Verdict::kUnknown,
+            "not measured: " + Join({unmeasured.begin(), unmeasured.end()}, ", "),
+            "Members probe each other every 4s. If this lasts, check the network between them.");
+  } else if (facts.status.members_size() == 1) {
+    out.Add(Verdict::kOk, "there is no other member");
+  } else if (pairs.empty()) {
+    out.Add(Verdict::kUnknown, "no other member responds", "Repair the members first.");
+  }
+}
+
+PairJudgment JudgeRoundTrip(const MemberDiagnostics& from, const PeerMeasurement& to) {
+  const double seconds = to.round_trip_seconds();
+  const double election = from.election_timeout_seconds();
+  const auto milliseconds = static_cast<int64_t>(std::ceil(seconds * 1000));
+  return {VerdictOf(seconds >= election / 2, seconds > from.heartbeat_seconds() ||
+                                                 seconds * kRoundTripsPerElectionMin > election),
+          seconds,
+          fmt::format("{} to {} and back takes {} (heartbeat {}, election {})", from.name(),
+                      to.member(), LatencyText(seconds), LatencyText(from.heartbeat_seconds()),
+                      LatencyText(election)),
+          fmt::format("Look for an overloaded host or link. If the distance is the cause, give all "
+                      "members at least --heartbeat-interval={} and --election-timeout={}.",
+                      milliseconds, milliseconds * 10)};
+}
+
+PairJudgment JudgeClocks(const MemberDiagnostics& from, const PeerMeasurement& to) {
+  const double skew = std::abs(to.clock_ahead_seconds());
+  const bool ahead = to.clock_ahead_seconds() >= 0;
+  return {VerdictOf(false, skew - to.clock_error_seconds() > kClockSkewSecondsMax), skew,
+          fmt::format("the clock of {} is {} ahead of {}", ahead ? to.member() : from.name(),
+                      LatencyText(skew), ahead ? from.name() : to.member()),
+          "Synchronize the hosts with NTP. Raft does not depend on clocks, but certificates, JSON "
+          "Web Tokens and restores to a point in time do."};
+}
+
+void CheckSettings(const ClusterFacts& facts, Findings& out) {
+  const int members = facts.diagnostics.members_size();
+  if (members < 2) {
+    return facts.status.members_size() == 1
+               ? out.Add(Verdict::kOk, "there is no other member")
+               : out.Add(Verdict::kUnknown, "fewer than two members reported their settings",
+                         "Repair or upgrade the members first.");
+  }
+  std::map<std::string, MembersByValue> flags;
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    for (const Setting& setting : member.settings()) {
+      if (!setting.comparable().empty()) {
+        flags[setting.name()][setting.comparable()].push_back(member.name());
+      }
+    }
+  }
+  bool differ = false;
+  for (const auto& [name, values] : flags) {
+    if (values.size() > 1) {
+      differ = true;
+      out.Add(Verdict::kWarning, fmt::format("--{} is {}", name, DescribeValues(values)),
+              "Give all members the same settings, or the cluster behaves differently depending on "
+              "who leads and who serves a client. See docs/operations/rolling-restart.md.");
+    }
+  }
+  if (!differ) {
+    out.Add(Verdict::kOk,
+            fmt::format("{} members agree on {}", members, Counted(std::ssize(flags), "setting")));
+  }
+}
+
+// What all members together know about compaction.
+struct CompactionState {
+  std::vector<std::string> automatic, manual;  // The members with and without automatic compaction.
+  CompactionFacts merged;
+
+  explicit CompactionState(const DiagnosticsResponse& diagnostics) {
+    for (const MemberDiagnostics& member : diagnostics.members()) {
+      const CompactionFacts& own = member.compaction();
+      (own.automatic() ? automatic : manual).push_back(member.name());
+      // The member that has seen the most compactions, or has run the longest, knows best.
+      if (std::pair(own.count(), own.idle_seconds()) >=
+          std::pair(merged.count(), merged.idle_seconds())) {
+        merged.set_count(own.count());
+        merged.set_idle_seconds(own.idle_seconds());
+      }
+      merged.set_revision(std::max(merged.revision(), own.revision()));
+      merged.set_compact_revision(std::max(merged.compact_revision(), own.compact_revision()));
+      merged.set_emergencies(merged.emergencies() + own.emergencies());
+    }
+  }
+  bool is_automatic() const { return !automatic.empty() && manual.empty(); }
+  bool mostly_emergencies() const { return 2 * merged.emergencies() > merged.count(); }
+  // Returns true if the members or a client compact regularly, so that the history stays bounded.
+  bool is_regular() const {
+    return is_automatic() || (merged.compact_revision() > 0 && !mostly_emergencies() &&
+                              (merged.idle_seconds() <= kUncompactedSecondsMax ||
+                               merged.compact_revision() == merged.revision()));
+  }
+};
+
+void CheckCompaction(const ClusterFacts& facts, Findings& out) {
+  constexpr int64_t kFirstCompactionSeconds = 900;
+  const CompactionState state(facts.diagnostics);
+  const CompactionFacts& all = state.merged;
+  const std::string last = all.compact_revision() <= 0 ? "never compacted"
+                           : all.count() > 0
+                               ? fmt::format("compacted {} ago", SpanText(all.idle_seconds()))
+                               : fmt::format("not compacted for {}", SpanText(all.idle_seconds()));
+  const std::string summary = fmt::format(
+      "{}; {}; {} of history",
+      state.is_automatic()      ? "automatic"
+      : state.automatic.empty() ? "not automatic"
+                                : "automatic only on " + Join(state.automatic, ", "),
+      last, Counted(all.revision() - std::max<int64_t>(all.compact_revision(), 1), "revision"));
+  if (state.mostly_emergencies()) {
+    out.Add(Verdict::kWarning,
+            fmt::format("{}; {} because the store was almost full", summary,
+                        Counted(all.emergencies(), "emergency compaction")),
+            "Set a shorter --auto-compaction-retention, or raise --quota-backend-bytes. See "
+            "docs/operations/overload.md.");
+  } else if (state.automatic.empty() && all.compact_revision() <= 0 &&
+             all.idle_seconds() < kFirstCompactionSeconds) {
+    out.Add(
+        Verdict::kUnknown, summary,
+        "A Kubernetes API server first compacts ten minutes after it starts, so run doctor again "
+        "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
+  } else {
+    out.Add(VerdictOf(false, !state.is_regular()), summary,
+            "Give all members --auto-compaction-retention=1h. Under Kubernetes, check instead that "
+            "the API server compacts every five minutes. See docs/operations/compaction.md.");
+  }
+}
+
+void CheckBackups(const ClusterFacts& facts, Findings& out) {
+  int64_t newest = 0, interval = 0, uptime = 0;
+  for (const MemberReport& member : facts.status.members()) {
+    newest = std::max(newest, member.last_backup());
+  }
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    interval = std::max(interval, member.backup_interval_seconds());
+    uptime = std::max(uptime, member.backup_interval_seconds() > 0 ? member.uptime_seconds() : 0);
+  }
+  if (interval == 0) {
+    return out.Add(Verdict::kWarning, "no examined member has --backup-to",
+                   "Give all members --backup-to, unless you save snapshots in another way. See "
+                   "docs/backups/index.md.");
+  }
+  const int64_t age = newest > 0 ? std::max<int64_t>(facts.status.time() - newest, 0) : uptime;
+  out.Add(age > BackupOverdueSeconds(interval) ? Verdict::kFailure : VerdictOf(false, newest == 0),
+          fmt::format("{}; one is due every {}",
+                      newest > 0 ? "the newest verified backup is " + SpanText(age) + " old"
+                                 : "no verified backup after " + SpanText(age),
+                      SpanText(interval)),
+          "`mainstayctl backup status` shows the cause, and `mainstayctl backup check` tests the "
+          "target. See docs/backups/commands.md.");
+}
+
+// How fast the store grows, and how much of it counts as used.
+struct Growth {
+  double bytes_per_second = 0;
+  int64_t basis_seconds = 0;  // The period over which the rate was measured.
+  int64_t peak_bytes = 0;     // The current live data, plus the largest history to allow for.
+};
+
+// Measures the growth since the first of `samples`. If the store is compacted regularly, the history
+// rises and falls without growing. Only the live data then counts as growth, and the history's peak
+// counts as used. REQUIRES: `samples` is not empty.
+Growth MeasureGrowth(std::span<const UsageSample* const> samples, bool compacted) {
+  const UsageSample& first = *samples.front();
+  const UsageSample& last = *samples.back();
+  int64_t grown = last.live_bytes() - first.live_bytes();
+  int64_t history = last.history_bytes();
+  if (compacted) {
+    for (const UsageSample* sample : samples) {
+      history = std::max(history, sample->history_bytes());
+    }
+  } else {
+    // Do not let a single compaction hide the growth. Count only the rises of the history.
+    for (size_t i = 1; i < samples.size(); ++i) {
+      grown += std::max<int64_t>(samples[i]->history_bytes() - samples[i - 1]->history_bytes(), 0);
+    }
+  }
+  const int64_t basis = std::max<int64_t>(last.time() - first.time(), 0);
+  return {basis > 0 ? static_cast<double>(grown) / static_cast<double>(basis) : 0, basis,
+          last.live_bytes() + history};
+}
+
+// Returns the growth over all samples or over the last hour, whichever is faster.
+Growth FastestGrowth(const UsageResponse& usage, bool compacted) {
+  const std::vector<const UsageSample*> all(usage.samples().pointer_begin(),
+                                            usage.samples().pointer_end());
+  const auto recent = std::ranges::find_if(
+      all, [&all](const UsageSample* s) { return s->time() >= all.back()->time() - kHourSeconds; });
+  const Growth overall = MeasureGrowth(all, compacted);
+  const Growth last_hour = MeasureGrowth({recent, all.end()}, compacted);
+  return last_hour.bytes_per_second > overall.bytes_per_second ? last_hour : overall;
+}
+
+void CheckQuota(const ClusterFacts& facts, Findings& out) {
+  if (!facts.usage.ok() || facts.usage->samples().empty()) {
+    return AddFailedCall(facts.usage.ok() ? Internal("no samples") : facts.usage.status(), out);
+  }
+  // The member with the smallest quota raises the alarm for the whole cluster.
+  int64_t quota = 0;
+  for (const MemberReport& member : facts.status.members()) {
+    if (member.quota_bytes() > 0 && (quota == 0 || member.quota_bytes() < quota)) {
+      quota = member.quota_bytes();
+    }
+  }
+  const UsageSample& now = *facts.usage->samples().rbegin();
+  const int64_t used = now.live_bytes() + now.history_bytes();
+  if (quota == 0) {
+    return out.Add(Verdict::kOk, SizeText(used) + " used; there is no quota");
+  }
+  const bool compacted = CompactionState(facts.diagnostics).is_regular();
+  const Growth growth = FastestGrowth(*facts.usage, compacted);
+  const double rate = growth.bytes_per_second;
+  const auto room = static_cast<double>(std::max<int64_t>(quota - growth.peak_bytes, 0));
+  const int64_t left = room < rate * kForecastSecondsMax ? std::llround(room / rate) : INT64_MAX;
+  const std::string summary = fmt::format(
+      "{} of {} used ({}%); {} in the last {}", SizeText(used), SizeText(quota), used * 100 / quota,
+      rate <= 0 ? "no growth"
+                : fmt::format("full in {} at the {}/h that {} grew",
+                              left == INT64_MAX ? "over a year" : SpanText(left),
+                              SizeText(std::llround(rate * kHourSeconds)),
+                              compacted ? "live data" : "live data and history"),
+      SpanText(growth.basis_seconds));
+  const bool reliable = growth.basis_seconds >= kForecastBasisSecondsMin;
+  const Verdict verdict =
+      VerdictOf(used >= quota || (reliable && left < kQuotaFailureSeconds),
+                used * 100 / quota >= kQuotaPercentMax ||
+                    left < (reliable ? kQuotaWarningSeconds : kQuotaFailureSeconds));
+  if (verdict == Verdict::kOk && !reliable) {
+    return out.Add(Verdict::kUnknown, summary,
+                   fmt::format("A reliable forecast needs a member that has run for {}.",
+                               SpanText(kForecastBasisSecondsMin)));
+  }
+  out.Add(verdict, summary,
+          "Find what takes the space with `mainstayctl du`. Delete keys, compact, or raise "
+          "--quota-backend-bytes. See docs/operations/full-store.md.");
+}
+
+void CheckDiskSpace(const ClusterFacts& facts, Findings& out) {
+  std::string least;
+  int64_t least_bytes = INT64_MAX;
+  bool all_ok = true;
+  const auto check = [&](const std::string& member, const char* flag, const FileSystemFacts& disk,
+                         int64_t growth_bytes) {
+    const int64_t needed = std::max(growth_bytes, kFreeDiskBytesMin);
+    const std::string summary =
+        fmt::format("{} has {} free for {}", member, SizeText(disk.free_bytes()), flag);
+    if (disk.total_bytes() == 0) {
+      out.Add(Verdict::kUnknown,
+              fmt::format("{} cannot measure the free space for {}", member, flag),
+              "Check that the directory exists and that the member may read it.");
+    } else if (disk.free_bytes() < needed) {
+      out.Add(Verdict::kWarning, fmt::format("{}, but may need {}", summary, SizeText(needed)),
+              "Free space, or lower --quota-backend-bytes. A member stops when its disk is full. "
+              "See docs/operations/capacity.md.");
+    } else if (disk.free_bytes() < least_bytes) {
+      least_bytes = disk.free_bytes();
+      least = summary;
+    }
+    all_ok = all_ok && disk.total_bytes() > 0 && disk.free_bytes() >= needed;
+  };
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    const auto& reports = facts.status.members();
+    const auto own = std::ranges::find(reports, member.id(), &MemberReport::id);
+    check(member.name(), "--data-dir", member.host().data_dir(),
+          own == reports.end() ? 0 : own->quota_bytes() - own->live_bytes() - own->history_bytes());
+    if (member.host().has_wal_dir()) {
+      check(member.name(), "--wal-dir", member.host().wal_dir(), 0);
+    }
+  }
+  if (all_ok) {
+    out.Add(Verdict::kOk, "at worst, " + least);
+  }
+}
+
+// When each certificate expires, and a text that names the certificate.
+using Expiries = std::set<std::pair<int64_t, std::string>>;
+
+// Adds a finding for each certificate that expires soon, or else one for the first to expire.
+void AddExpiries(const Expiries& expiries, int64_t now, const std::string& advice, Findings& out) {
+  size_t shown = 0;
+  for (const auto& [expiry, name] : expiries) {
+    const Verdict verdict = VerdictOf(expiry - now < kCertificateFailureSeconds,
+                                      expiry - now < kCertificateWarningSeconds);
+    if (verdict == Verdict::kOk && shown > 0) {
+      return;
+    }
+    if (shown++ == kCertificatesShown) {
+      return out.Add(verdict, "more certificates expire soon", advice);
+    }
+    out.Add(verdict,
+            fmt::format("{}{} {} {}", verdict == Verdict::kOk ? "at worst, " : "", name,
+                        expiry > now ? "expires" : "expired", RelativeTime(expiry, now)),
+            advice);
+  }
+}
+
+void CheckMemberCertificates(const ClusterFacts& facts, Findings& out) {
+  Expiries expiries;
+  for (const MemberReport& member : facts.status.members()) {
+    if (member.certificate_expiry() > 0) {
+      expiries.emplace(member.certificate_expiry(), "a certificate or CA of " + member.name());
+    }
+  }
+  AddExpiries(expiries, facts.status.time(),
+              "Renew it. Members load new files without a restart. See "
+              "docs/operations/renew-certificates.md.",
+              out);
+  if (expiries.empty()) {
+    out.Add(Verdict::kOk, "no examined member uses TLS");
+  }
+}
+
+void CheckClientCertificates(const ClusterFacts& facts, Findings& out) {
+  if (!facts.clients.ok()) {
+    return AddFailedCall(facts.clients.status(), out);
+  }
+  // A client usually has many connections with one certificate. Name the host of only one of them.
+  std::map<std::pair<int64_t, std::string>, std::string> hosts;
+  for (const ClientConnection& connection : facts.clients->connections()) {
+    if (connection.certificate_expiry() > 0) {
+      const std::string& address = connection.client().address();
+      hosts.try_emplace({connection.certificate_expiry(), connection.certificate_name()},
+                        address.substr(0, address.rfind(':')));
+    }
+  }
+  Expiries expiries;
+  for (const auto& [certificate, host] : hosts) {
+    expiries.emplace(certificate.first,
+                     fmt::format("the certificate \"{}\" from {}", certificate.second, host));
+  }
+  AddExpiries(
+      expiries, facts.status.time(),
+      "Renew it, and make the client reconnect. `mainstayctl clients` lists the connections.", out);
+  if (expiries.empty()) {
+    out.Add(Verdict::kOk, "no connected client has a certificate");
+  }
+}
+
+}  // namespace
+
+DoctorReport Examine(const ClusterFacts& facts) {
+  struct Check {
+    const char* name;
+    void (*run)(const ClusterFacts&, Findings&);
+    bool needs_diagnostics = false;
+  };
+  static constexpr Check kChecks[] = {
+      {"quorum", CheckFailureTolerance},
+      {"members", CheckMembers},
+      {"alarms", CheckAlarms},
+      {"versions", CheckVersions},
+      {"disk-speed", CheckSyncLatency, true},
+      {"disk-space", CheckDiskSpace, true},
+      {"network", [](const ClusterFacts& f, Findings& out) { CheckPairs(f, JudgeRoundTrip, out); },
+       true},
+      {"clocks", [](const ClusterFacts& f, Findings& out) { CheckPairs(f, JudgeClocks, out); },
+       true},
+      {"settings", CheckSettings, true},
+      {"compaction", CheckCompaction, true},
+      {"quota", CheckQuota, true},
+      {"backups", CheckBackups, true},
+      {"member-certs", CheckMemberCertificates},
+      {"client-certs", CheckClientCertificates}};
+  Findings findings;
+  for (const Check& check : kChecks) {
+    findings.Begin(check.name);
+    if (check.needs_diagnostics && facts.diagnostics.members().empty()) {
+      findings.Add(Verdict::kUnknown, "no member reported its measurements", "Run doctor again.");
+    } else {
+      check.run(facts, findings);
+    }
+  }
+  return findings.report();
+}
+
+std::string RenderFindings(const DoctorReport& report) {
+  constexpr size_t kIndent = 23;
+  std::string text;
+  for (int i = 0; i < report.findings_size(); ++i) {
+    const Finding& finding = report.findings(i);
+    // Capital letters make the problems stand out.
+    text += fmt::format("{:<9}{:<14}",
+                        finding.verdict() == "ok" ? "ok" : absl::AsciiStrToUpper(finding.verdict()),
+                        finding.check());
+    AppendWrapped(finding.summary(), kIndent, text);
+    // Consecutive findings with the same advice share it.
+    if (!finding.advice().empty() &&
+        (i + 1 == report.findings_size() || report.findings(i + 1).advice() != finding.advice())) {
+      text += std::string(kIndent, ' ') + "-> ";
+      AppendWrapped(finding.advice(), kIndent + 3, text);
+    }
+  }
+  return text;
+}
+
+std::string RenderDoctorReport(const DoctorReport& report) {
+  std::map<std::string, int64_t> counts;
+  for (const Finding& finding : report.findings()) {
+    ++counts[finding.verdict()];
+  }
+  return RenderFindings(report) +
+         fmt::format("\n{}, {}, {} unknown, {} ok\n", Counted(counts["failure"], "failure"),
+                     Counted(counts["warning"], "warning"), counts["unknown"], counts["ok"]);
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,249 @@
+// Implements `doctor` and `support-bundle`, which etcdctl does not have.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+
+#include "absl/strings/ascii.h"
+#include "absl/time/time.h"
+
+#include "base/common/coding.h"
+#include "base/common/go_text.h"
+#include "base/common/secrets.h"
+#include "base/env/file_system.h"
+#include "base/release/release.h"
+#include "client/admin_client.h"
+#include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/health/doctor_checks.h"
+#include "cmd/ctl/health/endpoint_identity.h"
+#include "cmd/ctl/health/tar_archive.h"
+#include "cmd/session/json.h"
+#include "net/http/http_text.h"
+
+namespace mainstay::cli {
+namespace {
+
+// The exit codes of `doctor`. They differ from all codes with which a command reports its own errors.
+constexpr int kExitDoctorWarning = 8;
+constexpr int kExitDoctorFailure = 9;
+
+// The number of rows to request from each method that returns a list.
+constexpr int kDiagnosedRowsMax = 1000;
+
+constexpr char kBundleNotice[] =
+    "The bundle contains no values, passwords, tokens or private keys.\n"
+    "It does contain key names, user names, addresses and file paths. Review it before you share "
+    "it.\n";
+
+// Calls the Admin methods that the checks need. Fails if the endpoint cannot describe the cluster.
+StatusOr<ClusterFacts> CollectFacts(const ConnectedSession& to, bool metrics_and_log) {
+  client::AdminClient admin(*to.client);
+  ClusterFacts facts;
+  facts.split = CheckOneCluster(to.session);
+  MS_ASSIGN_OR_RETURN(
+      facts.status, admin.Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed()));
+  DiagnosticsRequest diagnostics;
+  diagnostics.set_metrics_and_log(metrics_and_log);
+  MS_ASSIGN_OR_RETURN(facts.diagnostics,
+                      admin.Call<DiagnosticsResponse>(diagnostics, to.session.Timed()));
+  ClientsRequest clients;
+  clients.set_order(ClientsRequest::CERTIFICATE_EXPIRY);
+  clients.set_limit(kDiagnosedRowsMax);
+  facts.clients = admin.Call<ClientsResponse>(clients, to.session.Timed());
+  UsageRequest usage;
+  usage.set_samples(true);
+  facts.usage = admin.Call<UsageResponse>(usage, to.session.Timed());
+  return facts;
+}
+
+int RunDoctor(Invocation& in) {
+  if (!in.args.empty()) {
+    return Fail(kExitBadArguments, "doctor accepts no arguments");
+  }
+  ConnectedSession to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  const StatusOr<ClusterFacts> facts = CollectFacts(to, /*metrics_and_log=*/false);
+  if (!facts.ok()) {
+    return FailAdminCall(facts.status());
+  }
+  const DoctorReport report = Examine(*facts);
+  MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, report, RenderDoctorReport(report)));
+  return report.verdict() == "failure"   ? kExitDoctorFailure
+         : report.verdict() == "warning" ? kExitDoctorWarning
+                                         : kExitOk;
+}
+
+// The files of a support bundle, and the account of what it lacks.
+struct SupportBundle {
+  std::map<std::string, std::string> files;
+  SupportBundleReport report;
+
+  void AddJson(const std::string& path, const google::protobuf::Message& message) {
+    files[path] = ToJson(message) + "\n";
+  }
+  template <class Response>
+  void AddResponse(const std::string& path, const StatusOr<Response>& response) {
+    if (response.ok()) {
+      AddJson(path, *response);
+    } else {
+      report.add_omissions(
+          fmt::format("{}, because of the error {}", path, GoQuote(Message(response.status()))));
+    }
+  }
+};
+
+// Adds the output of the inspection commands that show no values.
+void AddInspections(const ConnectedSession& to, SupportBundle& bundle) {
+  client::AdminClient admin(*to.client);
+  const auto with_limit = [](auto request) {
+    request.set_limit(kDiagnosedRowsMax);
+    return request;
+  };
+  const client::CallOptions timed = to.session.Timed();
+  bundle.AddResponse("clients.json",
+                     admin.Call<ClientsResponse>(with_limit(ClientsRequest()), timed));
+  bundle.AddResponse("watchers.json",
+                     admin.Call<WatchersResponse>(with_limit(WatchersRequest()), timed));
+  bundle.AddResponse("leases.json",
+                     admin.Call<LeaseHoldersResponse>(with_limit(LeaseHoldersRequest()), timed));
+  bundle.AddResponse("slow.json",
+                     admin.Call<SlowRequestsResponse>(with_limit(SlowRequestsRequest()), timed));
+}
+
+// Adds the directory of one member. It is named after the member, unless that name is unsafe in a path
+// or is taken.
+void AddMemberFiles(MemberDiagnostics member, SupportBundle& bundle) {
+  constexpr size_t kDirectoryBytesMax = 40;
+  const std::string& name = member.name();
+  const bool usable =
+      name.size() <= kDirectoryBytesMax && !name.starts_with('.') &&
+      std::ranges::all_of(name,
+                          [](unsigned char c) {
+                            return absl::ascii_isalnum(c) || c == '-' || c == '_' || c == '.';
+                          }) &&
+      !bundle.files.contains("members/" + name + "/server.log");
+  const std::string directory = "members/" + (usable ? name : HexId(member.id())) + "/";
+  bundle.report.add_members(name);
+  bundle.files[directory + "server.log"] = member.log();
+  bundle.files[directory + "metrics.txt"] = member.metrics();
+  for (const Setting& setting : member.settings()) {
+    bundle.files[directory + "settings.txt"] +=
+        fmt::format("--{}={}\n", setting.name(), setting.value());
+  }
+  member.clear_log();
+  member.clear_metrics();
+  member.clear_settings();
+  bundle.AddJson(directory + "member.json", member);
+}
+
+std::string OmissionsText(const SupportBundleReport& report) {
+  std::string text;
+  for (const std::string& omission : report.omissions()) {
+    text += "Not included: " + omission + ".\n";
+  }
+  return text;
+}
+
+SupportBundle CollectBundle(const ConnectedSession& to, const ClusterFacts& facts) {
+  SupportBundle bundle;
+  const DoctorReport findings = Examine(facts);
+  bundle.files["doctor.txt"] = RenderDoctorReport(findings);
+  bundle.AddJson("doctor.json", findings);
+  bundle.AddJson("status.json", facts.status);
+  bundle.AddResponse("du.json", facts.usage);
+  AddInspections(to, bundle);
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    AddMemberFiles(member, bundle);
+  }
+  for (const MissingMember& member : facts.diagnostics.missing()) {
+    bundle.report.add_omissions(member.name() + " " + member.reason());
+  }
+  bundle.files["README.txt"] = fmt::format(
+      "This is a support bundle of a Mainstay cluster, collected by mainstayctl {} ({}).\n"
+      "docs/operations/support-bundle.md describes its files. Start with doctor.txt.\n\n{}{}",
+      release::kVersion, release::kCommit, kBundleNotice, OmissionsText(bundle.report));
+  return bundle;
+}
+
+// Writes `bytes` to a new file with the mode 0600. Leaves no partial file behind.
+Status WriteNewFile(const std::string& path, std::string_view bytes) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      PosixFileSystem().Open(path, OpenMode::kCreate));
+  Status status = file->WriteAt(0, bytes);
+  status.Update(status.ok() ? file->DataSync() : status);
+  if (!status.ok()) {
+    status.Update(PosixFileSystem().Remove(path));
+  }
+  return status;
+}
+
+int RunSupportBundle(Invocation& in) {
+  if (in.args.size() > 1) {
+    return Fail(kExitBadArguments,
+                "support-bundle accepts at most one argument, the file to write");
+  }
+  ConnectedSession to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  const StatusOr<ClusterFacts> facts = CollectFacts(to, /*metrics_and_log=*/true);
+  if (!facts.ok()) {
+    return FailAdminCall(facts.status());
+  }
+  SupportBundle bundle = CollectBundle(to, *facts);
+  const int64_t time = facts->status.time();
+  const std::string name =
+      absl::FormatTime("mainstay-%Y%m%d-%H%M%S", absl::FromUnixSeconds(time), absl::UTCTimeZone());
+  std::map<std::string, std::string> files;
+  for (const auto& [path, content] : bundle.files) {
+    // The members have cleaned their logs and settings, but an error text can quote a URL too.
+    files[name + "/" + path] = HideUrlCredentials(content);
+  }
+  const std::string archive = net::GzipCompress(TarArchive(files, time));
+  const std::string path = in.args.empty() ? name + ".tar.gz" : in.args[0];
+  if (const Status written = WriteNewFile(path, archive); !written.ok()) {
+    return Fail(kExitError,
+                fmt::format("cannot write the bundle: {}; name a new file in a writable directory",
+                            Message(written)));
+  }
+  bundle.report.set_path(path);
+  bundle.report.set_size_bytes(std::ssize(archive));
+  return PrintAdminResponse(
+      to.session, bundle.report,
+      fmt::format("Wrote {} ({}) with the data of {} of {} members.\n{}{}", path,
+                  SizeText(std::ssize(archive)), bundle.report.members_size(),
+                  facts->status.members_size(), OmissionsText(bundle.report), kBundleNotice));
+}
+
+}  // namespace
+
+Command DoctorCommand() {
+  return {
+      .name = "doctor",
+      .summary = "Checks disk speed, network, clocks, settings, quota forecast and certificates",
+      .description =
+          "Checks the whole cluster, and says what to do about each problem. It shows whether\n"
+          "the disks are fast enough, when the quota will be full, and whether the members'\n"
+          "settings differ. It also checks the quorum, alarms, versions, free disk space, round\n"
+          "trips, clocks, compaction, backups, and the certificates of members and clients.\n"
+          "One endpoint is enough, no quorum is needed, and nothing is changed.\n\n"
+          "The exit code is 9 if a check fails, 8 if there are only warnings, and otherwise 0.",
+      .group = kInspectionGroup,
+      .run = RunDoctor};
+}
+
+Command SupportBundleCommand() {
+  return {
+      .name = "support-bundle",
+      .arguments = "[<file>]",
+      .summary = "Collects logs, settings and metrics into one file to attach to a bug report",
+      .description =
+          "Writes one .tar.gz file with every member's version, settings, metrics, recent\n"
+          "server log and host, the findings of `doctor`, and the output of the other inspection\n"
+          "commands. The file contains no values, passwords, tokens or private keys, but it\n"
+          "does contain key names. The default name is mainstay-DATE-TIME.tar.gz. One endpoint\n"
+          "is enough, and no quorum is needed.",
+      .group = kInspectionGroup,
+      .run = RunSupportBundle};
+}
+
+}  // namespace mainstay::cli

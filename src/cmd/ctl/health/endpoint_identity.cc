@@ -1,0 +1,154 @@
+#include "cmd/ctl/health/endpoint_identity.h"
+
+#include <fmt/format.h>
+
+#include <cmath>
+#include <cstdlib>
+#include <map>
+#include <thread>
+
+#include "base/common/http_status.h"
+#include "base/common/text.h"
+#include "client/probe.h"
+#include "member/transport/network.h"
+
+namespace mainstay::cli {
+namespace {
+
+// Applies if --dial-timeout is 0.
+constexpr std::chrono::seconds kIdentityTimeout{2};
+
+uint64_t FirstIdOrZero(const std::set<uint64_t>& ids) {
+  return ids.empty() ? 0 : *ids.begin();
+}
+
+EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
+  const std::chrono::nanoseconds timeout =
+      session.dial_timeout().count() > 0 ? session.dial_timeout() : kIdentityTimeout;
+  client::Options options = session.options();
+  options.endpoints = {endpoint};
+  options.on_unreachable = nullptr;
+  options.on_no_response = nullptr;
+  EndpointFacts facts;
+  facts.identity.place = endpoint;
+  facts.status = client::ProbeEndpoint(options, endpoint, timeout);
+  if (!facts.status.ok() && !Message(facts.status.status()).starts_with("etcdserver: ")) {
+    return facts;
+  }
+  facts.has_leader = Message(facts.status.status()) != "etcdserver: no leader";
+  if (!facts.has_leader) {
+    options.user.clear();  // A login needs a quorum.
+  }
+  if (const auto client = client::Client::Create(options, timeout); client.ok()) {
+    facts.status = (*client)->Status({timeout});
+    facts.members =
+        (*client)->MemberList(/*linearizable=*/false, {timeout}).value_or(pb::MemberListResponse());
+  }
+  const client::TlsOptions& tls = options.tls;
+  const auto page = transport::CallUrl(client::RouteTo(options, endpoint).url, {.path = "/metrics"},
+                                       {.cert_file = tls.cert_file,
+                                        .key_file = tls.key_file,
+                                        .ca_file = tls.ca_file,
+                                        .server_name = tls.server_name,
+                                        .skip_verify = tls.skip_verify},
+                                       timeout);
+  if (page.ok() && page->response.status == kHttpOk) {
+    facts.metrics.lines = Split(page->response.body, '\n');
+  }
+  // The probe can also fail before the member looks for a leader.
+  facts.has_leader = facts.metrics.Value("etcd_server_has_leader").value_or(facts.has_leader) != 0;
+  facts.identity.history = FirstIdOrZero(facts.metrics.Ids("mainstay_history_info", "history_id"));
+  facts.identity.member = FirstIdOrZero(facts.metrics.Ids("etcd_server_id", "server_id"));
+  if (facts.status.ok()) {
+    facts.identity.member = facts.status->header().member_id();
+    facts.identity.cluster = facts.status->header().cluster_id();
+  }
+  return facts;
+}
+
+}  // namespace
+
+std::optional<uint64_t> MetricsPage::Value(std::string_view name) const {
+  const std::string start = fmt::format("{} ", name);
+  for (const std::string& line : lines) {
+    if (line.starts_with(start)) {
+      const double value = std::ceil(std::strtod(&line[start.size()], nullptr));
+      return value >= 0 && value < 0x1p63 ? std::optional(static_cast<uint64_t>(value))
+                                          : std::nullopt;
+    }
+  }
+  return std::nullopt;
+}
+
+std::set<uint64_t> MetricsPage::Ids(std::string_view name, std::string_view label) const {
+  const std::string start = fmt::format("{}{{", name);
+  const std::string before = fmt::format("{}=\"", label);
+  std::set<uint64_t> ids;
+  for (const std::string& line : lines) {
+    if (const size_t at = line.find(before);
+        line.starts_with(start) && at != std::string::npos && !line.ends_with(" 0")) {
+      ids.insert(std::strtoull(&line[at + before.size()], nullptr, 16));
+    }
+  }
+  ids.erase(0);
+  return ids;
+}
+
+std::vector<EndpointFacts> AskEndpoints(const Session& session,
+                                        const std::set<std::string>& endpoints) {
+  std::vector<EndpointFacts> all(endpoints.size());
+  {
+    std::vector<std::jthread> threads;
+    for (const std::string& endpoint : endpoints) {
+      threads.emplace_back([&, i = threads.size()] { all[i] = AskEndpoint(session, endpoint); });
+    }
+  }
+  return all;
+}
+
+Status CheckSameHistory(const std::vector<MemberIdentity>& members) {
+  std::set<uint64_t> clusters, histories;
+  std::map<std::string, std::vector<std::string>> places;
+  for (const MemberIdentity& member : members) {
+    std::vector<std::string> ids;
+    if (member.history != 0) {
+      histories.insert(member.history);
+      ids.push_back(fmt::format("history {:016x}", member.history));
+    }
+    if (member.cluster != 0) {
+      clusters.insert(member.cluster);
+      ids.push_back(fmt::format("cluster {:x}", member.cluster));
+    }
+    if (!ids.empty()) {
+      places[Join(ids, " of ")].push_back(member.place);
+    }
+  }
+  if (clusters.size() < 2 && histories.size() < 2) {
+    return absl::OkStatus();
+  }
+  std::vector<std::string> sides;
+  for (const auto& [ids, where] : places) {
+    sides.push_back(ids + " at " + Join(where, ", "));
+  }
+  return FailedPrecondition(fmt::format("the members belong to different {}: {}",
+                                        clusters.size() > 1 ? "clusters" : "histories",
+                                        Join(sides, "; ")));
+}
+
+Status CheckOneCluster(const Session& session, std::set<std::string> more) {
+  more.insert(session.endpoints().begin(), session.endpoints().end());
+  std::vector<MemberIdentity> members;
+  if (more.size() > 1) {
+    for (const EndpointFacts& facts : AskEndpoints(session, more)) {
+      members.push_back(facts.identity);
+    }
+  }
+  return CheckSameHistory(members);
+}
+
+int FailIfSplit(const Status& split) {
+  return split.ok() ? kExitOk
+                    : Fail(kExitError, fmt::format("{}. {}", Message(split), kSplitAdvice));
+}
+
+}  // namespace mainstay::cli

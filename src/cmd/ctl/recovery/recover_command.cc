@@ -1,0 +1,331 @@
+// Implements `recover-quorum`, which etcdctl does not have. It only reads and prints, because the
+// steps stop and start processes on several hosts. See docs/operations/quorum-loss.md.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/common/text.h"
+#include "client/probe.h"
+#include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/recovery/survivors.h"
+#include "cmd/utl/snapshot_source.h"
+
+namespace mainstay::cli {
+namespace {
+
+// The end of the survivors' history on the backup target.
+struct ArchiveEnd {
+  std::string url;
+  uint64_t history = 0, index = 0;
+  int64_t revision = 0, highest_revision = 0;
+  WallTime last_written{0};
+  std::string doubt{};  // See backup::Rebuilt.
+};
+
+// Reads the end of the archive. If it is ahead of the survivors, also proves that it can be
+// restored.
+StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
+                                    const Survivors& survivors,
+                                    const std::string& scratch) {
+  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
+  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, url));
+  MS_ASSIGN_OR_RETURN(backup::HistoryFilter filter, ReadHistoryFilter(flags));
+  MemberIdentity own{.place = "the survivors"};
+  for (const Survivor& survivor : survivors.found) {
+    own.cluster = std::max(own.cluster, survivor.identity.cluster);
+    own.history = std::max(own.history, survivor.identity.history);
+  }
+  if (!filter.history && own.history != 0) {
+    filter.history = own.history;
+  } else if (!filter.cluster && own.cluster != 0) {
+    filter.cluster = ClusterId(own.cluster);
+  }
+  const backup::Moment latest{.confirmed = true};
+  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
+                      backup::ChooseHistory(backups.catalog, filter, latest));
+  const backup::StoredHistory& stored = *choice.history;
+  MS_RETURN_IF_ERROR(stored.error);
+  MS_RETURN_IF_ERROR(CheckSameHistory(
+      {own, {"the backup target", 0, stored.dir.cluster.value(), stored.history_id()}}));
+  if (const auto* const successor = backup::NewestSuccessor(backups.catalog, stored);
+      successor != nullptr && !flags.Changed("history")) {
+    return FailedPrecondition(
+        fmt::format("the cluster was already recovered, as history {}. To give that history up, "
+                    "add --history {}",
+                    backup::HistoryName(successor->id), backup::HistoryName(stored.id)));
+  }
+  ArchiveEnd end{url,
+                 stored.id,
+                 stored.end.index,
+                 stored.highest_revision,
+                 stored.highest_revision,
+                 stored.last_seen};
+  if (end.index > survivors.CommitIndex()) {
+    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt,
+                        RebuildChosen(backups, choice, latest, scratch + "/archive.db"));
+    end.index = rebuilt.index;
+    end.revision = rebuilt.revision;
+    end.doubt = rebuilt.doubt;
+  }
+  return end;
+}
+
+// Chooses the data from which the cluster continues, and describes the choice and the steps.
+class RecoveryPlan {
+ public:
+  RecoveryPlan(const FlagSet& flags, const Survivors& survivors, std::optional<ArchiveEnd> archive)
+      : flags_(flags),
+        survivors_(survivors),
+        first_(survivors.Newest()),
+        name_(survivors.Name(first_.identity.member)),
+        archive_(std::move(archive)),
+        from_archive_(archive_ && archive_->index > survivors.CommitIndex()) {}
+
+  StatusOr<std::string> Text(const Session& session) {
+    if (first_.store_faulty && !from_archive_) {
+      return FailedPrecondition(
+          name_ +
+          " is the newest survivor, but its store is faulty. See docs/operations/damaged-store.md, "
+          "or stop it to plan without its writes");
+    }
+    text_ =
+        RenderRows(session,
+                   {"source", "found at", "committed", "last entry", "term", "revision", "behind"},
+                   Rows()) +
+        "\n";
+    Say("Newest:  ", from_archive_ ? "the backup archive" : name_);
+    SayLoss();
+    SayWarnings();
+    text_ += "\nNothing has been changed. To recover:\n\n";
+    SaySteps(session);
+    return text_;
+  }
+
+ private:
+  uint64_t kept_index() const { return from_archive_ ? archive_->index : first_.last_index(); }
+
+  void Say(std::string_view label, const std::string& sentences) {
+    text_ += label;
+    AppendWrapped(sentences, label.size(), text_);
+  }
+
+  TableRows Rows() const {
+    const auto behind = [this](uint64_t index) {
+      return std::to_string(kept_index() - std::min(index, kept_index()));
+    };
+    TableRows rows;
+    for (const Survivor& one : survivors_.found) {
+      // Entries that end in another term may have been replaced, so they do not count.
+      const bool same_log =
+          one.last_entry && first_.last_entry && one.last_entry->first == first_.last_entry->first;
+      rows.push_back({survivors_.Name(one.identity.member), one.identity.place,
+                      std::to_string(one.commit_index),
+                      one.last_entry ? std::to_string(one.last_index()) : "unknown",
+                      one.last_entry ? std::to_string(one.last_entry->first) : "-",
+                      std::to_string(one.revision),
+                      behind(same_log ? one.last_index() : one.commit_index)});
+    }
+    std::ranges::sort(rows);
+    if (archive_) {
+      const std::string index = std::to_string(archive_->index);
+      rows.push_back({"archive", "written " + TimeText(archive_->last_written), index, index, "-",
+                      std::to_string(archive_->revision), behind(archive_->index)});
+    }
+    return rows;
+  }
+
+  void SayLoss() {
+    std::vector<std::string> missing;
+    for (const auto& [id, member] : first_.members) {
+      if (!survivors_.Has(id.value())) {
+        missing.push_back(survivors_.Name(id.value()));
+      }
+    }
+    std::ranges::sort(missing);
+    Say("Lost:    ", fmt::format("any write after entry {} that only the missing members have ({})",
+                                 kept_index(), Join(missing, ", ")));
+    const int64_t revision = from_archive_ ? archive_->revision : first_.revision;
+    if (archive_ && archive_->highest_revision > revision) {
+      Say("Warning: ", fmt::format("The cluster had reached revision {}, but this plan is only "
+                                   "sure to keep revision {}.",
+                                   archive_->highest_revision, revision));
+    }
+    for (const std::string& endpoint : survivors_.silent) {
+      Say("Silent:  ", endpoint);
+    }
+  }
+
+  void SayWarnings() {
+    if (!archive_) {
+      Say("Warning: ", "No backups were compared. If the cluster has any, give --from.");
+    } else if (!archive_->doubt.empty()) {
+      Say("Warning: ", "The archive may lack later writes, because " + archive_->doubt + ".");
+    }
+    for (const Survivor& one : survivors_.found) {
+      const std::string name = survivors_.Name(one.identity.member);
+      if (!one.last_entry) {
+        Say("Warning: ", name +
+                             " does not report the end of its Raft log, which may hold more "
+                             "writes. To compare those too, stop it and give its data directory.");
+      } else if (one.last_index() > kept_index() && (from_archive_ || !first_.last_entry)) {
+        Say("Warning: ",
+            fmt::format(
+                "The entries {} to {} of {} are dropped. They are not known to be committed.",
+                kept_index() + 1, one.last_index(), name));
+      }
+    }
+  }
+
+  // Returns the command that writes the first member's new data into $DATA_DIR/recovered.
+  std::string RestoreLine() const {
+    std::string name = R"("${NAME:?}")", urls = R"("${PEER_URL:?}")", cluster = name + "=" + urls;
+    if (const membership::Member* const member = survivors_.Describe(first_.identity.member)) {
+      name = ShellWord(name_);
+      urls = ShellWord(Join(member->peer_urls, ","));
+      cluster = ShellWord(name_ + "=" + Join(member->peer_urls, "," + name_ + "="));
+    }
+    std::string line =
+        R"(mainstayutl snapshot restore "${DATA_DIR:?}" --bump-revision 1000000000 --mark-compacted)";
+    if (from_archive_) {
+      line = fmt::format("mainstayutl restore --at latest --history {} --from {}",
+                         backup::HistoryName(archive_->history), ShellWord(archive_->url));
+      for (const char* flag : {"env-file", "backup-key-file", "backup-credentials-file"}) {
+        if (const std::string value = FlagOrServerVariable(flags_, flag); !value.empty()) {
+          line += fmt::format(" \\\n        --{} {}", flag, ShellWord(value));
+        }
+      }
+    }
+    return line + fmt::format(R"( \
+        --data-dir "${{DATA_DIR:?}}/recovered" --name {} --initial-cluster {} \
+        --initial-advertise-peer-urls {})",
+                              name, cluster, urls);
+  }
+
+  void SaySteps(const Session& session) {
+    const membership::Member* const member = survivors_.Describe(first_.identity.member);
+    const std::string old = fmt::format(R"("$DATA_DIR/member.before-{}")", kept_index());
+    const std::string prepare = fmt::format(
+        "On the host of {}, as the user that runs it, set DATA_DIR to its data directory", name_);
+    Say("1. ", "Stop all survivors. Make sure that the missing members are down and stay down.");
+    // --force-new-cluster drops the entries after the commit index, although they may have been
+    // acknowledged.
+    if (!from_archive_ && first_.last_entry && first_.last_index() == first_.commit_index) {
+      Say("2. ", prepare + " and keep a copy:");
+      // The file force.used would make the server take the flag for a leftover.
+      text_ += fmt::format(R"(
+      cp -aT "${{DATA_DIR:?}}/member" {} &&
+      rm -f "$DATA_DIR/member/force.used"
+
+)",
+                           old);
+      Say("3. ", fmt::format("Start {} with --force-new-cluster. Remove that flag from its "
+                             "settings once it serves.",
+                             name_));
+    } else {
+      Say("2. ", prepare +
+                     (member != nullptr ? "" : ", NAME to its name and PEER_URL to its peer URL") +
+                     ". If it has a --wal-dir, first move those files to $DATA_DIR/member/wal and "
+                     "remove that setting. Then run:");
+      text_ += fmt::format(R"(
+      {} &&
+      mv -T "$DATA_DIR/member" {} &&
+      mv -T "$DATA_DIR/recovered/member" "$DATA_DIR/member"
+
+)",
+                           RestoreLine(), old);
+      Say("3. ", fmt::format("Start {} with its usual settings.{}", name_,
+                             first_.runs_etcd ? " The new data needs Mainstay. To run etcd on it, "
+                                                "see docs/migration/rollback.md."
+                                              : ""));
+    }
+    const std::string url = member != nullptr && !member->client_urls.empty()
+                                ? Join(member->client_urls, ",")
+                                : client::RouteTo(session.options(), first_.identity.place).url;
+    Say("4. ",
+        fmt::format(
+            "Move the data directory of each other member aside, and start it with --join={}",
+            url));
+    Say("5. ", "Restart the clients that cache or watch, such as Kubernetes API servers.");
+  }
+
+  const FlagSet& flags_;
+  const Survivors& survivors_;
+  const Survivor& first_;  // The first member of the recovered cluster.
+  const std::string name_;
+  const std::optional<ArchiveEnd> archive_;
+  const bool from_archive_;
+  std::string text_;
+};
+
+Status PlanRecovery(const Invocation& in, const Session& session, const std::string& scratch) {
+  if (session.printer().format() != Format::kSimple &&
+      session.printer().format() != Format::kTable) {
+    return InvalidArgument("recover-quorum supports only the output formats simple and table");
+  }
+  const std::vector<std::string>& wal_dirs = in.flags.Strings("source-wal-dir");
+  if (!wal_dirs.empty() && wal_dirs.size() != in.args.size()) {
+    return InvalidArgument("--source-wal-dir needs one WAL directory for each data directory");
+  }
+  Survivors survivors;
+  for (size_t i = 0; i < in.args.size(); ++i) {
+    if (const Status read = survivors.AddDirectory(in.args[i], wal_dirs.empty() ? "" : wal_dirs[i],
+                                                   scratch + "/copy");
+        !read.ok()) {
+      return FailedPrecondition(fmt::format("cannot compare {}: {}", in.args[i], Message(read)));
+    }
+  }
+  survivors.AddRunning(session);
+  MS_RETURN_IF_ERROR(survivors.CheckQuorumIsLost());
+  std::optional<ArchiveEnd> archive;
+  const bool has_backups = !absl::IsNotFound(FindBackupUrl(in.flags).status()) ||
+                           std::ranges::any_of(survivors.found, &Survivor::makes_backups);
+  if (has_backups && !in.flags.Bool("without-backups")) {
+    const StatusOr<ArchiveEnd> end = ReadArchiveEnd(in.flags, survivors, scratch);
+    if (!end.ok()) {
+      return FailedPrecondition(
+          fmt::format("cannot compare the backups: {}\nThey may be newer than the survivors. To "
+                      "ignore them, add --without-backups.",
+                      Message(end.status())));
+    }
+    archive = *end;
+  }
+  MS_ASSIGN_OR_RETURN(const std::string text,
+                      RecoveryPlan(in.flags, survivors, archive).Text(session));
+  Out(text);
+  return absl::OkStatus();
+}
+
+int RunRecoverQuorum(Invocation& in) {
+  // ScratchDir::Make() forks, so it must run before gRPC starts its threads.
+  const auto scratch = ScratchDir::Make(in.flags.String("scratch-dir"));
+  MS_RETURN_IF_FAILED(ExitWith(scratch.status()));
+  Session session;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  return ExitWith(PlanRecovery(in, session, (*scratch)->path()));
+}
+
+}  // namespace
+
+Command RecoverQuorumCommand() {
+  return WithEnvFile(
+      {.name = "recover-quorum",
+       .arguments = "[DATA_DIR...]",
+       .summary = "Finds the newest data after a loss of quorum, and prints the recovery steps",
+       .description =
+           "Compares the surviving members and the backups of a cluster that has lost its\n"
+           "quorum. It says which is newest and what would be lost, and prints the steps that\n"
+           "recover the cluster. It changes nothing, and needs no login.\n\n"
+           "Give running members in --endpoints, and stopped members by their data\n"
+           "directories. The command fails if the cluster has a quorum or can regain one, or\n"
+           "if the survivors belong to different histories.",
+       .group = "Cluster maintenance commands",
+       .flags = WithBackupFlags({kBackupUrlFlag,
+                                 {"without-backups", 0, FlagType::kBool, "false",
+                                  "do not compare the backups, although they may be newer"},
+                                 {"source-wal-dir", 0, FlagType::kStrings, "",
+                                  "the --wal-dir of each DATA_DIR, in the same order"}}),
+       .run = RunRecoverQuorum});
+}
+
+}  // namespace mainstay::cli

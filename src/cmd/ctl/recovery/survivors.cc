@@ -1,0 +1,193 @@
+#include "cmd/ctl/recovery/survivors.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <tuple>
+
+#include "base/common/coding.h"
+#include "base/common/text.h"
+#include "cmd/utl/stopped_member.h"
+
+namespace mainstay::cli {
+namespace {
+
+Survivor RunningSurvivor(const EndpointFacts& facts) {
+  const MetricsPage& page = facts.metrics;
+  const auto value = [&page](std::string_view name) { return page.Value(name).value_or(0); };
+  const pb::StatusResponse status = facts.status.value_or(pb::StatusResponse());
+  Survivor out{
+      .identity = facts.identity,
+      .running = true,
+      .runs_etcd = !page.Value("mainstay_store_faulty"),
+      .makes_backups = value("mainstay_backup_interval_seconds") > 0,
+      .store_faulty = value("mainstay_store_faulty") > 0,
+      .votes = !status.islearner() && value("etcd_server_is_learner") == 0 &&
+               value("mainstay_log_incomplete") == 0,
+      .commit_index = std::max({status.raftindex(), value("etcd_server_proposals_committed_total"),
+                                value("etcd_server_proposals_applied_total")}),
+      .revision = std::max(status.header().revision(),
+                           static_cast<int64_t>(value("etcd_debugging_mvcc_current_revision"))),
+      .connected = page.Ids("etcd_network_active_peers", "Remote")};
+  if (const std::optional<uint64_t> last = page.Value("mainstay_raft_last_entry_index")) {
+    out.last_entry.emplace(value("mainstay_raft_last_entry_term"), *last);
+  }
+  for (const pb::Member& member : facts.members.members()) {
+    out.members[MemberId(member.id())] = {MemberId(member.id()),
+                                          {member.peerurls().begin(), member.peerurls().end()},
+                                          member.islearner(),
+                                          member.name(),
+                                          {member.clienturls().begin(), member.clienturls().end()}};
+  }
+  if (out.members.empty()) {
+    for (const uint64_t id : page.Ids("etcd_network_known_peers", "Remote")) {
+      out.members[MemberId(id)].id = MemberId(id);
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+Status Survivors::AddDirectory(const std::string& data_dir,
+                               const std::string& wal_dir,
+                               const std::string& work_dir) {
+  const std::optional<MemberDirectory> directory = FindMemberDirectory(data_dir);
+  if (!directory) {
+    return NotFound("it is not a data directory, or you may not read it");
+  }
+  if (IsRunning(*directory)) {
+    return Unavailable("its member is running; stop it, or give its URL in --endpoints instead");
+  }
+  MS_ASSIGN_OR_RETURN(const StoppedMemberState state,
+                      InspectStoppedMember(*directory, wal_dir, work_dir));
+  found.push_back({.identity = {data_dir, state.member, state.cluster, state.history},
+                   .runs_etcd = directory->of_etcd,
+                   .commit_index = state.commit_index,
+                   .last_entry = std::pair(state.last_term, state.last_index),
+                   .revision = state.revision,
+                   .members = state.members.members});
+  return absl::OkStatus();
+}
+
+void Survivors::AddRunning(const Session& session) {
+  // The second round asks the members that the first has revealed, and the third those that joined
+  // later.
+  constexpr int kRounds = 3;
+  std::set<std::string> next(session.endpoints().begin(), session.endpoints().end());
+  std::set<std::string> asked;
+  for (int round = 0; round < kRounds; ++round) {
+    for (const EndpointFacts& facts : AskEndpoints(session, next)) {
+      const MemberIdentity& who = facts.identity;
+      const auto is_same = [&who](const Survivor& known) {
+        return known.running && known.identity.member == who.member &&
+               known.identity.history == who.history;
+      };
+      if (facts.has_leader) {
+        led.push_back(who.place);
+      }
+      if (who.member == 0) {
+        const std::string_view reason = Message(facts.status.status());
+        silent.push_back(
+            fmt::format("{} ({})", who.place,
+                        reason.ends_with("Connection refused") ? "nothing listens there" : reason));
+      } else if (std::ranges::none_of(found, is_same)) {
+        found.push_back(RunningSurvivor(facts));
+      }
+    }
+    asked.merge(next);
+    for (const Survivor& survivor : found) {
+      for (const auto& [id, member] : survivor.members) {
+        next.insert(member.client_urls.begin(), member.client_urls.end());
+      }
+    }
+    std::erase_if(next, [&asked](const std::string& url) { return asked.contains(url); });
+  }
+}
+
+Status Survivors::CheckQuorumIsLost() const {
+  std::vector<MemberIdentity> identities;
+  for (const Survivor& survivor : found) {
+    identities.push_back(survivor.identity);
+  }
+  if (const Status split = CheckSameHistory(identities); !split.ok()) {
+    return FailedPrecondition(fmt::format("{}. {}", Message(split), kSplitAdvice));
+  }
+  if (!led.empty()) {
+    return FailedPrecondition(
+        fmt::format("the cluster has a quorum, because {} has a leader. To replace a dead member, "
+                    "see docs/operations/replace-member.md",
+                    led.front()));
+  }
+  if (found.empty()) {
+    return FailedPrecondition(fmt::format(
+        "no survivor was found at {}. Give the running members in --endpoints, and the data "
+        "directories of stopped members as arguments. If none is left, see docs/backups/restore.md",
+        Join(silent, ", ")));
+  }
+  for (const Survivor& survivor : found) {
+    for (const uint64_t id : survivor.connected) {
+      if (!Has(id)) {
+        return FailedPrecondition(
+            fmt::format("{} is connected to member {}, which could not be compared. Add that "
+                        "member to --endpoints, or stop it and give its data directory",
+                        survivor.identity.place, Name(id)));
+      }
+    }
+  }
+  int voters = 0, surviving = 0;
+  for (const auto& entry : Newest().members) {
+    const auto can_vote = [&entry](const Survivor& one) {
+      return one.votes && one.identity.member == entry.first.value();
+    };
+    if (!entry.second.is_learner) {
+      ++voters;
+      surviving += std::ranges::any_of(found, can_vote) ? 1 : 0;
+    }
+  }
+  if (surviving > voters / 2) {
+    return FailedPrecondition(
+        fmt::format("{} of {} voters have survived, which is a quorum. Start them and let them "
+                    "reach each other, and no write is lost",
+                    surviving, voters));
+  }
+  return absl::OkStatus();
+}
+
+const Survivor& Survivors::Newest() const {
+  // By Raft's election rule, this log has every committed entry of the logs whose end is known. A
+  // longer log with a lower term ends in entries that a later leader has replaced.
+  const Survivor* newest = &*std::ranges::max_element(found, {}, [](const Survivor& one) {
+    return std::tuple(one.last_entry, !one.store_faulty, one.commit_index);
+  });
+  const Survivor& most_committed = *std::ranges::max_element(found, {}, [](const Survivor& one) {
+    return std::pair(one.commit_index, one.last_entry.has_value());
+  });
+  return most_committed.last_entry ? *newest : most_committed;
+}
+
+uint64_t Survivors::CommitIndex() const {
+  return std::ranges::max_element(found, {}, &Survivor::commit_index)->commit_index;
+}
+
+bool Survivors::Has(uint64_t id) const {
+  return std::ranges::any_of(found,
+                             [id](const Survivor& one) { return one.identity.member == id; });
+}
+
+const membership::Member* Survivors::Describe(uint64_t id) const {
+  for (const Survivor& survivor : found) {
+    if (const auto member = survivor.members.find(MemberId(id));
+        member != survivor.members.end() && member->second.IsStarted()) {
+      return &member->second;
+    }
+  }
+  return nullptr;
+}
+
+std::string Survivors::Name(uint64_t id) const {
+  const membership::Member* const member = Describe(id);
+  return member != nullptr ? member->name : HexId(id);
+}
+
+}  // namespace mainstay::cli

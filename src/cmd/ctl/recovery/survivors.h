@@ -1,0 +1,68 @@
+// Finds and compares the survivors of a lost quorum, for `mainstayctl recover-quorum`. A survivor
+// is a member that responds, or whose data directory can be read.
+//
+// Invariants  I1 Nothing here changes a member or its files.
+// Threads     The functions block, and are called from the main thread.
+// Sources     docs/operations/quorum-loss.md, and decision D142.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "cmd/ctl/health/endpoint_identity.h"
+#include "store/membership/member.h"
+
+namespace mainstay::cli {
+
+struct Survivor {
+  MemberIdentity identity{};
+  bool running = false, runs_etcd = false, makes_backups = false, store_faulty = false;
+  bool votes = true;  // False for a learner, and for a member that waits for lost WAL entries.
+  uint64_t commit_index = 0;
+  // The term and the index of the last entry in the Raft log. The entries after `commit_index` may
+  // have been acknowledged too. A running etcd or Mainstay 0.2.0 does not report this.
+  std::optional<std::pair<uint64_t, uint64_t>> last_entry{};
+  int64_t revision = 0;
+  // The cluster as this member knows it. If the list needs a login, only the IDs are set.
+  std::map<MemberId, membership::Member> members{};
+  std::set<uint64_t> connected{};  // The members to which it has a connection.
+
+  uint64_t last_index() const { return last_entry ? last_entry->second : commit_index; }
+};
+
+struct Survivors {
+  std::vector<Survivor> found;
+  std::vector<std::string> silent;  // Each endpoint that did not respond, with the reason.
+  std::vector<std::string> led;     // The endpoints that have a leader.
+
+  // Adds the stopped member in `data_dir`. The arguments and errors are those of
+  // InspectStoppedMember().
+  Status AddDirectory(const std::string& data_dir,
+                      const std::string& wal_dir,
+                      const std::string& work_dir);
+  // Adds the members that respond at --endpoints, or at a client URL that any survivor knows.
+  void AddRunning(const Session& session);
+
+  // Returns FailedPrecondition if no new cluster should be formed from these survivors. The message
+  // says why, and what to do instead.
+  Status CheckQuorumIsLost() const;
+  // Returns the survivor that certainly has every entry which any survivor knows to be committed.
+  // REQUIRES: `found` is not empty.
+  const Survivor& Newest() const;
+
+  // Returns the highest commit index of any survivor.
+  uint64_t CommitIndex() const;
+  // Returns true if the member `id` is a survivor.
+  bool Has(uint64_t id) const;
+  // Returns the name and URLs of the member `id`, or null if no survivor has told them.
+  const membership::Member* Describe(uint64_t id) const;
+  // Returns the name of the member `id`, or else its ID in hexadecimal.
+  std::string Name(uint64_t id) const;
+};
+
+}  // namespace mainstay::cli

@@ -1,0 +1,395 @@
+// Implements `undelete`: its flags, its output and its question. The library cmd/undelete does the
+// work.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <iostream>
+
+#include "base/common/go_text.h"
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/undelete/plan.h"
+#include "cmd/undelete/writer.h"
+#include "cmd/utl/local_snapshot.h"
+#include "cmd/utl/snapshot_source.h"
+
+namespace mainstay::cli {
+namespace {
+
+using undelete::Item;
+using undelete::Plan;
+using undelete::Selection;
+using TextSink = void (*)(std::string_view);
+
+constexpr char kStopControllersNote[] =
+    "kube-controller-manager must be stopped on every control plane node while these objects are "
+    "restored, because their namespace exists and it would duplicate them. Also stop the operators "
+    "that manage them. Start them again afterward.";
+
+// Returns `text` with Go's string escapes, so that control characters cannot affect the terminal.
+std::string EscapedText(std::string_view text) {
+  const std::string quoted = GoQuote(text);
+  return quoted.substr(1, quoted.size() - 2);
+}
+
+// Returns a paragraph that begins with `label` and is wrapped at kOutputColumns.
+std::string LabeledParagraph(std::string_view label, std::string_view text) {
+  std::string out, line(label);
+  for (const std::string& word : Split(text, ' ')) {
+    if (line.size() > label.size() && line.size() + 1 + word.size() > kOutputColumns) {
+      out += std::exchange(line, std::string(label.size(), ' ')) + "\n";
+    }
+    line += " " + word;
+  }
+  return out + line + "\n";
+}
+
+std::string KeyCountText(int64_t count) {
+  return fmt::format("{} key{}", count, count == 1 ? "" : "s");
+}
+
+int64_t CountRestored(const Plan& plan) {
+  return std::ranges::count(plan.items, "", &Item::skip_reason);
+}
+
+void PrintSkipped(const Item& item, TextSink print) {
+  print(fmt::format("skip     {}: {}\n", EscapedText(item.key), EscapedText(item.skip_reason)));
+}
+
+// Returns a remark on how many of the restored keys are Kubernetes Events, or "" if none is.
+std::string EventCountText(const Plan& plan, const Selection& selection) {
+  const std::string prefix = selection.root + "events/";
+  const auto events = std::ranges::count_if(plan.items, [&prefix](const Item& item) {
+    return item.skip_reason.empty() && item.key.starts_with(prefix);
+  });
+  return events == 0 ? "" : fmt::format(" (including {} Event{})", events, events == 1 ? "" : "s");
+}
+
+void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink print) {
+  for (const Item& item : plan.items) {
+    if (item.skip_reason.empty()) {
+      print(fmt::format("restore  {}\n", EscapedText(item.key)));
+    }
+  }
+  for (const Item& item : plan.items) {
+    if (!item.skip_reason.empty()) {
+      PrintSkipped(item, print);
+    }
+  }
+  SummaryLines lines;
+  if (plan.deleted_ms != 0) {
+    lines.emplace_back("Deleted", TimeText(std::chrono::milliseconds(plan.deleted_ms)));
+  }
+  lines.emplace_back("State", fmt::format("revision {}, from {}", plan.revision, plan.source));
+  const int64_t restored = CountRestored(plan);
+  lines.emplace_back(
+      "Plan",
+      fmt::format(
+          "restore {}{} and skip {}{}", KeyCountText(restored), EventCountText(plan, selection),
+          std::ssize(plan.items) - restored,
+          plan.never_deleted == 0 ? "" : fmt::format("; {} more still exist", plan.never_deleted)));
+  print((plan.items.empty() ? "" : "\n") + RenderSummary(lines));
+  for (const std::string& note : plan.notes) {
+    print("\n" + LabeledParagraph("Note:", EscapedText(note)));
+  }
+  for (const std::string& warning : plan.warnings) {
+    print("\n" + LabeledParagraph("WARNING:", EscapedText(warning)));
+  }
+}
+
+// Prints the plan, or the result if `written` is true, as one JSON object.
+void PrintUndeleteJson(const Plan& plan,
+                       bool written,
+                       const std::vector<std::string>& deleted_again) {
+  const auto array = [](std::vector<std::string> texts) {
+    std::ranges::transform(texts, texts.begin(),
+                           [](const std::string& text) { return JsonString(EscapedText(text)); });
+    return "[" + Join(texts, ",") + "]";
+  };
+  Out(fmt::format(
+      R"({{"written":{},"revision":{},"deleted_time_ms":{},"source":{},"never_deleted":{},)"
+      R"("needs_stopped_controllers":{},"notes":{},"warnings":{},"deleted_again":{},"keys":[)",
+      written, plan.revision, plan.deleted_ms, JsonString(plan.source), plan.never_deleted,
+      plan.needs_stopped_controllers, array(plan.notes), array(plan.warnings),
+      array(deleted_again)));
+  for (const Item& item : plan.items) {
+    Out(fmt::format(R"({}{{"key":{},"action":{}}})", &item == plan.items.data() ? "" : ",",
+                    JsonString(EscapedText(item.key)),
+                    item.skip_reason.empty()
+                        ? R"("restore")"
+                        : R"("skip","reason":)" + JsonString(item.skip_reason)));
+  }
+  Out("]}\n");
+}
+
+int ReadUndeleteSelection(const Invocation& in, Selection& selection) {
+  const bool is_namespace = in.flags.Changed("namespace");
+  if (in.args.size() != (is_namespace ? 0 : 1) || (is_namespace && in.flags.Bool("prefix"))) {
+    return Fail(kExitBadArguments, "undelete needs a key, a prefix with --prefix, or --namespace");
+  }
+  selection.kind = is_namespace              ? Selection::Kind::kNamespace
+                   : in.flags.Bool("prefix") ? Selection::Kind::kPrefix
+                                             : Selection::Kind::kKey;
+  selection.name = is_namespace ? in.flags.String("namespace") : in.args[0];
+  if (is_namespace && (selection.name.empty() || selection.name.find('/') != std::string::npos)) {
+    return Fail(kExitBadArguments, "--namespace must be the name of a Kubernetes namespace");
+  }
+  if (selection.name.empty() && selection.kind == Selection::Kind::kKey) {
+    return Fail(kExitBadArguments, "the key must not be empty");
+  }
+  // The API server also adds the missing slashes.
+  selection.root = "/";
+  for (const std::string& part : Split(in.flags.String("etcd-prefix"), '/')) {
+    selection.root += part.empty() ? "" : part + "/";
+  }
+  return kExitOk;
+}
+
+int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) {
+  options.revision = flags.Int("revision");
+  if (flags.Changed("revision") && (options.revision < 1 || flags.Changed("at"))) {
+    return Fail(kExitBadArguments, "--revision must be positive, and excludes --at");
+  }
+  options.time_ms = ParseTimeOrAge(flags.String("at"));
+  if (flags.Changed("at") && !options.time_ms) {
+    return Fail(
+        kExitBadArguments,
+        "--at must be a negative duration, such as -10m, or a time such as 2026-05-17T09:30:00Z");
+  }
+  for (const char* const name : {"gap", "settle", "wait"}) {
+    if (flags.Duration(name).count() < 0) {
+      return Fail(kExitBadArguments, fmt::format("--{} must not be negative", name));
+    }
+  }
+  options.gap = std::chrono::ceil<std::chrono::milliseconds>(flags.Duration("gap"));
+  options.gap_chosen = flags.Changed("gap");
+  options.drop_leases = flags.Bool("drop-leases");
+  const StatusOr<std::string> source = FindBackupUrl(flags);
+  if (!source.ok() && !absl::IsNotFound(source.status())) {
+    return Fail(kExitBadArguments, Message(source.status()));
+  }
+  options.source = source.value_or("");
+  if (source.ok() && !HoldsBackups(*source) && (options.time_ms || flags.Changed("history"))) {
+    return Fail(kExitBadArguments,
+                *source + " holds no backups, so --at and --history do not apply");
+  }
+  if (!flags.Bool("yes") && !flags.Bool("dry-run") && ::isatty(STDIN_FILENO) == 0) {
+    return Fail(
+        kExitBadArguments,
+        "there is no terminal to ask on; see the plan with --dry-run, and accept it with --yes");
+  }
+  return kExitOk;
+}
+
+Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
+  if (flags.Bool("yes")) {
+    return plan.warnings.empty() || plan.chosen
+               ? absl::OkStatus()
+               : FailedPrecondition(fmt::format(
+                     "--yes does not accept a plan with a warning, so nothing was restored; answer "
+                     "the question instead, or choose the state with --revision {}",
+                     plan.revision));
+  }
+  Err(fmt::format("\nRestore {}? [y/N] ", KeyCountText(CountRestored(plan))));
+  std::string answer;
+  std::getline(std::cin, answer);
+  const std::string_view word = Trim(answer);
+  return word == "y" || word == "Y" || word == "yes"
+             ? absl::OkStatus()
+             : absl::CancelledError("canceled; nothing was restored");
+}
+
+// Asks the operator, checks that the plan is still safe, and writes it. Returns as WritePlan()
+// does.
+StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
+                                                   undelete::Cluster& cluster,
+                                                   const Selection& selection,
+                                                   const undelete::ValueFile& values,
+                                                   Plan& plan) {
+  MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
+  MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
+  undelete::WriteOptions options{.settle = flags.Duration("settle"),
+                                 .drop_leases = flags.Bool("drop-leases")};
+  if (plan.needs_stopped_controllers && !flags.Bool("controllers-stopped")) {
+    Err("Waiting for the leader Lease of kube-controller-manager to expire.\n");
+    MS_ASSIGN_OR_RETURN(options.fence, undelete::AwaitStoppedControllers(cluster, selection,
+                                                                         flags.Duration("wait")));
+  } else if (plan.namespace_last) {
+    options.fence = {selection.NamespaceKey(selection.name), 0,
+                     "the namespace was created meanwhile"};
+  }
+  // A new search could find a newer deletion, or take the namespace for restored.
+  const std::string finish =
+      fmt::format("run the command again with --revision {}{}.", plan.revision,
+                  flags.Changed("at") ? " instead of --at" : "");
+  Err(fmt::format("\nIf this run is interrupted, {}\n", finish));
+  StatusOr<std::vector<std::string>> deleted_again =
+      undelete::WritePlan(cluster, values, options, plan);
+  if (!deleted_again.ok()) {
+    return Status(deleted_again.status().code(),
+                  fmt::format("{}\nSome keys may have been restored.\nTo finish, {}",
+                              Message(deleted_again.status()), finish));
+  }
+  return deleted_again;
+}
+
+void PrintUndeleteResult(const Plan& plan,
+                         const std::vector<bool>& planned,
+                         const std::vector<std::string>& deleted_again) {
+  Out("\n");
+  for (size_t i = 0; i < plan.items.size(); ++i) {
+    if (planned[i] && !plan.items[i].skip_reason.empty()) {
+      PrintSkipped(plan.items[i], Out);
+    }
+  }
+  const int64_t restored = CountRestored(plan);
+  Out(fmt::format("Restored {} and skipped {}.\n", KeyCountText(restored),
+                  std::ssize(plan.items) - restored));
+  for (const std::string& key : deleted_again) {
+    Out(fmt::format("Warning: Kubernetes has deleted {} again.\n", EscapedText(key)));
+  }
+}
+
+// Returns an error if the operator has not got what they asked for.
+Status CheckUndeleteOutcome(const Plan& plan) {
+  if (const auto item = std::ranges::find(plan.items, true, &Item::blocked);
+      item != plan.items.end()) {
+    return FailedPrecondition(
+        fmt::format("{} cannot be restored yet, such as {}: {}",
+                    KeyCountText(std::ranges::count(plan.items, true, &Item::blocked)),
+                    EscapedText(item->key), item->skip_reason));
+  }
+  if (CountRestored(plan) == 0 && plan.never_deleted == 0 &&
+      std::ranges::none_of(plan.items, &Item::exists)) {
+    return FailedPrecondition("no key can be restored; the plan gives the reasons");
+  }
+  return absl::OkStatus();
+}
+
+Status Undelete(const FlagSet& flags,
+                const ConnectedSession& to,
+                const Selection& selection,
+                const undelete::SearchOptions& options) {
+  const bool json = to.session.printer().format() == Format::kJson;
+  undelete::Cluster cluster(to);
+  MS_ASSIGN_OR_RETURN(auto file,
+                      PosixFileSystem().Open(options.scratch + "/values", OpenMode::kCreate));
+  undelete::ValueFile values(std::move(file));
+  MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
+  MS_ASSIGN_OR_RETURN(Plan plan,
+                      undelete::FindDeletion(cluster, selection, options, flags, values));
+  MS_RETURN_IF_ERROR(undelete::MakePlan(cluster, selection, values, options.drop_leases, plan));
+  if (plan.needs_stopped_controllers) {
+    plan.notes.emplace_back(kStopControllersNote);
+  }
+  const bool writes = !flags.Bool("dry-run") && CountRestored(plan) > 0;
+  const bool needs_attention = plan.needs_stopped_controllers || !plan.warnings.empty();
+  if (!json || (writes && (!flags.Bool("yes") || needs_attention))) {
+    PrintUndeletePlan(plan, selection, json ? Err : Out);
+  }
+  std::vector<bool> planned;
+  for (const Item& item : plan.items) {
+    planned.push_back(item.skip_reason.empty());
+  }
+  std::vector<std::string> deleted_again;
+  if (writes) {
+    MS_ASSIGN_OR_RETURN(deleted_again, ExecuteUndelete(flags, cluster, selection, values, plan));
+  }
+  if (json) {
+    PrintUndeleteJson(plan, writes, deleted_again);
+  } else if (writes) {
+    PrintUndeleteResult(plan, planned, deleted_again);
+  }
+  return CheckUndeleteOutcome(plan);
+}
+
+// Lifts the client's limit on requests unless the operator has set one, because the server may have
+// accepted larger values. Setting the flag would conflict with its variable.
+void LiftSendLimit(FlagSet& flags) {
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
+  if (!flags.Changed("max-request-bytes") && std::getenv("ETCDCTL_MAX_REQUEST_BYTES") == nullptr) {
+    static_cast<void>(flags.Set("max-request-bytes", std::to_string(INT32_MAX)));
+  }
+}
+
+int RunUndelete(Invocation& in) {
+  Selection selection;
+  undelete::SearchOptions options;
+  MS_RETURN_IF_FAILED(ReadUndeleteSelection(in, selection));
+  MS_RETURN_IF_FAILED(ReadUndeleteOptions(in.flags, options));
+  SetLogLevel(LogLevel::kWarn);  // The replay of a backup would log as a member does.
+  // ScratchDir forks, so it must come before the client's threads.
+  const StatusOr<std::unique_ptr<ScratchDir>> scratch =
+      ScratchDir::Make(in.flags.String("scratch-dir"));
+  MS_RETURN_IF_FAILED(ExitWith(scratch.status()));
+  options.scratch = (*scratch)->path();
+  LiftSendLimit(in.flags);
+  ConnectedSession to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  if (const Format format = to.session.printer().format();
+      format == Format::kFields || format == Format::kProtobuf) {
+    return Fail(kExitBadFeature, "undelete supports only -w simple, table and json");
+  }
+  const Status status = Undelete(in.flags, to, selection, options);
+  if (absl::IsUnimplemented(status) && Message(status).starts_with("rpc error")) {
+    return FailAdminCall(status);
+  }
+  if (status.ok()) {
+    return kExitOk;
+  }
+  if (Message(status) == "etcdserver: permission denied" ||
+      Message(status) == "etcdserver: user name is empty") {
+    return Fail(kExitError,
+                fmt::format("{}; undelete needs a --user with the root role", Message(status)));
+  }
+  // Only the first line is wrapped. Further lines are short or belong to a list.
+  const std::string_view text = Message(status);
+  const std::string_view first = text.substr(0, text.find('\n'));
+  constexpr std::string_view kLabel = "Error: ";
+  const std::string wrapped = LabeledParagraph(Trim(kLabel), first).substr(kLabel.size());
+  return Fail(kExitError, fmt::format("{}{}", Trim(wrapped), text.substr(first.size())));
+}
+
+}  // namespace
+
+Command UndeleteCommand() {
+  using enum FlagType;
+  return WithEnvFile(
+      {.name = "undelete",
+       .arguments = "[options] <key> | --prefix <prefix> | --namespace <name>",
+       .summary = "Restores a deleted key, prefix or Kubernetes namespace",
+       .description =
+           "Finds the last deletion in the store's history, or else in the backups, and restores\n"
+           "the keys as they were before it began. It shows its plan and asks before it writes.\n"
+           "It never overwrites a key, and prints the --revision that finishes an interrupted "
+           "run.\n\n"
+           "  undelete /app/config                 one key\n"
+           "  undelete /app/ --prefix              the keys of the last deletion under a prefix\n"
+           "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
+           "  undelete --namespace shop            a Kubernetes namespace with its objects",
+       .group = "Cluster maintenance commands",
+       .flags = WithBackupFlags(
+           {{"prefix", 0, kBool, "false", "select all keys that start with <key>"},
+            {"namespace", 'n', kString, "", "select this Kubernetes namespace and its objects"},
+            {"etcd-prefix", 0, kString, "/registry", "the API server's --etcd-prefix"},
+            {"dry-run", 0, kBool, "false", "show the plan and write nothing"},
+            {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
+            {"at", 0, kString, "", "restore the state at this time, such as -10m"},
+            {"revision", 0, kInt, "0", "restore the state at this revision"},
+            {"from", 0, kString, "", "backup URL or snapshot file (default: $MAINSTAY_BACKUP_TO)"},
+            {"drop-leases", 0, kBool, "false",
+             "restore keys whose lease has ended, without a lease"},
+            {"gap", 0, kDuration, "1s", "longest pause within one deletion of a prefix"},
+            {"settle", 0, kDuration, "2s", "time for Kubernetes to see each stage"},
+            {"wait", 0, kDuration, "1m", "time for kube-controller-manager to stop"},
+            {"controllers-stopped", 0, kBool, "false",
+             "do not check that kube-controller-manager is stopped"},
+            kSourceWalDirFlag}),
+       .run = RunUndelete});
+}
+
+}  // namespace mainstay::cli

@@ -1,0 +1,3 @@
+mainstay_library(kube
+  SRCS objects.cc
+  DEPS common)

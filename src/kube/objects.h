@@ -1,0 +1,66 @@
+// Interprets the keys and values that a Kubernetes API server writes. Any client can write such keys, so
+// all functions accept arbitrary bytes.
+//
+// Threads     All functions are thread-safe.
+// Sources     Kubernetes API concepts, "Kubernetes Protobuf encoding", and ObjectMeta in
+//             k8s.io/apimachinery/pkg/apis/meta/v1/generated.proto.
+#pragma once
+
+#include <cstdint>
+#include <initializer_list>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace mainstay::kube {
+
+// Returns true if `value` may be a Kubernetes object whose deletion has begun. Such an object has a
+// deletionTimestamp, and is updated until its finalizers and its grace period have ended. The result
+// is also true for every value that the API server has encrypted, because its content is unknown.
+bool MayBeTerminatingObject(std::string_view value);
+
+// Returns the manager of the newest entry in the object's managedFields, which is the client that changed
+// the object last. Up to three managers of the same second are joined by commas. The result is
+// "(encrypted)" for an encrypted value, and empty unless `value` is a protobuf or JSON object with such
+// entries. It is not escaped.
+std::string LastManagerOf(std::string_view value);
+
+// Returns the string or message that the field numbers in `path` lead to in a protobuf object. For
+// example, {1, 5} is metadata.uid. Returns an empty string if the field is absent or `value` has another
+// encoding. The result points into `value`.
+std::string_view ObjectFieldAt(std::string_view value, std::initializer_list<uint32_t> path);
+
+// The parts of an object's metadata that concern its deletion.
+struct ObjectMetadata {
+  struct Owner {
+    std::string kind, name, uid;
+  };
+  bool is_object = false;  // False if the value is not a Kubernetes object.
+  // True if the object is encrypted, so that all following fields are unknown.
+  bool encrypted = false;
+  bool terminating = false;  // True if the object has a deletionTimestamp.
+  // The UID and the owners are also unknown, and empty, for CBOR and for very deeply nested JSON.
+  std::string uid{};
+  std::vector<Owner> owners{};
+};
+// Reads the metadata of a stored value.
+ObjectMetadata ReadObjectMetadata(std::string_view value);
+
+// The prefix under which the API server stores its objects by default.
+inline constexpr std::string_view kKubernetesPrefix = "/registry/";
+
+// The parts of a Kubernetes key. Both point into the key.
+struct KubernetesKey {
+  // The prefix of all objects of the resource, such as "/registry/pods/" or
+  // "/registry/example.com/widgets/". It is empty if the key belongs to no resource.
+  std::string_view resource_prefix;
+  // The namespace, or empty for a cluster-scoped object.
+  std::string_view namespace_name;
+};
+// Splits a key, or a prefix of keys. `root` is the API server's --etcd-prefix, with a trailing slash.
+KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root = kKubernetesPrefix);
+// Returns the name under which kubectl knows the resource of a key or prefix, such as "nodes" for
+// "/registry/minions/". Returns an empty string if the key belongs to no resource.
+std::string KubernetesResourceOf(std::string_view key, std::string_view root = kKubernetesPrefix);
+
+}  // namespace mainstay::kube

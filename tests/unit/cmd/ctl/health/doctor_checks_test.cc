@@ -1,0 +1,340 @@
+// Tests the judgments of `mainstayctl doctor`. Each test spoils one fact of a healthy cluster.
+#include "cmd/ctl/health/doctor_checks.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <string>
+
+#include "base/common/text.h"
+#include "cmd/ctl/admin_output.h"
+
+namespace mainstay::cli {
+namespace {
+
+class DoctorTest : public ::testing::Test {
+ protected:
+  static constexpr int64_t kNow = 1'800'000'000, kMinute = 60, kHour = 3600, kDay = 86400;
+  static constexpr int64_t kMegabyte = 1'000'000;
+
+  DoctorTest() {
+    facts_.status.set_time(kNow);
+    facts_.status.set_voters(3);
+    facts_.status.set_healthy_voters(3);
+    facts_.status.set_failure_tolerance(1);
+    for (uint64_t id = 1; id <= 3; ++id) {
+      AddHealthyMember(id);
+    }
+    facts_.clients = ClientsResponse();
+    SetSizes(kDay, [](int64_t) { return std::pair(100 * kMegabyte, kMegabyte); });
+  }
+
+  void AddHealthyMember(uint64_t id) {
+    MemberReport& status = *facts_.status.add_members();
+    status.set_id(id);
+    status.set_name("m" + std::to_string(id));
+    status.set_version("Mainstay 0.2.0");
+    status.set_quota_bytes(1000 * kMegabyte);
+    status.set_certificate_expiry(kNow + 100 * kDay);
+    status.set_last_backup(kNow - 10 * kMinute);
+    MemberDiagnostics& own = *facts_.diagnostics.add_members();
+    own.set_id(id);
+    own.set_name(status.name());
+    own.set_uptime_seconds(7 * kDay);
+    own.set_heartbeat_seconds(0.1);
+    own.set_election_timeout_seconds(1);
+    own.set_backup_interval_seconds(kHour);
+    own.mutable_syncs()->set_count(500);
+    own.mutable_syncs()->set_window_seconds(45);
+    own.mutable_syncs()->set_median_seconds(0.001);
+    own.mutable_syncs()->set_p99_seconds(0.004);
+    own.mutable_syncs()->set_slowest_seconds(0.03);
+    own.mutable_compaction()->set_revision(5000);
+    own.mutable_compaction()->set_compact_revision(4000);
+    own.mutable_compaction()->set_count(10);
+    own.mutable_compaction()->set_idle_seconds(3 * kMinute);
+    own.mutable_host()->mutable_data_dir()->set_total_bytes(9000 * kMegabyte);
+    own.mutable_host()->mutable_data_dir()->set_free_bytes(5000 * kMegabyte);
+    own.add_settings()->set_value(status.name());  // A setting that may differ.
+    own.add_settings()->set_name("max-txn-ops");
+    own.mutable_settings(1)->set_comparable("128");
+    for (uint64_t other = 1; other <= 3; ++other) {
+      if (other != id) {
+        PeerMeasurement& peer = *own.add_peers();
+        peer.set_member("m" + std::to_string(other));
+        peer.set_round_trip_seconds(0.001 * static_cast<double>(id));
+      }
+    }
+  }
+
+  // Sets one sample for each minute of the last `span` seconds. `sizes` returns the live bytes and the
+  // history bytes for a number of seconds since the first sample.
+  void SetSizes(int64_t span, const std::function<std::pair<int64_t, int64_t>(int64_t)>& sizes) {
+    facts_.usage = UsageResponse();
+    for (int64_t at = 0; at <= span; at += kMinute) {
+      UsageSample& sample = *facts_.usage->add_samples();
+      sample.set_time(kNow - span + at);
+      sample.set_live_bytes(sizes(at).first);
+      sample.set_history_bytes(sizes(at).second);
+    }
+  }
+
+  MemberReport& status(int number) { return *facts_.status.mutable_members(number - 1); }
+  MemberDiagnostics& member(int number) { return *facts_.diagnostics.mutable_members(number - 1); }
+  void ChangeCompaction(const std::function<void(CompactionFacts&)>& change) {
+    for (int number = 1; number <= 3; ++number) {
+      change(*member(number).mutable_compaction());
+    }
+  }
+  void AddClient(const std::string& name, const std::string& address, int64_t expiry) {
+    ClientConnection& connection = *facts_.clients->add_connections();
+    connection.set_certificate_name(name);
+    connection.set_certificate_expiry(expiry);
+    connection.mutable_client()->set_address(address);
+  }
+
+  // Returns one line of the form "verdict: summary" for each finding of `check`. Also verifies what must
+  // hold for every report.
+  std::string Check(const std::string& check) const {
+    const DoctorReport report = Examine(facts_);
+    std::vector<std::string> lines;
+    for (const Finding& finding : report.findings()) {
+      EXPECT_EQ(finding.advice().empty(), finding.verdict() == "ok") << finding.summary();
+      if (finding.check() == check) {
+        lines.push_back(finding.verdict() + ": " + finding.summary());
+      }
+    }
+    for (const std::string& line : Split(RenderDoctorReport(report), '\n')) {
+      EXPECT_LE(line.size(), kOutputColumns) << line;
+    }
+    return Join(lines, "\n");
+  }
+  // Returns a matcher for a text that contains `part`.
+  static auto Has(const char* part) { return ::testing::HasSubstr(part); }
+
+  ClusterFacts facts_;
+};
+
+TEST_F(DoctorTest, AHealthyClusterPassesAndShowsItsFigures) {
+  EXPECT_EQ(Examine(facts_).verdict(), "ok");
+  EXPECT_THAT(Check("disk-speed"),
+              Has("ok: m2: 500 WAL syncs in 45s: median 1.0ms, p99 4.0ms, slowest 30ms"));
+  EXPECT_EQ(Check("network"),
+            "ok: at worst, m3 to m1 and back takes 3.0ms (heartbeat 100ms, election 1.0s)");
+  EXPECT_EQ(Check("settings"), "ok: 3 members agree on 1 setting");
+  EXPECT_EQ(Check("compaction"), "ok: not automatic; compacted 3m ago; 1000 revisions of history");
+  EXPECT_EQ(Check("quota"), "ok: 101 MB of 1.0 GB used (10%); no growth in the last 24h");
+  EXPECT_EQ(Check("member-certs"), "ok: at worst, a certificate or CA of m1 expires in 100d");
+}
+
+TEST_F(DoctorTest, TheWorstFindingDecidesTheVerdict) {
+  facts_.clients = absl::UnavailableError("down");
+  EXPECT_EQ(Examine(facts_).verdict(), "unknown");
+  status(3).set_version("etcd 3.7.4");
+  EXPECT_EQ(Check("versions"), "warning: Mainstay 0.2.0 on m1, m2; etcd 3.7.4 on m3");
+  EXPECT_EQ(Examine(facts_).verdict(), "warning");
+  facts_.status.add_alarms("NOSPACE on m1");
+  EXPECT_EQ(Examine(facts_).verdict(), "failure");
+}
+
+TEST_F(DoctorTest, JudgesTheNumberOfHealthyVoters) {
+  facts_.status.set_voters(4);
+  facts_.status.set_healthy_voters(4);
+  EXPECT_THAT(Check("quorum"), Has("warning: 4 voters survive no more failures than 3"));
+  facts_.status.set_voters(5);
+  EXPECT_EQ(Check("quorum"), "warning: 4 of 5 voters healthy; can survive 1 more failure");
+  facts_.status.set_healthy_voters(2);
+  facts_.status.set_failure_tolerance(-1);
+  EXPECT_EQ(Check("quorum"), "failure: 2 of 5 voters healthy; no quorum");
+}
+
+TEST_F(DoctorTest, NamesEachMemberThatWasNotExaminedOnce) {
+  facts_.diagnostics.mutable_members()->DeleteSubrange(1, 2);
+  for (const char* name : {"m2", "m3"}) {
+    MissingMember& missing = *facts_.diagnostics.add_missing();
+    missing.set_name(name);
+    missing.set_reason("runs etcd");
+  }
+  status(3).clear_version();
+  status(3).set_problem("does not respond");
+  EXPECT_EQ(Check("members"),
+            "warning: m3 does not respond, so it was not examined\n"
+            "unknown: m2 runs etcd, so it was not examined");
+  EXPECT_THAT(Check("settings"), Has("unknown"));
+  facts_.diagnostics.clear_members();
+  EXPECT_EQ(Check("backups"), "unknown: no member reported its measurements");
+}
+
+TEST_F(DoctorTest, JudgesTheSyncLatencyOfEachMember) {
+  SyncLatency& syncs = *member(2).mutable_syncs();
+  syncs.set_p99_seconds(0.011);
+  EXPECT_THAT(Check("disk-speed"), ::testing::ContainsRegex("ok: m1.*\nwarning: m2.*\nok: m3"));
+  syncs.set_count(19);
+  EXPECT_THAT(Check("disk-speed"), Has("unknown: m2"));
+  syncs.set_p99_seconds(0.001);
+  syncs.set_slowest_seconds(0.6);
+  EXPECT_THAT(Check("disk-speed"), Has("warning: m2"));
+  syncs.set_p99_seconds(0.6);
+  EXPECT_THAT(Check("disk-speed"), Has("failure: m2"));
+  syncs.set_disabled(true);
+  EXPECT_THAT(Check("disk-speed"), Has("warning: m2 does not sync"));
+}
+
+TEST_F(DoctorTest, WarnsIfTheDiskWouldFillBeforeTheQuota) {
+  member(2).mutable_host()->mutable_data_dir()->set_free_bytes(700 * kMegabyte);
+  EXPECT_EQ(Check("disk-space"), "warning: m2 has 700 MB free for --data-dir, but may need 1.0 GB");
+  status(2).set_live_bytes(400 * kMegabyte);
+  EXPECT_EQ(Check("disk-space"), "ok: at worst, m2 has 700 MB free for --data-dir");
+  member(1).mutable_host()->mutable_wal_dir();
+  EXPECT_EQ(Check("disk-space"), "unknown: m1 cannot measure the free space for --wal-dir");
+}
+
+TEST_F(DoctorTest, ComparesRoundTripsWithBothTimeouts) {
+  PeerMeasurement& to_m2 = *member(1).mutable_peers(0);
+  to_m2.set_round_trip_seconds(0.15);
+  member(1).set_election_timeout_seconds(5);
+  EXPECT_EQ(Check("network"),
+            "warning: m1 to m2 and back takes 150ms (heartbeat 100ms, election 5.0s)");
+  member(1).set_heartbeat_seconds(0.2);
+  EXPECT_THAT(Check("network"), Has("ok: at worst, m1 to m2"));
+  member(1).set_election_timeout_seconds(1);
+  EXPECT_THAT(Check("network"), Has("warning: m1 to m2"));
+  to_m2.set_round_trip_seconds(0.5);
+  EXPECT_THAT(Check("network"), Has("failure: m1 to m2"));
+}
+
+TEST_F(DoctorTest, NamesThePairsThatHaveNotBeenMeasured) {
+  member(1).clear_peers();
+  member(2).clear_peers();
+  EXPECT_THAT(Check("network"), ::testing::EndsWith("\nunknown: not measured: m1-m2"));
+}
+
+TEST_F(DoctorTest, ASlowProbeIsNotMistakenForClockSkew) {
+  PeerMeasurement& to_m2 = *member(1).mutable_peers(0);
+  to_m2.set_clock_ahead_seconds(-1.4);
+  EXPECT_EQ(Check("clocks"), "warning: the clock of m1 is 1.4s ahead of m2");
+  to_m2.set_clock_error_seconds(1.4);
+  EXPECT_THAT(Check("clocks"), ::testing::StartsWith("ok"));
+}
+
+TEST_F(DoctorTest, ListsDifferentSettingsWithoutControlCharacters) {
+  member(3).mutable_settings(1)->set_comparable("\x1b[2J" + std::string(200, 'x'));
+  EXPECT_THAT(Check("settings"), Has("warning: --max-txn-ops is \\x1b[2Jxx"));
+  EXPECT_THAT(Check("settings"), Has("x on m3; 128 on m1, m2"));
+  // A member of an older version may lack a flag.
+  member(3).mutable_settings()->RemoveLast();
+  EXPECT_THAT(Check("settings"), ::testing::StartsWith("ok"));
+}
+
+TEST_F(DoctorTest, AcceptsCompactionsByMembersOrByAClient) {
+  ChangeCompaction([](CompactionFacts& c) { c.set_idle_seconds(3 * kDay); });
+  EXPECT_THAT(Check("compaction"), Has("warning: not automatic; compacted 3d ago"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_compact_revision(c.revision()); });
+  EXPECT_THAT(Check("compaction"), ::testing::StartsWith("ok"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_compact_revision(-1); });
+  member(1).mutable_compaction()->set_automatic(true);
+  EXPECT_THAT(Check("compaction"), Has("warning: automatic only on m1; never compacted"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_automatic(true); });
+  EXPECT_THAT(Check("compaction"), Has("ok: automatic; never compacted"));
+}
+
+TEST_F(DoctorTest, GivesANewClusterTimeForItsFirstCompaction) {
+  ChangeCompaction([](CompactionFacts& c) {
+    c.set_compact_revision(-1);
+    c.set_count(0);
+  });
+  EXPECT_THAT(Check("compaction"), Has("unknown: not automatic; never compacted"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_idle_seconds(kHour); });
+  EXPECT_THAT(Check("compaction"), Has("warning: not automatic; never compacted"));
+}
+
+TEST_F(DoctorTest, EmergencyCompactionsDoNotCountAsRegularOnes) {
+  member(1).mutable_compaction()->set_emergencies(1);
+  EXPECT_THAT(Check("compaction"), ::testing::StartsWith("ok"));
+  member(2).mutable_compaction()->set_emergencies(9);
+  EXPECT_THAT(Check("compaction"), ::testing::ContainsRegex("warning: .*10 emergency compactions"));
+}
+
+TEST_F(DoctorTest, JudgesTheAgeOfTheNewestBackup) {
+  for (int number = 1; number <= 3; ++number) {
+    status(number).set_last_backup(kNow - (2 + number) * kHour);
+  }
+  EXPECT_EQ(Check("backups"),
+            "failure: the newest verified backup is 3h old; one is due every 60m");
+  for (int number = 1; number <= 3; ++number) {
+    status(number).clear_last_backup();
+    member(number).set_uptime_seconds(30);
+  }
+  EXPECT_THAT(Check("backups"), Has("warning: no verified backup after 30s"));
+  member(2).set_uptime_seconds(kDay);
+  EXPECT_THAT(Check("backups"), Has("failure: no verified backup after 24h"));
+}
+
+TEST_F(DoctorTest, TheSawtoothOfTheHistoryIsNotGrowth) {
+  // The samples begin right after a compaction, and end right before one.
+  SetSizes(59 * kMinute,
+           [](int64_t at) { return std::pair(100 * kMegabyte, at % 1800 * 300'000); });
+  EXPECT_EQ(Check("quota"), "ok: 622 MB of 1.0 GB used (62%); no growth in the last 59m");
+}
+
+TEST_F(DoctorTest, TheForecastLeavesRoomForThePeakOfTheHistory) {
+  // The history peaks at 174 MB and has just been compacted. The live data grows by 3.6 MB each hour.
+  SetSizes(10 * kHour,
+           [](int64_t at) { return std::pair(754 * kMegabyte + at * 1000, at % 1800 * 100'000); });
+  EXPECT_EQ(Check("quota"),
+            "warning: 790 MB of 1.0 GB used (79%); full in 10h at the 3.6 MB/h that live data grew "
+            "in the last 10h");
+}
+
+TEST_F(DoctorTest, HistoryThatNobodyCompactsIsGrowth) {
+  ChangeCompaction([](CompactionFacts& c) { c.set_compact_revision(-1); });
+  SetSizes(kHour, [](int64_t at) { return std::pair(int64_t{0}, at * 1000); });
+  EXPECT_THAT(Check("quota"),
+              ::testing::ContainsRegex(
+                  "warning: .* full in 11d at the 3.6 MB/h that live data and history"));
+}
+
+TEST_F(DoctorTest, TheForecastUsesRecentGrowthAndTheSmallestQuota) {
+  SetSizes(kDay, [](int64_t at) {
+    return std::pair(std::max<int64_t>(at - 23 * kHour, 0) * 100'000, int64_t{0});
+  });
+  EXPECT_THAT(Check("quota"),
+              ::testing::ContainsRegex("warning: .* full in 106m at the 360 MB/h .* last 60m"));
+  status(2).set_quota_bytes(540 * kMegabyte);
+  EXPECT_THAT(Check("quota"), Has("failure: 360 MB of 540 MB used (66%); full in 30m"));
+}
+
+TEST_F(DoctorTest, AForecastFromAFewMinutesWarnsOnlyIfItIsUrgent) {
+  SetSizes(2 * kMinute, [](int64_t at) { return std::pair(at * 10'000, int64_t{0}); });
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("unknown: .* full in 27h"));
+  SetSizes(2 * kMinute, [](int64_t at) { return std::pair(at * kMegabyte, int64_t{0}); });
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("warning: .* full in 14m"));
+}
+
+TEST_F(DoctorTest, WarnsOfAnAlmostFullStoreThatDoesNotGrow) {
+  SetSizes(kDay, [](int64_t) { return std::pair(800 * kMegabyte, int64_t{0}); });
+  EXPECT_THAT(Check("quota"), Has("warning: 800 MB of 1.0 GB used (80%); no growth"));
+  facts_.usage = absl::UnavailableError("the store is faulty");
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("unknown: .*the store is faulty"));
+}
+
+TEST_F(DoctorTest, ListsEachExpiringCertificateOnce) {
+  status(2).set_certificate_expiry(kNow + 20 * kDay);
+  EXPECT_EQ(Check("member-certs"), "warning: a certificate or CA of m2 expires in 20d");
+  AddClient("old", "10.0.0.1:1", kNow - 5 * kHour);
+  AddClient("api", "10.0.0.2:1", kNow + 10 * kDay);
+  AddClient("api", "10.0.0.2:2", kNow + 10 * kDay);
+  AddClient("new", "10.0.0.3:1", kNow + 90 * kDay);
+  AddClient("", "10.0.0.4:1", 0);
+  EXPECT_EQ(Check("client-certs"),
+            "failure: the certificate \"old\" from 10.0.0.1 expired 5h ago\n"
+            "warning: the certificate \"api\" from 10.0.0.2 expires in 10d");
+  for (int i = 0; i < 50; ++i) {
+    AddClient("node", "10.0.1.1:1", kNow + 11 * kDay + i);
+  }
+  EXPECT_EQ(Split(Check("client-certs"), '\n').size(), 11u);
+}
+
+}  // namespace
+}  // namespace mainstay::cli
