@@ -89,7 +89,7 @@ nav:
       - backups/point-in-time.md
       - backups/undelete.md
       - backups/undelete-namespace.md
-      - backups/histories.md
+      - backups/lineages.md
   - Concepts:
       - concepts/data-model.md
       - concepts/guarantees.md

@@ -35,9 +35,9 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: >-
-        The member refuses a peer from another history, such as a peer that was left out of a
+        The member refuses a peer from another lineage, such as a peer that was left out of a
         restore.
-        See docs/backups/histories.md.
+        See docs/backups/lineages.md.
   - alert: MainstayAuditRecordsDropped
     expr: increase(mainstay_audit_records_dropped_total[1h]) > 0
     labels: {severity: warning}

@@ -13,10 +13,10 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
       history(world),
       network(world,
               options.quality,
-              [this, one_history = options.one_history](int from, const raft::Message& message) {
+              [this, one_lineage = options.one_lineage](int from, const raft::Message& message) {
                 // Check only messages from the cluster's own nodes. A higher node number belongs to
                 // an OldMember, which deliberately runs on outdated data.
-                if (one_history && static_cast<size_t>(from) < nodes.size()) {
+                if (one_lineage && static_cast<size_t>(from) < nodes.size()) {
                   CheckMessage(from, message);
                 }
               }),
@@ -46,7 +46,7 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     const auto number = static_cast<size_t>(i);
     const Machine machine = number < options.machines.size() ? options.machines[number] : Machine();
     out.push_back(std::make_unique<Node>(
-        Node::Params{world, network, options.one_history ? &history : nullptr, i, server,
+        Node::Params{world, network, options.one_lineage ? &history : nullptr, i, server,
                      machine.latencies, machine.drift_ppm, options.store}));
     if (machine.adjust_options) {
       machine.adjust_options(out.back()->options());

@@ -34,7 +34,7 @@ struct ClusterOptions {
   // If true, the simulator checks that all members have identical stores and that each term has one
   // leader. A test that restores a snapshot must set this to false, because a restored cluster
   // reuses revisions and terms.
-  bool one_history = true;
+  bool one_lineage = true;
   // The options of every member. Cluster fills in the name, the data directory and the URLs.
   server::Options server;
   testing::FileBackendOptions store;

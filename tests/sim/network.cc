@@ -201,18 +201,18 @@ void Network::NotifyTap(int from,
 bool Network::Admits(Links& to, Links& from) {
   ReportIfUnknown(to, from);
   if (to.cluster != from.cluster) {
-    if (KnowsHistories(from.node)) {
-      from.host->OnHistoryRefused(to.self);
+    if (KnowsLineages(from.node)) {
+      from.host->OnLineageRefused(to.self);
     }
     return false;
   }
-  if (!KnowsHistories(to.node) || !KnowsHistories(from.node)) {
+  if (!KnowsLineages(to.node) || !KnowsLineages(from.node)) {
     return !to.HasRemoved(from.self) &&
-           (!KnowsHistories(to.node) || to.host->AdmitHistory(from.self, "").ok());
+           (!KnowsLineages(to.node) || to.host->AdmitLineage(from.self, "").ok());
   }
-  const Status verdict = to.host->AdmitHistory(from.self, from.host->HistoryClaimFor(to.self));
+  const Status verdict = to.host->AdmitLineage(from.self, from.host->LineageClaimFor(to.self));
   if (absl::IsFailedPrecondition(verdict)) {
-    from.host->OnHistoryRefused(to.self);
+    from.host->OnLineageRefused(to.self);
   }
   return verdict.ok();
 }
@@ -221,7 +221,7 @@ void Network::ReportIfUnknown(Links& to, const Links& from) {
   const bool same_cluster = to.cluster == from.cluster;
   const bool known =
       std::ranges::count(to.members().members, from.self, &transport::PeerInfo::id) > 0;
-  if (KnowsHistories(to.node) && !(same_cluster && known)) {
+  if (KnowsLineages(to.node) && !(same_cluster && known)) {
     to.host->OnUnknownCaller({PeerUrlOf(from.node)}, same_cluster);
   }
 }
@@ -247,7 +247,7 @@ void Network::DialAll() {
       if (to == nullptr || to == from) {
         continue;
       }
-      const bool compares = KnowsHistories(node) && KnowsHistories(to->node);
+      const bool compares = KnowsLineages(node) && KnowsLineages(to->node);
       if ((Admits(*to, *from) || !compares) && to->cluster == from->cluster &&
           to->HasRemoved(from->self)) {
         from->host->OnRemoved(peer.id);
@@ -262,8 +262,8 @@ StatusOr<server::PeerDocument> Network::Get(int from, const std::string& url, co
     return Unavailable("no response");
   }
   server::PeerDocument out{kHttpNotFound, to->cluster, ""};
-  if (KnowsHistories(to->node) || std::string_view(path) != transport::kHistoryPath) {
-    MS_CHECK(transport::IsServedToAnyHistory(path));  // These paths are served at once.
+  if (KnowsLineages(to->node) || std::string_view(path) != transport::kLineagePath) {
+    MS_CHECK(transport::IsServedToAnyLineage(path));  // These paths are served at once.
     to->host->OnCall(raft::kNoMember, {.path = path}, [&out](transport::CallResponse response) {
       out.status = response.status;
       out.body = std::move(response.body);
@@ -317,8 +317,8 @@ void Network::Links::SendCall(MemberId to,
     }
   });
   const Links* peer = network_.Find(to);
-  const bool for_any_history = transport::IsServedToAnyHistory(call.path);
-  if (peer == nullptr || host == nullptr || (host->Refuses(to) && !for_any_history)) {
+  const bool for_any_lineage = transport::IsServedToAnyLineage(call.path);
+  if (peer == nullptr || host == nullptr || (host->Refuses(to) && !for_any_lineage)) {
     return Later(kNotifyDelayMax,
                  [number](Links& own) { own.Complete(number, Unavailable("connection refused")); });
   }
@@ -327,7 +327,7 @@ void Network::Links::SendCall(MemberId to,
   world.After(
       network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation,
                          self = self, to = peer->node, callee_incarnation = peer->incarnation,
-                         number, for_any_history, call = std::move(call)]() mutable {
+                         number, for_any_lineage, call = std::move(call)]() mutable {
         Links* there = network.Find(to, callee_incarnation);
         if (there == nullptr || network.IsCut(from, to)) {
           return;
@@ -336,12 +336,12 @@ void Network::Links::SendCall(MemberId to,
         if (caller != nullptr &&
             (network.implementations_[to] == Implementation::kEtcd
                  ? call.path.starts_with("/mainstay/")
-                 : !network.KnowsHistories(to) &&
-                       (call.path == transport::kHistoryPath ||
+                 : !network.KnowsLineages(to) &&
+                       (call.path == transport::kLineagePath ||
                         call.path == server::kFeaturesPath || call.path == server::kReportPath))) {
           return caller->Complete(number, transport::CallResponse{kHttpNotFound});
         }
-        if (caller != nullptr && !for_any_history && network.KnowsHistories(from) &&
+        if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&
             !network.Admits(*there, *caller)) {
           return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
         }

@@ -61,8 +61,7 @@ class Network {
   void HealAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
   // The server implementations that a node can imitate. kEtcd and kOlderMainstay (version 0.1.0)
-  // neither send nor check a history ID, which tells a cluster apart from its restored copies.
-  // kEtcd also lacks Mainstay's additional peer endpoints.
+  // neither send nor check a lineage ID. kEtcd also lacks Mainstay's additional peer endpoints.
   enum class Implementation : uint8_t { kCurrent, kOlderMainstay, kEtcd };
   // Makes the peer transport of `node` behave like that of `implementation` from now on.
   void ActAs(int node, Implementation implementation) { implementations_[node] = implementation; }
@@ -94,9 +93,9 @@ class Network {
   // Tells `to` of a stream request if it does not know the member `from`.
   void ReportIfUnknown(Links& to, const Links& from);
   Span Delay();
-  bool KnowsHistories(int node) { return implementations_[node] == Implementation::kCurrent; }
+  bool KnowsLineages(int node) { return implementations_[node] == Implementation::kCurrent; }
   // Returns true if member `to` accepts requests from member `from`. Each restore gives the cluster
-  // a new history ID, and a member refuses a peer whose history ID differs from its own.
+  // a new lineage ID, and a member refuses a peer whose lineage ID differs from its own.
   bool Admits(Links& to, Links& from);
   // Returns true if the peer stream between two processes is open. The stream opens only if
   // Admits() is true in both directions. After a refusal, the next attempt waits at least kRedial.

@@ -16,7 +16,7 @@ namespace {
 
 // Elects `terms` leaders one after the other, writes through each, and stops all members.
 // Returns the highest committed index.
-uint64_t RunOlderHistory(Cluster& older, uint64_t terms) {
+uint64_t RunOlderLineage(Cluster& older, uint64_t terms) {
   uint64_t last_index = 0;
   for (uint64_t term = 0; term < terms; ++term) {
     older.StartAll();
@@ -45,7 +45,7 @@ OldMember::OldMember(Cluster& cluster, Node& current) : world_(cluster.world) {
   ClusterOptions options;
   options.members = static_cast<int>(cluster.nodes.size());
   Cluster older(world_.random().Next64(), options);
-  last_index_ = RunOlderHistory(older, 1 + world_.random().Below(4));
+  last_index_ = RunOlderLineage(older, 1 + world_.random().Below(4));
   Node& source = *older.nodes[static_cast<size_t>(current.number())];
   node_ = std::make_unique<Node>(Node::Params{.world = world_,
                                               .network = cluster.network,
@@ -55,7 +55,7 @@ OldMember::OldMember(Cluster& cluster, Node& current) : world_(cluster.world) {
                                               .latencies = {}});
   node_->PutDataDir(source.CopyDataDir());
   if (const Status status = node_->Start(); !status.ok()) {
-    world_.Violation("a member of an older history does not start: " + status.ToString());
+    world_.Violation("a member of an older lineage does not start: " + status.ToString());
   }
 }
 
@@ -71,7 +71,7 @@ void OldMember::Leave() {
   }
   const server::MemberStatus status = node_->server().GetStatus();
   if (status.leader != raft::kNoMember || status.raft_index > last_index_) {
-    world_.Violation("a member of an older history has taken part in the cluster");
+    world_.Violation("a member of an older lineage has taken part in the cluster");
   }
   node_->Kill();
 }
@@ -79,11 +79,11 @@ void OldMember::Leave() {
 // Simulates an operator who starts one member on a data directory from before a restore, and who
 // corrects the mistake after `length`.
 void Faults::StartOldMember(Span length) {
-  const auto knows_history = [](const std::unique_ptr<Node>& node) {
-    return node->ready() && node->server().history().id != 0;
+  const auto knows_lineage = [](const std::unique_ptr<Node>& node) {
+    return node->ready() && node->server().lineage().id != 0;
   };
   if (DataIsMissing() || cluster_.nodes.size() < 3 ||
-      !std::ranges::all_of(cluster_.nodes, knows_history)) {
+      !std::ranges::all_of(cluster_.nodes, knows_lineage)) {
     return;
   }
   Node& current = AnyNode();

@@ -1,6 +1,6 @@
 // OldMember simulates a member that is started on a data directory from before a restore.
 //
-// The old member has the same cluster ID and member ID as a current member. Only its history ID,
+// The old member has the same cluster ID and member ID as a current member. Only its lineage ID,
 // which changes at each restore, tells it apart. Its Raft term is usually higher and its log
 // longer, so it would win an election if the other members accepted it.
 #pragma once

@@ -79,9 +79,9 @@ StatusOr<backup::Rebuilt> Restorer::RebuildAndCompare(const backup::Moment& mome
   const std::unique_ptr<objstore::Target> target = bucket_.Connect();
   const backup::FrameCodec codec;
   MS_ASSIGN_OR_RETURN(const backup::Catalog catalog, backup::ReadCatalog(*target, codec));
-  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
-                      backup::ChooseHistory(catalog, {}, moment));
-  backup::Archive archive(*target, codec, choice.history->dir);
+  MS_ASSIGN_OR_RETURN(const backup::LineageChoice choice,
+                      backup::ChooseLineage(catalog, {}, moment));
+  backup::Archive archive(*target, codec, choice.lineage->dir);
   MS_RETURN_IF_ERROR(disk.MakeDirs("/scratch"));
   MS_ASSIGN_OR_RETURN(backup::Rebuilt rebuilt,
                       backup::Rebuild(env, archive, moment, kRebuiltSnapshot));
@@ -124,7 +124,7 @@ void Restorer::RestoreAndStartMember() {
 Status Restorer::StartRestoredMember() {
   ClusterOptions options;
   options.members = 1;
-  options.one_history = false;
+  options.one_lineage = false;
   Cluster restored(world_.random().Next64(), options);
   Node& node = *restored.nodes.front();
   Disk& disk = node.disk();

@@ -9,7 +9,7 @@
 
 #include "fmt/format.h"
 
-#include "tests/sim/history_rig.h"
+#include "tests/sim/lineage_rig.h"
 #include "tests/sim/seed_count.h"
 
 namespace mainstay::sim {
@@ -17,7 +17,7 @@ namespace {
 
 enum class Own : uint8_t {
   kIntact,
-  kTakenOver,  // The directory has no history ID, as after a takeover from etcd.
+  kTakenOver,  // The directory has no lineage ID, as after a takeover from etcd.
   kEmpty,
   kOld,            // The directory is an early copy. In a grown cluster, it knows no other member.
   kCopied,         // The directory is member 1's.
@@ -72,10 +72,10 @@ constexpr std::array<std::string_view, kOwnNames.size()> kWhoServes{
 };
 // clang-format on
 
-class SplitRig : public HistoryRig {
+class SplitRig : public LineageRig {
  public:
   SplitRig(uint64_t seed, SplitCase which)
-      : HistoryRig(seed), case_(which), all_(node(0).options().initial_cluster) {}
+      : LineageRig(seed), case_(which), all_(node(0).options().initial_cluster) {}
 
   void Play() {
     ASSERT_NO_FATAL_FAILURE(CreateCluster());
@@ -197,7 +197,7 @@ class SplitRig : public HistoryRig {
       case Own::kLeftoverFlag:
         return;
       case Own::kTakenOver:
-        return RemoveHistoryFile(0);
+        return RemoveLineageFile(0);
       case Own::kEmpty:
         return node(0).EraseDataDir();
       case Own::kOld:
@@ -257,7 +257,7 @@ char PlaySplitCase(uint64_t seed, const SplitCase& which) {
   rig.Play();
   const char who = rig.WhoServes();
   if (who == 'B') {
-    EXPECT_NE(rig.Exception(), "") << "two histories have met, and both keep serving";
+    EXPECT_NE(rig.Exception(), "") << "two lineages have met, and both keep serving";
   } else if (who != '1') {
     rig.SeparateAgain();
     // A refused --force-new-cluster takes effect once the quorum is out of sight.

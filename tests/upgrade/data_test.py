@@ -114,7 +114,7 @@ class DataTest(TestCase):
                 states.append(cluster.wait_until_archived(member))
         for member in cluster.members:
             member.stop()
-        self.assertEqual(len(cluster.histories()), 1)
+        self.assertEqual(len(cluster.lineages()), 1)
         for binaries in new(), OLD:
             for expected in states[1:]:
                 self.assertEqual(state(self.restored(cluster, binaries, '--revision', expected[0])), expected)

@@ -108,7 +108,7 @@ StatusOr<KeyHistoryResponse> ReadKeyHistory(const server::Server& server,
   KeyHistoryResponse response;
   response.set_revision(view.revision());
   response.set_compact_revision(std::max<int64_t>(view.compact_revision(), 0));
-  response.set_history_id(server.history().id);
+  response.set_history_id(server.lineage().id);
   const mvcc::VersionQuery query{
       .key = request.key(),
       .max_revision = request.max_revision() > 0 ? request.max_revision() : INT64_MAX,

@@ -25,9 +25,9 @@ namespace {
 
 constexpr uint64_t kFormat = 1;
 constexpr uint64_t kSegmentEntriesMax = 1 << 20;
-// Maximum length of a string in a HistoryRecord. It is far below the size limit of the whole JSON
+// Maximum length of a string in a LineageRecord. It is far below the size limit of the whole JSON
 // object, because escaping can make a string six times as long.
-constexpr size_t kHistoryTextBytesMax = kDocumentBytesMax / 16;
+constexpr size_t kLineageTextBytesMax = kDocumentBytesMax / 16;
 // The number of the protobuf field that ReplaceRequest() adds to an InternalRaftRequest. The field
 // holds a hash that identifies the original entry (see LogPoint::fingerprint). The state machine
 // ignores the field.
@@ -153,21 +153,21 @@ std::optional<Label> Label::Parse(std::string_view text) {
              : std::nullopt;
 }
 
-std::string HistoryDir::Path() const {
+std::string LineageDir::Path() const {
   return suffix == 0 ? fmt::format("{:016x}/", cluster.value())
                      : fmt::format("{:016x}-{:016x}/", cluster.value(), suffix);
 }
 
-void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
-  if (!earlier || (history.id != 0 && earlier->history.id != history.id)) {
+void LineageRecord::Complete(const std::optional<LineageRecord>& earlier) {
+  if (!earlier || (lineage.id != 0 && earlier->lineage.id != lineage.id)) {
     return;
   }
-  history.id = earlier->history.id;
-  if (history.parent == 0) {
-    history.parent = earlier->history.parent;
+  lineage.id = earlier->lineage.id;
+  if (lineage.parent == 0) {
+    lineage.parent = earlier->lineage.parent;
   }
-  if (history.first_revision == 0) {
-    history.first_revision = earlier->history.first_revision;
+  if (lineage.first_revision == 0) {
+    lineage.first_revision = earlier->lineage.first_revision;
   }
   if (earlier->parent_seen != WallTime(0)) {
     parent_seen = earlier->parent_seen;
@@ -176,26 +176,26 @@ void HistoryRecord::Complete(const std::optional<HistoryRecord>& earlier) {
   }
 }
 
-std::string HistoryToJson(const std::optional<HistoryRecord>& record) {
+std::string LineageToJson(const std::optional<LineageRecord>& record) {
   if (!record) {
     return "null";
   }
-  const History& history = record->history;
+  const Lineage& lineage = record->lineage;
   return fmt::format(
       R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
       R"("replaced":"{:016x}","replaced_seen":"{}","origin":{},"members":{}}})",
-      history.id, history.parent, TimeText(record->parent_seen), NameOf(history.start),
-      history.first_revision, record->replaced, TimeText(record->replaced_seen),
-      JsonString(history.origin.substr(0, kHistoryTextBytesMax)),
-      JsonString(record->members.substr(0, kHistoryTextBytesMax)));
+      lineage.id, lineage.parent, TimeText(record->parent_seen), NameOf(lineage.start),
+      lineage.first_revision, record->replaced, TimeText(record->replaced_seen),
+      JsonString(lineage.origin.substr(0, kLineageTextBytesMax)),
+      JsonString(record->members.substr(0, kLineageTextBytesMax)));
 }
 
-std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
+std::optional<LineageRecord> LineageFromJson(const Json& json) {
   if (!json.exists() || json.is_null()) {
     return std::nullopt;
   }
-  HistoryRecord out{
-      .history = {.id = ToInteger<uint64_t>(json["id"].String(), 16).value_or(0),
+  LineageRecord out{
+      .lineage = {.id = ToInteger<uint64_t>(json["id"].String(), 16).value_or(0),
                   .parent = ToInteger<uint64_t>(json["parent"].String(), 16).value_or(0),
                   .first_revision = json["first_revision"].Signed(),
                   .origin = json["origin"].String()},
@@ -203,25 +203,25 @@ std::optional<HistoryRecord> HistoryFromJson(const Json& json) {
       .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0)),
       .replaced = ToInteger<uint64_t>(json["replaced"].String(), 16).value_or(0),
       .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0))};
-  for (const HistoryStart start :
-       {HistoryStart::kBootstrapped, HistoryStart::kRestored, HistoryStart::kForced}) {
+  for (const LineageStart start :
+       {LineageStart::kBootstrapped, LineageStart::kRestored, LineageStart::kForced}) {
     if (json["start"].String() == NameOf(start)) {
-      out.history.start = start;
+      out.lineage.start = start;
     }
   }
   return out;
 }
 
-Archive::Archive(objstore::Target& target, const FrameCodec& codec, HistoryDir dir)
+Archive::Archive(objstore::Target& target, const FrameCodec& codec, LineageDir dir)
     : target_(target), codec_(codec), dir_(dir), directory_(dir.Path()) {}
 
-StatusOr<std::vector<HistoryDir>> Archive::ListDirs(objstore::Target& target) {
+StatusOr<std::vector<LineageDir>> Archive::ListDirs(objstore::Target& target) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, target.List("", ""));
-  std::vector<HistoryDir> out;
+  std::vector<LineageDir> out;
   for (const std::string& name : names) {
     std::vector<std::string> parts = Split(name, '-');
     parts.resize(2);
-    const HistoryDir dir{ClusterId(ToInteger<uint64_t>(parts[0], 16).value_or(0)),
+    const LineageDir dir{ClusterId(ToInteger<uint64_t>(parts[0], 16).value_or(0)),
                          ToInteger<uint64_t>(parts[1], 16).value_or(0)};
     if (dir.Path() == name + "/") {
       out.push_back(dir);
@@ -292,7 +292,7 @@ Status Archive::WriteManifest(const Manifest& m) {
       R"("fingerprint":"{}","auth_enabled":{},"history":{},"requested":{}}})",
       kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
       TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
-      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, HistoryToJson(m.history),
+      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, LineageToJson(m.lineage),
       m.requested);
   const std::string name = ManifestName(m.label);
   return PutAndCompare(name, codec_.Sign(name, json));
@@ -314,7 +314,7 @@ StatusOr<Manifest> Archive::ReadManifest(const Label& backup) {
                .packed_size = json["packed_size"].Unsigned(),
                .sha256 = json["sha256"].String(),
                .auth_enabled = json["auth_enabled"].Bool(),
-               .history = HistoryFromJson(json["history"]),
+               .lineage = LineageFromJson(json["history"]),
                .requested = json["requested"].Bool()};
   if (!json.ok() || out.packed_size == 0) {
     return DataLoss(name + " is damaged: it is not a valid manifest");
@@ -380,8 +380,8 @@ StatusOr<std::vector<Label>> Archive::ListSegments(const Label& after) {
 }
 
 StatusOr<std::vector<TimelineEnd>> Archive::ListTimelineEnds(const std::vector<Label>& backups) {
-  // List only the WAL segments after the last full backup of the oldest timeline (a gap-free run of
-  // backups and segments). Earlier segments cannot be the end of any timeline.
+  // List only the WAL segments after the last full backup of the oldest timeline. Earlier segments
+  // cannot be the end of any timeline.
   Label after;
   for (size_t i = 0; i < backups.size() && backups[i].timeline == backups.front().timeline; ++i) {
     after = backups[i];

@@ -23,7 +23,7 @@
 #include <vector>
 
 #include "backup/format/frame_codec.h"
-#include "base/common/history.h"
+#include "base/common/lineage.h"
 #include "base/common/types.h"
 #include "base/env/clock.h"
 #include "base/env/time_text.h"
@@ -39,7 +39,7 @@ inline constexpr size_t kFrameBytes = 4 << 20;
 // the WAL accepts.
 inline constexpr size_t kArchivedSegmentBytesMax = 520 << 20;
 // Maximum size of a JSON file on the backup target. There are two kinds: a backup's manifest, and
-// the backup lease, which elects the member that writes backups.
+// the backup lease.
 inline constexpr size_t kDocumentBytesMax = 16 << 10;
 
 // Returns true if `status` says that an object on the backup target is missing, is damaged, or
@@ -89,27 +89,26 @@ struct Label {
   friend auto operator<=>(const Label&, const Label&) = default;
 };
 
-// A top-level directory on a backup target. It holds the backups of one cluster history, that is,
-// of one cluster from its creation or restore until the next restore.
-struct HistoryDir {
+// A top-level directory on a backup target. It holds the backups of one lineage.
+struct LineageDir {
   ClusterId cluster{};
-  // The second part of the directory's name. It is the history ID (a cluster identifier that
-  // changes with each restore), or a number derived from that ID (see placement.h). It is 0 if the
-  // directory was created without a history ID, for example by Mainstay 0.1.0.
+  // The second part of the directory's name. It is the lineage ID, or a number derived from that ID
+  // (see placement.h). It is 0 if the directory was created without a lineage ID, for example by
+  // Mainstay 0.1.0.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.
   std::string Path() const;
   // Returns a number that identifies the directory on its backup target.
   uint64_t id() const { return suffix != 0 ? suffix : cluster.value(); }
-  friend bool operator==(const HistoryDir&, const HistoryDir&) = default;
+  friend bool operator==(const LineageDir&, const LineageDir&) = default;
 };
 
 // Describes the cluster that wrote a set of backups: how it was created or restored, and which
 // older cluster it replaced. A restore uses these records to choose among the directories on a
 // backup target. The record is stored in the backup lease and in every backup's manifest.
-struct HistoryRecord {
-  History history{};
+struct LineageRecord {
+  Lineage lineage{};
   std::string members{};  // The names of the members, separated by commas.
   // If this cluster was restored from a backup, the original cluster is its parent. This field is
   // the time of the parent's last write to the backup target, as first seen by the restored
@@ -124,13 +123,13 @@ struct HistoryRecord {
 
   // Fills in this record's unset fields from `earlier`. Does nothing if `earlier` describes a
   // different cluster.
-  void Complete(const std::optional<HistoryRecord>& earlier);
+  void Complete(const std::optional<LineageRecord>& earlier);
 };
 // Returns the record as a JSON object, or "null". Long strings are truncated, so that the result
 // always fits in a manifest or in the backup lease.
-std::string HistoryToJson(const std::optional<HistoryRecord>& record);
-// Parses the output of HistoryToJson(). Returns nullopt if `json` is missing or null.
-std::optional<HistoryRecord> HistoryFromJson(const Json& json);
+std::string LineageToJson(const std::optional<LineageRecord>& record);
+// Parses the output of LineageToJson(). Returns nullopt if `json` is missing or null.
+std::optional<LineageRecord> LineageFromJson(const Json& json);
 
 // Describes a full backup. It is stored as a JSON object next to the snapshot.
 struct Manifest {
@@ -144,7 +143,8 @@ struct Manifest {
   uint64_t packed_size = 0;  // Size on the backup target, after compression and encryption.
   std::string sha256{};      // SHA-256 of the snapshot file, in hex.
   bool auth_enabled = false;
-  std::optional<HistoryRecord> history{};
+  // The backup format stores this under the key "history".
+  std::optional<LineageRecord> lineage{};
   bool requested = false;  // True if the backup was made for `mainstayctl backup now`.
   LogPoint point() const { return {label.index, fingerprint}; }
 };
@@ -173,14 +173,13 @@ struct TimelineEnd {
 class Archive {
  public:
   // `target` and `codec` must outlive the archive.
-  Archive(objstore::Target& target, const FrameCodec& codec, HistoryDir dir);
-  // Returns the top-level directories on `target`. Each holds the backups of one cluster, from its
-  // creation or restore until the next restore.
-  static StatusOr<std::vector<HistoryDir>> ListDirs(objstore::Target& target);
+  Archive(objstore::Target& target, const FrameCodec& codec, LineageDir dir);
+  // Returns the top-level directories on `target`. Each holds the backups of one lineage.
+  static StatusOr<std::vector<LineageDir>> ListDirs(objstore::Target& target);
 
   objstore::Target& target() const { return target_; }
   const FrameCodec& codec() const { return codec_; }
-  const HistoryDir& dir() const { return dir_; }
+  const LineageDir& dir() const { return dir_; }
   // Returns the path of this archive's directory on the backup target, with a trailing slash.
   const std::string& directory() const { return directory_; }
   // Returns the object name of a full backup's snapshot.
@@ -210,8 +209,8 @@ class Archive {
   // Returns the archived WAL segments that end after the position `after`, oldest first. The result
   // includes segments that follow a gap in the archived WAL.
   StatusOr<std::vector<Label>> ListSegments(const Label& after);
-  // Returns the end of each timeline (a gap-free run of backups and WAL segments), oldest timeline
-  // first. `backups` is the result of ListBackups().
+  // Returns the end of each timeline, oldest timeline first. `backups` is the result of
+  // ListBackups().
   StatusOr<std::vector<TimelineEnd>> ListTimelineEnds(const std::vector<Label>& backups);
   // Writes a WAL segment and verifies it by reading it back.
   Status WriteSegment(const ArchivedSegment& segment);
@@ -230,7 +229,7 @@ class Archive {
 
   objstore::Target& target_;
   const FrameCodec& codec_;
-  const HistoryDir dir_;
+  const LineageDir dir_;
   const std::string directory_;
 };
 

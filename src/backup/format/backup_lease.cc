@@ -53,7 +53,7 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, const Store
       .keys = json["keys"].Signed(),
       .log_every = std::chrono::milliseconds(
           json["log_every_ms"].exists() ? json["log_every_ms"].Signed() : kAssumedLogEveryMs),
-      .history = HistoryFromJson(json["history"])};
+      .lineage = LineageFromJson(json["history"])};
   if (!json.ok()) {
     return DataLoss(stored.name + " is damaged");
   }
@@ -77,16 +77,16 @@ Status BackupLease::Read() {
     stored = StoredLease{};
   }
   if (!stored.ok()) {
-    // Clear `seen_`, which restarts this member's wait for the backup lease (the right to write
-    // backups) to expire. The current holder probably could not reach the backup target either. It
-    // should get time to renew before this member takes over.
+    // Clear `seen_`, which restarts this member's wait for the backup lease to expire. The current
+    // holder probably could not reach the backup target either. It should get time to renew before
+    // this member takes over.
     seen_.reset();
     return stored.status();
   }
   const std::string& document = stored->document;
-  // This member holds the backup lease (the right to write backups) if the file still has the
-  // content that this member last wrote. This member's previous content (`last_held_`) counts too,
-  // because the last write may have failed.
+  // This member holds the backup lease if the file still has the content that this member last
+  // wrote. This member's previous content (`last_held_`) counts too, because the last write may
+  // have failed.
   held_ = !document.empty() && (document == last_written_ || document == last_held_);
   last_held_ = held_ ? document : "";
   changed_ = seen_ != document;
@@ -109,8 +109,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
   MS_CHECK(seen_.has_value());
   if (env_.clock.Now() - read_began_ > validity_) {
     // Skip the write, because the last Read() was too long ago. Another member may have taken over
-    // the backup lease (the right to write backups) since then, and the write would overwrite its
-    // record.
+    // the backup lease since then, and the write would overwrite its record.
     return absl::OkStatus();
   }
   if (!held_) {
@@ -135,7 +134,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
       R"("log_every_ms":{},"history":{},"nonce":{})",
       own.member.value(), own.offered, own.point.index, own.point.fingerprint, TimeText(own.as_of),
       own.timeline, own.saved, own.log_failing, own.gap, own.revision, own.keys,
-      own.log_every.count(), HistoryToJson(own.history), env_.random.Next64());
+      own.log_every.count(), LineageToJson(own.lineage), env_.random.Next64());
   Status status = store_.Write(fields, &last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
     // The backup target is full, so the write failed. Free space by deleting unfinished uploads,

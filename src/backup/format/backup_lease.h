@@ -11,7 +11,7 @@
 //                because both write committed state, and each object's name identifies its content.
 // Threads     The class is not thread-safe.
 // Errors      Errors of Target are passed on. Write() returns AlreadyExists if a writer that is not
-//             part of this cluster history keeps updating the lease.
+//             part of this lineage keeps updating the lease.
 #pragma once
 
 #include <chrono>
@@ -48,7 +48,8 @@ struct BackupLeaseRecord {
   int64_t keys = 0;
   // The value of --backup-log-every, or 0 if the WAL is not archived.
   std::chrono::milliseconds log_every{0};
-  std::optional<HistoryRecord> history{};
+  // The backup format stores this under the key "history".
+  std::optional<LineageRecord> lineage{};
 };
 // Reads and verifies the backup lease of `archive`. Returns NotFound if there is none.
 StatusOr<BackupLeaseRecord> ReadBackupLease(Archive& archive);

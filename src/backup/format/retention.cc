@@ -27,7 +27,7 @@ namespace {
 // is kept for each interval. A restore then never replays much more than one interval of WAL, and
 // the oldest interval can be deleted as a whole.
 constexpr int kLogParts = 7;
-constexpr size_t kAbandonedHistoriesMax = 8;
+constexpr size_t kAbandonedLineagesMax = 8;
 // Prune() gives up on one kind of object after this many refusals, because the remaining objects
 // are younger. It does not give up at the first, which may be a hold on a single object.
 constexpr int kRefusalsMax = 8;
@@ -74,13 +74,13 @@ size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::s
 // backups are added to `kept`, the later one so that the next run still sees the drop. `all` holds
 // the backups and the WAL segments.
 //
-// Returns each timeline (gap-free run of backups) that ended this way, with the Raft index of its
-// last backup. The caller keeps the WAL segments that follow that backup.
-std::map<uint32_t, uint64_t> KeepAbandonedHistories(const std::vector<Label>& backups,
-                                                    const std::set<Label>& all,
-                                                    std::set<Label>* kept) {
+// Returns each timeline that ended this way, with the Raft index of its last backup. The caller
+// keeps the WAL segments that follow that backup.
+std::map<uint32_t, uint64_t> KeepAbandonedLineages(const std::vector<Label>& backups,
+                                                   const std::set<Label>& all,
+                                                   std::set<Label>* kept) {
   std::map<uint32_t, uint64_t> abandoned;
-  for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedHistoriesMax; --i) {
+  for (size_t i = backups.size() - 1, found = 0; i > 0 && found < kAbandonedLineagesMax; --i) {
     const Label& last = backups[i - 1];
     const bool ends_timeline = last.timeline != backups[i].timeline;
     const Label& end = ends_timeline ? *std::prev(all.lower_bound(Label{last.timeline + 1})) : last;
@@ -131,7 +131,7 @@ Expired FindExpired(const Retention& retention,
   for (const Retention::Rule& rule : retention.rules) {
     KeepLastOfPeriods(backups, rule.period, rule.count, &kept);
   }
-  const std::map<uint32_t, uint64_t> abandoned = KeepAbandonedHistories(backups, all, &kept);
+  const std::map<uint32_t, uint64_t> abandoned = KeepAbandonedLineages(backups, all, &kept);
   // `bases` are the recent full backups from which a restore may start to replay the archived WAL.
   // The WAL after the first of them is kept. They always include the second newest backup, so that
   // a restore still reaches the newest state if the newest backup is damaged.

@@ -70,8 +70,8 @@ struct Undeleted {
 };
 // Deletes the expired backups, WAL segments and lease records. `verified` is the backup that was
 // just written, and is never deleted. If `undeleted` is not null, it receives what is still
-// immutable. Returns Aborted if another member has since taken over writing the backups and
-// has started a new timeline (a gap-free run of backups and WAL segments).
+// immutable. Returns Aborted if another member has since taken over writing the backups and has
+// started a new timeline.
 Status Prune(Archive& archive,
              const Retention& retention,
              const Label& verified,

@@ -17,9 +17,9 @@
 namespace mainstay::backup {
 namespace {
 
-using Histories = std::vector<const StoredHistory*>;
+using Lineages = std::vector<const StoredLineage*>;
 
-Status ReadLease(Archive& archive, StoredHistory* out) {
+Status ReadLease(Archive& archive, StoredLineage* out) {
   const StatusOr<BackupLeaseRecord> lease = ReadBackupLease(archive);
   if (!lease.ok()) {
     if (!IsBadObject(lease.status())) {
@@ -29,7 +29,7 @@ Status ReadLease(Archive& archive, StoredHistory* out) {
     return absl::OkStatus();
   }
   out->lease = *lease;
-  out->record = lease->history;
+  out->record = lease->lineage;
   out->last_seen = lease->as_of;
   out->highest_revision = lease->revision;
   if (lease->revision != 0) {
@@ -38,7 +38,7 @@ Status ReadLease(Archive& archive, StoredHistory* out) {
   return absl::OkStatus();
 }
 
-Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
+Status ReadNewestManifest(Archive& archive, StoredLineage* out) {
   const StatusOr<Manifest> manifest = archive.ReadManifest(out->backups.back());
   if (!manifest.ok()) {
     out->damage.Update(manifest.status());
@@ -46,16 +46,16 @@ Status ReadNewestManifest(Archive& archive, StoredHistory* out) {
   }
   out->keys = out->keys.value_or(manifest->keys);
   if (out->record) {
-    out->record->Complete(manifest->history);
+    out->record->Complete(manifest->lineage);
   } else {
-    out->record = manifest->history;
+    out->record = manifest->lineage;
   }
   return absl::OkStatus();
 }
 
 // The backups of an old cluster that a newer cluster has replaced, for example through a restore.
 struct Predecessor {
-  const StoredHistory* history = nullptr;  // Null if the predecessor is not on the backup target.
+  const StoredLineage* lineage = nullptr;  // Null if the predecessor is not on the backup target.
   // The time of the old cluster's last write to the backup target, as the newer cluster recorded it
   // when it started. A later write shows that the old cluster kept running.
   WallTime seen{0};
@@ -64,42 +64,42 @@ struct Predecessor {
 // Returns the cluster that `successor` replaced. Normally that is the cluster A from whose backup
 // `successor` was restored. But if an earlier restore of A had already created a cluster B, then
 // `successor` replaced B, and the function returns B.
-Predecessor PredecessorOf(const Catalog& catalog, const StoredHistory& successor) {
-  const HistoryRecord record = successor.record.value_or(HistoryRecord{});
+Predecessor PredecessorOf(const Catalog& catalog, const StoredLineage& successor) {
+  const LineageRecord record = successor.record.value_or(LineageRecord{});
   for (const auto& [id, seen] : {std::pair(record.replaced, record.replaced_seen),
-                                 std::pair(record.history.parent, record.parent_seen)}) {
-    if (const StoredHistory* const found = id == 0 ? nullptr : FindHistory(catalog, id)) {
+                                 std::pair(record.lineage.parent, record.parent_seen)}) {
+    if (const StoredLineage* const found = id == 0 ? nullptr : FindLineage(catalog, id)) {
       return {found, seen};
     }
   }
   return {};
 }
 
-// Returns the backup directory `history`, then the directory of the cluster that it replaced
+// Returns the backup directory `lineage`, then the directory of the cluster that it replaced
 // through a restore, and so on. The list ends when a replaced cluster has no directory on the
 // backup target.
-Histories LineageOf(const Catalog& catalog, const StoredHistory& history) {
-  Histories out;
-  for (const StoredHistory* next = &history;
+Lineages AncestryOf(const Catalog& catalog, const StoredLineage& lineage) {
+  Lineages out;
+  for (const StoredLineage* next = &lineage;
        next != nullptr && std::find(out.begin(), out.end(), next) == out.end();
-       next = PredecessorOf(catalog, *next).history) {
+       next = PredecessorOf(catalog, *next).lineage) {
     out.push_back(next);
   }
   return out;
 }
 
-// Returns an error message that lists `histories` and ends with `problem`.
-std::string BelowList(const Histories& histories, std::string_view problem) {
-  std::string out = "the target has these histories:\n";
-  for (const StoredHistory* history : histories) {
-    out += "  " + DescribeHistory(*history) + "\n";
+// Returns an error message that lists `lineages` and ends with `problem`.
+std::string BelowList(const Lineages& lineages, std::string_view problem) {
+  std::string out = "the target has these lineages:\n";
+  for (const StoredLineage* lineage : lineages) {
+    out += "  " + DescribeLineage(*lineage) + "\n";
   }
   return out.append(problem);
 }
 
-Status MustChoose(const Histories& candidates, std::string_view why) {
+Status MustChoose(const Lineages& candidates, std::string_view why) {
   return FailedPrecondition(BelowList(
-      candidates, fmt::format("{}; choose one with --history ID, or remove the directories of "
+      candidates, fmt::format("{}; choose one with --lineage ID, or remove the directories of "
                               "those that are no longer needed",
                               why)));
 }
@@ -107,23 +107,23 @@ Status MustChoose(const Histories& candidates, std::string_view why) {
 // Sorts the backup directories in `candidates`, newest first. Their clusters must form a single
 // chain, in which each cluster replaced the previous one through a restore. If they do not, returns
 // an error that asks the operator to choose a directory.
-StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& candidates) {
-  const auto is_candidate = [&candidates](const StoredHistory* history) {
-    return std::find(candidates.begin(), candidates.end(), history) != candidates.end();
+StatusOr<Lineages> OrderByAncestry(const Catalog& catalog, const Lineages& candidates) {
+  const auto is_candidate = [&candidates](const StoredLineage* lineage) {
+    return std::find(candidates.begin(), candidates.end(), lineage) != candidates.end();
   };
-  for (const StoredHistory* newest : candidates) {
-    const Histories lineage = LineageOf(catalog, *newest);
-    Histories ordered;
-    std::copy_if(lineage.begin(), lineage.end(), std::back_inserter(ordered), is_candidate);
+  for (const StoredLineage* newest : candidates) {
+    const Lineages ancestry = AncestryOf(catalog, *newest);
+    Lineages ordered;
+    std::copy_if(ancestry.begin(), ancestry.end(), std::back_inserter(ordered), is_candidate);
     if (ordered.size() < candidates.size()) {
       continue;
     }
-    for (size_t i = 0; lineage[i] != ordered.back(); ++i) {
-      const Predecessor before = PredecessorOf(catalog, *lineage[i]);
-      if (!before.history->error.ok() || before.history->last_seen > before.seen) {
+    for (size_t i = 0; ancestry[i] != ordered.back(); ++i) {
+      const Predecessor before = PredecessorOf(catalog, *ancestry[i]);
+      if (!before.lineage->error.ok() || before.lineage->last_seen > before.seen) {
         return MustChoose(
-            candidates, fmt::format("history {} may have been in use after {} began",
-                                    HistoryName(before.history->id), HistoryName(lineage[i]->id)));
+            candidates, fmt::format("lineage {} may have been in use after {} began",
+                                    LineageName(before.lineage->id), LineageName(ancestry[i]->id)));
       }
     }
     return ordered;
@@ -135,35 +135,35 @@ StatusOr<Histories> OrderByLineage(const Catalog& catalog, const Histories& cand
 // directory covers.
 enum class Position { kBefore, kWithin, kAfter };
 
-Position PositionOf(const Moment& moment, const StoredHistory& history, bool has_parent) {
+Position PositionOf(const Moment& moment, const StoredLineage& lineage, bool has_parent) {
   if (moment.time) {
-    if (history.backups.empty() || *moment.time < history.backups.front().time) {
+    if (lineage.backups.empty() || *moment.time < lineage.backups.front().time) {
       return Position::kBefore;
     }
-    return *moment.time <= history.last_seen ? Position::kWithin : Position::kAfter;
+    return *moment.time <= lineage.last_seen ? Position::kWithin : Position::kAfter;
   }
-  const int64_t first = has_parent ? history.record->history.first_revision : 0;
+  const int64_t first = has_parent ? lineage.record->lineage.first_revision : 0;
   if (moment.revision < first) {
     return Position::kBefore;
   }
   // `first` is the revision at which this cluster was restored. Do not count that revision as
   // kWithin. Without --bump-revision, the backups from before the restore contain the same
   // revision, so two backup directories would match.
-  return moment.revision > first && moment.revision <= history.highest_revision ? Position::kWithin
+  return moment.revision > first && moment.revision <= lineage.highest_revision ? Position::kWithin
                                                                                 : Position::kAfter;
 }
 
-// Returns the backup directory of the cluster that was running at `moment`. `lineage` lists the
+// Returns the backup directory of the cluster that was running at `moment`. `ancestry` lists the
 // directories of a cluster and of the clusters that it replaced through restores, newest first.
-StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment& moment) {
+StatusOr<const StoredLineage*> FindMoment(const Lineages& ancestry, const Moment& moment) {
   if (!moment.time && moment.revision == 0) {
-    return lineage.front();
+    return ancestry.front();
   }
-  Histories within, after;
-  for (const StoredHistory* history : lineage) {
-    const Position position = PositionOf(moment, *history, history != lineage.back());
+  Lineages within, after;
+  for (const StoredLineage* lineage : ancestry) {
+    const Position position = PositionOf(moment, *lineage, lineage != ancestry.back());
     if (position != Position::kBefore) {
-      (position == Position::kWithin ? within : after).push_back(history);
+      (position == Position::kWithin ? within : after).push_back(lineage);
     }
   }
   if (within.size() > 1) {
@@ -174,60 +174,60 @@ StatusOr<const StoredHistory*> FindMoment(const Histories& lineage, const Moment
   }
   // No backup directory covers the requested moment. Return the closest directory anyway, so that
   // Rebuild() fails with an error that says which range is available.
-  return after.empty() ? lineage.back() : after.front();
+  return after.empty() ? ancestry.back() : after.front();
 }
 
-StatusOr<HistoryChoice> ChooseAmong(const Catalog& catalog,
-                                    const Histories& candidates,
+StatusOr<LineageChoice> ChooseAmong(const Catalog& catalog,
+                                    const Lineages& candidates,
                                     const Moment& moment) {
-  Histories with_backup;
-  for (const StoredHistory* history : candidates) {
+  Lineages with_backup;
+  for (const StoredLineage* lineage : candidates) {
     if (moment.backup &&
-        std::binary_search(history->backups.begin(), history->backups.end(), *moment.backup)) {
-      with_backup.push_back(history);
+        std::binary_search(lineage->backups.begin(), lineage->backups.end(), *moment.backup)) {
+      with_backup.push_back(lineage);
     }
   }
   if (with_backup.size() == 1) {
-    return HistoryChoice{with_backup.front(), "it has the requested backup"};
+    return LineageChoice{with_backup.front(), "it has the requested backup"};
   }
-  MS_ASSIGN_OR_RETURN(const Histories lineage, OrderByLineage(catalog, candidates));
-  MS_ASSIGN_OR_RETURN(const StoredHistory* const chosen, FindMoment(lineage, moment));
-  if (chosen != lineage.front()) {
-    return HistoryChoice{chosen, fmt::format("the requested moment is before history {} began",
-                                             HistoryName(lineage.front()->id))};
+  MS_ASSIGN_OR_RETURN(const Lineages ancestry, OrderByAncestry(catalog, candidates));
+  MS_ASSIGN_OR_RETURN(const StoredLineage* const chosen, FindMoment(ancestry, moment));
+  if (chosen != ancestry.front()) {
+    return LineageChoice{chosen, fmt::format("the requested moment is before lineage {} began",
+                                             LineageName(ancestry.front()->id))};
   }
-  const History& history = chosen->record->history;
+  const Lineage& lineage = chosen->record->lineage;
   std::string reason =
-      fmt::format("it was {} from history {}", NameOf(history.start), HistoryName(history.parent));
+      fmt::format("it was {} from lineage {}", NameOf(lineage.start), LineageName(lineage.parent));
   if (chosen->record->replaced != 0) {
-    reason += " in place of " + HistoryName(chosen->record->replaced);
+    reason += " in place of " + LineageName(chosen->record->replaced);
   }
-  return HistoryChoice{chosen, reason + ", which has written nothing since"};
+  return LineageChoice{chosen, reason + ", which has written nothing since"};
 }
 
-std::string HowItBegan(const std::optional<HistoryRecord>& record) {
+std::string HowItBegan(const std::optional<LineageRecord>& record) {
   if (!record) {
     return "origin not recorded";
   }
-  const History& history = record->history;
-  std::string out(NameOf(history.start));
-  if (history.start == HistoryStart::kInherited) {
+  const Lineage& lineage = record->lineage;
+  std::string out(NameOf(lineage.start));
+  if (lineage.start == LineageStart::kInherited) {
     out += " from etcd or an older Mainstay";
-  } else if (history.parent != 0) {
-    out += " from history " + HistoryName(history.parent);
-  } else if (history.start == HistoryStart::kRestored) {
+  } else if (lineage.parent != 0) {
+    out += " from lineage " + LineageName(lineage.parent);
+  } else if (lineage.start == LineageStart::kRestored) {
     out += " from a snapshot file";
   }
-  if (history.first_revision != 0) {
-    out += fmt::format(" at revision {}", history.first_revision);
+  if (lineage.first_revision != 0) {
+    out += fmt::format(" at revision {}", lineage.first_revision);
   }
   return out + "; members " + GoQuote(record->members);
 }
 
 }  // namespace
 
-StatusOr<StoredHistory> ReadHistory(Archive& archive) {
-  StoredHistory out{.dir = archive.dir(), .id = archive.dir().id()};
+StatusOr<StoredLineage> ReadLineage(Archive& archive) {
+  StoredLineage out{.dir = archive.dir(), .id = archive.dir().id()};
   MS_RETURN_IF_ERROR(ReadLease(archive, &out));
   MS_ASSIGN_OR_RETURN(out.backups, archive.ListBackups());
   if (!out.backups.empty()) {
@@ -243,155 +243,154 @@ StatusOr<StoredHistory> ReadHistory(Archive& archive) {
 }
 
 StatusOr<Catalog> ReadCatalog(objstore::Target& target, const FrameCodec& codec) {
-  MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> dirs, Archive::ListDirs(target));
+  MS_ASSIGN_OR_RETURN(const std::vector<LineageDir> dirs, Archive::ListDirs(target));
   Catalog out;
-  for (const HistoryDir& dir : dirs) {
+  for (const LineageDir& dir : dirs) {
     Archive archive(target, codec, dir);
-    StatusOr<StoredHistory> history = ReadHistory(archive);
+    StatusOr<StoredLineage> lineage = ReadLineage(archive);
     // Leave a directory out of the catalog if it holds nothing useful: no backup, no WAL segment,
     // no ID of the cluster that wrote it, and no damage to report.
-    if (!history.ok()) {
-      out.push_back({.dir = dir, .id = dir.id(), .error = history.status()});
-    } else if (history->end.timeline != 0 || history->history_id() != 0 || !history->damage.ok()) {
-      out.push_back(*std::move(history));
+    if (!lineage.ok()) {
+      out.push_back({.dir = dir, .id = dir.id(), .error = lineage.status()});
+    } else if (lineage->end.timeline != 0 || lineage->lineage_id() != 0 || !lineage->damage.ok()) {
+      out.push_back(*std::move(lineage));
     }
   }
-  for (StoredHistory& history : out) {
-    const uint64_t id = history.history_id();
-    const auto has_id = [id](const StoredHistory& other) { return other.history_id() == id; };
+  for (StoredLineage& lineage : out) {
+    const uint64_t id = lineage.lineage_id();
+    const auto has_id = [id](const StoredLineage& other) { return other.lineage_id() == id; };
     if (id != 0 && std::count_if(out.begin(), out.end(), has_id) == 1) {
-      history.id = id;
+      lineage.id = id;
     }
   }
   return out;
 }
 
-const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id) {
-  const auto found = std::find_if(catalog.begin(), catalog.end(), [id](const StoredHistory& one) {
+const StoredLineage* FindLineage(const Catalog& catalog, uint64_t id) {
+  const auto found = std::find_if(catalog.begin(), catalog.end(), [id](const StoredLineage& one) {
     return one.id == id || one.dir.id() == id;
   });
   return found == catalog.end() ? nullptr : &*found;
 }
 
-const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history) {
-  const StoredHistory* newest = nullptr;
+const StoredLineage* NewestSuccessor(const Catalog& catalog, const StoredLineage& lineage) {
+  const StoredLineage* newest = nullptr;
   size_t longest = 0;
-  for (const StoredHistory& other : catalog) {
-    const Histories lineage = LineageOf(catalog, other);
-    if (lineage.size() > longest &&
-        std::find(lineage.begin() + 1, lineage.end(), &history) != lineage.end()) {
+  for (const StoredLineage& other : catalog) {
+    const Lineages ancestry = AncestryOf(catalog, other);
+    if (ancestry.size() > longest &&
+        std::find(ancestry.begin() + 1, ancestry.end(), &lineage) != ancestry.end()) {
       newest = &other;
-      longest = lineage.size();
+      longest = ancestry.size();
     }
   }
   return newest;
 }
 
-std::string HistoryName(uint64_t id) {
+std::string LineageName(uint64_t id) {
   return fmt::format("{:016x}", id);
 }
 
-std::string DescribeHistory(const StoredHistory& history) {
-  std::string out = fmt::format("{} in {}: ", HistoryName(history.id), history.dir.Path());
-  if (!history.error.ok()) {
-    return out + fmt::format("unreadable ({})", Message(history.error));
+std::string DescribeLineage(const StoredLineage& lineage) {
+  std::string out = fmt::format("{} in {}: ", LineageName(lineage.id), lineage.dir.Path());
+  if (!lineage.error.ok()) {
+    return out + fmt::format("unreadable ({})", Message(lineage.error));
   }
-  if (history.history_id() != 0 && history.history_id() != history.id) {
-    out += fmt::format("a diverged copy of history {}; ", HistoryName(history.history_id()));
+  if (lineage.lineage_id() != 0 && lineage.lineage_id() != lineage.id) {
+    out += fmt::format("a diverged copy of lineage {}; ", LineageName(lineage.lineage_id()));
   }
-  out += HowItBegan(history.record);
-  if (history.backups.empty()) {
-    out += fmt::format("; no backup; last seen {} at revision {}", TimeText(history.last_seen),
-                       history.highest_revision);
+  out += HowItBegan(lineage.record);
+  if (lineage.backups.empty()) {
+    out += fmt::format("; no backup; last seen {} at revision {}", TimeText(lineage.last_seen),
+                       lineage.highest_revision);
   } else {
-    const Label& oldest = history.backups.front();
+    const Label& oldest = lineage.backups.front();
     out += fmt::format("; {} to {}; revisions {} to {}", TimeText(oldest.time),
-                       TimeText(history.last_seen), oldest.revision, history.highest_revision);
+                       TimeText(lineage.last_seen), oldest.revision, lineage.highest_revision);
   }
-  if (history.keys) {
+  if (lineage.keys) {
     // Tell the operator if the key count comes from the newest backup and may be outdated. A
     // current count comes from the backup lease, a status file that the cluster rewrites every few
     // seconds. An older Mainstay wrote neither the count nor `revision` to that file.
-    const bool current = history.lease && history.lease->revision != 0;
-    out += fmt::format("; {} keys{}", *history.keys, current ? "" : " in the newest backup");
+    const bool current = lineage.lease && lineage.lease->revision != 0;
+    out += fmt::format("; {} keys{}", *lineage.keys, current ? "" : " in the newest backup");
   }
-  return history.damage.ok() ? out : out + fmt::format("; {}", Message(history.damage));
+  return lineage.damage.ok() ? out : out + fmt::format("; {}", Message(lineage.damage));
 }
 
-StatusOr<Histories> FilterHistories(const Catalog& catalog, const HistoryFilter& filter) {
+StatusOr<Lineages> FilterLineages(const Catalog& catalog, const LineageFilter& filter) {
   if (catalog.empty()) {
     return NotFound("the target has no backup");
   }
-  Histories all, passed;
-  for (const StoredHistory& history : catalog) {
-    all.push_back(&history);
-    // The flag --history can select a directory in two ways: by the directory's own ID, or by the
-    // history ID (a cluster identifier that changes with each restore) stored in it. A history ID
-    // can match several directories, because copies of a cluster share the ID but write to separate
-    // directories.
-    const bool named = !filter.history || history.dir.id() == *filter.history ||
-                       (history.history_id() == *filter.history &&
-                        FindHistory(catalog, *filter.history) == nullptr) ||
-                       history.id == *filter.history;
-    if (named && filter.cluster.value_or(history.dir.cluster) == history.dir.cluster) {
-      passed.push_back(&history);
+  Lineages all, passed;
+  for (const StoredLineage& lineage : catalog) {
+    all.push_back(&lineage);
+    // The flag --lineage can select a directory in two ways: by the directory's own ID, or by the
+    // lineage ID stored in it. A lineage ID can match several directories, because copies of a
+    // cluster share the ID but write to separate directories.
+    const bool named = !filter.lineage || lineage.dir.id() == *filter.lineage ||
+                       (lineage.lineage_id() == *filter.lineage &&
+                        FindLineage(catalog, *filter.lineage) == nullptr) ||
+                       lineage.id == *filter.lineage;
+    if (named && filter.cluster.value_or(lineage.dir.cluster) == lineage.dir.cluster) {
+      passed.push_back(&lineage);
     }
   }
   if (passed.empty()) {
-    return NotFound(BelowList(all, filter.history ? "--history must name one of them"
+    return NotFound(BelowList(all, filter.lineage ? "--lineage must name one of them"
                                                   : "--cluster-id must name the cluster of one of "
                                                     "them, which begins its directory's name"));
   }
   return passed;
 }
 
-StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
-                                      const HistoryFilter& filter,
+StatusOr<LineageChoice> ChooseLineage(const Catalog& catalog,
+                                      const LineageFilter& filter,
                                       const Moment& moment) {
-  MS_ASSIGN_OR_RETURN(const Histories candidates, FilterHistories(catalog, filter));
-  HistoryChoice choice{candidates.front(), filter.history   ? "--history names it"
+  MS_ASSIGN_OR_RETURN(const Lineages candidates, FilterLineages(catalog, filter));
+  LineageChoice choice{candidates.front(), filter.lineage   ? "--lineage names it"
                                            : filter.cluster ? "--cluster-id names it"
                                                             : "the target has no other"};
   if (candidates.size() > 1) {
     MS_ASSIGN_OR_RETURN(choice, ChooseAmong(catalog, candidates, moment));
   }
-  const StoredHistory& chosen = *choice.history;
+  const StoredLineage& chosen = *choice.lineage;
   MS_RETURN_IF_ERROR(chosen.error);
   if (chosen.backups.empty() && candidates.size() > 1) {
     return NotFound(BelowList(
-        candidates, fmt::format("history {} has no backup yet; wait for its first one, or accept "
-                                "the loss of its writes and choose another with --history ID",
-                                HistoryName(chosen.id))));
+        candidates, fmt::format("lineage {} has no backup yet; wait for its first one, or accept "
+                                "the loss of its writes and choose another with --lineage ID",
+                                LineageName(chosen.id))));
   }
-  for (const StoredHistory& other : catalog) {
-    if (&other != &chosen && other.history_id() != 0 && other.history_id() == chosen.history_id()) {
-      choice.reason += fmt::format("; {} is a diverged copy of it", HistoryName(other.id));
+  for (const StoredLineage& other : catalog) {
+    if (&other != &chosen && other.lineage_id() != 0 && other.lineage_id() == chosen.lineage_id()) {
+      choice.reason += fmt::format("; {} is a diverged copy of it", LineageName(other.id));
     }
   }
   return choice;
 }
 
-StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history) {
-  const auto bootstrapped = [](const StoredHistory& one) {
-    return one.record && one.record->history.start == HistoryStart::kBootstrapped;
+StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredLineage& lineage) {
+  const auto bootstrapped = [](const StoredLineage& one) {
+    return one.record && one.record->lineage.start == LineageStart::kBootstrapped;
   };
-  const StoredHistory& root = *LineageOf(catalog, history).back();
+  const StoredLineage& root = *AncestryOf(catalog, lineage).back();
   int64_t highest = 0;
-  for (const StoredHistory& other : catalog) {
-    // Skip `other` if it provably never had the same clients as `history`, because its revisions
+  for (const StoredLineage& other : catalog) {
+    // Skip `other` if it provably never had the same clients as `lineage`, because its revisions
     // then do not matter. To decide, trace both back through their restores to their original
     // clusters. Both originals must have started empty, or else one could be a restore of the
     // other. They must also have different cluster IDs. Equal IDs mean equal peer URLs, so one
     // cluster probably replaced the other on the same machines.
-    const StoredHistory& other_root = *LineageOf(catalog, other).back();
+    const StoredLineage& other_root = *AncestryOf(catalog, other).back();
     if (bootstrapped(root) && bootstrapped(other_root) &&
         root.dir.cluster != other_root.dir.cluster) {
       continue;
     }
     if (!other.error.ok()) {
       return Unavailable(fmt::format(
-          "the highest revision of history {} is unknown: {}; try again, or move {} off the target",
-          HistoryName(other.id), Message(other.error), other.dir.Path()));
+          "the highest revision of lineage {} is unknown: {}; try again, or move {} off the target",
+          LineageName(other.id), Message(other.error), other.dir.Path()));
     }
     highest = std::max(highest, other.highest_revision);
   }

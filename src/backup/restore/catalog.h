@@ -1,13 +1,12 @@
-// Lists the cluster histories that have backups on a target, and chooses the history to restore
-// from. A history is an unbroken sequence of committed writes. Each restore begins a new history,
-// with its own directory on the target.
+// Lists the lineages that have backups on a target, and chooses the lineage to restore from. Each
+// restore begins a new lineage, with its own directory on the target.
 //
-// Invariants  I1 If there are several histories, one is chosen only in two cases. Either the
-//                operator named it, or all other histories are its predecessors and none has
+// Invariants  I1 If there are several lineages, one is chosen only in two cases. Either the
+//                operator named it, or all other lineages are its predecessors and none has
 //                written to the target since it was superseded.
-//             I2 The choice never compares the clocks of two histories.
+//             I2 The choice never compares the clocks of two lineages.
 // Threads     The functions run on the caller's thread and only read from the target.
-// Sources     docs/backups/histories.md and decision D100.
+// Sources     docs/backups/lineages.md and decision D100.
 #pragma once
 
 #include <cstdint>
@@ -21,15 +20,13 @@
 
 namespace mainstay::backup {
 
-// A summary of one directory on the backup target. The directory holds the backups of one cluster,
-// from its creation or restore until the next restore.
-struct StoredHistory {
-  HistoryDir dir{};
-  // The ID by which the flag --history selects this directory. Normally this is the history ID (a
-  // cluster identifier that changes with each restore). If the history ID is missing or another
-  // directory shares it, this field is dir.id().
+// A summary of one directory on the backup target. The directory holds the backups of one lineage.
+struct StoredLineage {
+  LineageDir dir{};
+  // The ID by which the flag --lineage selects this directory. Normally this is the lineage ID. If
+  // the lineage ID is missing or another directory shares it, this field is dir.id().
   uint64_t id = 0;
-  std::optional<HistoryRecord> record{};     // Absent if an older Mainstay wrote the directory.
+  std::optional<LineageRecord> record{};     // Absent if an older Mainstay wrote the directory.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
   Label end{};  // The last backup or WAL segment. If there is none, `end.timeline` is 0.
@@ -40,57 +37,57 @@ struct StoredHistory {
   Status damage{};  // Not OK if the backup lease or the newest manifest is damaged or unreadable.
   Status error{};   // Not OK if ReadCatalog() could not read the directory at all.
 
-  uint64_t history_id() const { return record ? record->history.id : 0; }
+  uint64_t lineage_id() const { return record ? record->lineage.id : 0; }
   bool empty() const { return !lease && end.timeline == 0 && damage.ok() && error.ok(); }
 };
-using Catalog = std::vector<StoredHistory>;
+using Catalog = std::vector<StoredLineage>;
 
 // Reads the archive's directory and returns its summary. Fails if the backup target cannot be
-// reached. A damaged object is not a failure, and is reported in StoredHistory::damage.
-StatusOr<StoredHistory> ReadHistory(Archive& archive);
+// reached. A damaged object is not a failure, and is reported in StoredLineage::damage.
+StatusOr<StoredLineage> ReadLineage(Archive& archive);
 // Returns a summary of each backup directory on `target`. Fails only if the backup target cannot be
 // listed.
 StatusOr<Catalog> ReadCatalog(objstore::Target& target, const FrameCodec& codec);
-// Returns the catalog entry for which StoredHistory::id or HistoryDir::id() equals `id`, or null if
+// Returns the catalog entry for which StoredLineage::id or LineageDir::id() equals `id`, or null if
 // there is none.
-const StoredHistory* FindHistory(const Catalog& catalog, uint64_t id);
-// Returns the backup directory of the newest cluster that descends from `history` through one or
+const StoredLineage* FindLineage(const Catalog& catalog, uint64_t id);
+// Returns the backup directory of the newest cluster that descends from `lineage` through one or
 // more restores. If there are several chains of restores, follows the longest. Returns null if no
-// backup in `history` was ever restored.
-const StoredHistory* NewestSuccessor(const Catalog& catalog, const StoredHistory& history);
+// backup in `lineage` was ever restored.
+const StoredLineage* NewestSuccessor(const Catalog& catalog, const StoredLineage& lineage);
 
-// Formats `id` as 16 hex digits, the form that the flag --history takes.
-std::string HistoryName(uint64_t id);
+// Formats `id` as 16 hex digits, the form that the flag --lineage takes.
+std::string LineageName(uint64_t id);
 // Returns a one-line description of a backup directory, to help an operator recognize its cluster.
-std::string DescribeHistory(const StoredHistory& history);
+std::string DescribeLineage(const StoredLineage& lineage);
 
-// The values of --history and --cluster-id.
-struct HistoryFilter {
-  std::optional<uint64_t> history{};
+// The values of --lineage and --cluster-id.
+struct LineageFilter {
+  std::optional<uint64_t> lineage{};
   std::optional<ClusterId> cluster{};
 };
 // Returns the backup directories that match `filter`. If none does, returns NotFound with a message
 // that lists all directories.
-StatusOr<std::vector<const StoredHistory*>> FilterHistories(const Catalog& catalog,
-                                                            const HistoryFilter& filter);
+StatusOr<std::vector<const StoredLineage*>> FilterLineages(const Catalog& catalog,
+                                                           const LineageFilter& filter);
 
-struct HistoryChoice {
-  const StoredHistory* history;  // Points into the catalog.
+struct LineageChoice {
+  const StoredLineage* lineage;  // Points into the catalog.
   std::string reason;            // Completes the sentence "It was chosen because ...".
 };
 // Chooses the backup directory from which to restore the state at `moment`. Returns NotFound if no
 // directory matches `filter`. If the choice is ambiguous, returns FailedPrecondition with a list of
 // the candidates for the operator.
-StatusOr<HistoryChoice> ChooseHistory(const Catalog& catalog,
-                                      const HistoryFilter& filter,
+StatusOr<LineageChoice> ChooseLineage(const Catalog& catalog,
+                                      const LineageFilter& filter,
                                       const Moment& moment);
 
-// Returns the highest revision that clients of the cluster `history` may have seen. A restore must
+// Returns the highest revision that clients of the cluster `lineage` may have seen. A restore must
 // start above that revision, because clients assume that revisions never decrease. The same clients
 // may have used other clusters with backups on this backup target, such as an earlier restore. The
 // result therefore covers all clusters there, except provably unrelated ones. Fails if the backups
 // of a covered cluster are unreadable.
-StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredHistory& history);
+StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredLineage& lineage);
 
 // Returns the amount to add to the backup's `revision` in a restore. `highest` is the highest
 // revision that clients are known to have seen, and `bump` is the value of --bump-revision. The new

@@ -79,13 +79,13 @@ bool WalWillContinue(const std::optional<BackupLeaseRecord>& lease,
 }
 
 // Returns why a restore of the newest state would have doubts about the backup lease, or "".
-std::string LeaseProblemOf(const StoredHistory& history) {
-  if (history.lease || history.backups.empty()) {
+std::string LeaseProblemOf(const StoredLineage& lineage) {
+  if (lineage.lease || lineage.backups.empty()) {
     return "";
   }
   return LegibleText(fmt::format(
       "a restore cannot tell whether it reaches the newest state without the backup lease: {}",
-      history.damage.ok() ? "it is missing" : Message(history.damage)));
+      lineage.damage.ok() ? "it is missing" : Message(lineage.damage)));
 }
 
 BackupInfo InfoOfUnreadable(const Label& label, const Status& problem) {
@@ -94,10 +94,10 @@ BackupInfo InfoOfUnreadable(const Label& label, const Status& problem) {
   return out;
 }
 
-BackupHistory HeadingOf(const StoredHistory& history) {
-  BackupHistory out;
-  out.set_id(HistoryName(history.id));
-  out.set_description(LegibleText(DescribeHistory(history)));
+BackupLineage HeadingOf(const StoredLineage& lineage) {
+  BackupLineage out;
+  out.set_id(LineageName(lineage.id));
+  out.set_description(LegibleText(DescribeLineage(lineage)));
   return out;
 }
 
@@ -121,13 +121,13 @@ BackupInfo InfoOf(const Manifest& manifest) {
   return out;
 }
 
-StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& history) {
-  MS_RETURN_IF_ERROR(history.error);
+StatusOr<BackupLineage> ReadInventory(Archive archive, const StoredLineage& lineage) {
+  MS_RETURN_IF_ERROR(lineage.error);
   MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive.ListSegments({}));
-  BackupHistory out = HeadingOf(history);
-  out.set_problem(LeaseProblemOf(history));
+  BackupLineage out = HeadingOf(lineage);
+  out.set_problem(LeaseProblemOf(lineage));
   std::vector<Stretch> stretches;
-  for (const Label& label : history.backups) {
+  for (const Label& label : lineage.backups) {
     const StatusOr<Manifest> manifest = archive.ReadManifest(label);
     if (absl::IsNotFound(manifest.status())) {
       MS_ASSIGN_OR_RETURN(const std::vector<Label> remaining, archive.ListBackups());
@@ -147,7 +147,7 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
         !stretches.empty() && stretches.back().reach.timeline == label.timeline;
     const bool continues = same_timeline && stretches.back().reach.index >= label.index;
     if (same_timeline && !continues &&
-        WalWillContinue(history.lease, segments, stretches.back().reach)) {
+        WalWillContinue(lineage.lease, segments, stretches.back().reach)) {
       continue;  // This is no gap. The span will include the backup after the next WAL upload.
     }
     Stretch& stretch =
@@ -155,7 +155,7 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
     stretch = {stretch.first, label, reach};
   }
   for (const Stretch& stretch : stretches) {
-    MS_ASSIGN_OR_RETURN(const WallTime end, EndTimeOf(archive, history.lease, segments, stretch));
+    MS_ASSIGN_OR_RETURN(const WallTime end, EndTimeOf(archive, lineage.lease, segments, stretch));
     RestorableSpan& span = *out.add_spans();
     span.set_from_ms(WholeMilliseconds(stretch.first.time));
     span.set_from_revision(stretch.first.revision);
@@ -168,22 +168,22 @@ StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& hist
 StatusOr<BackupListing> ReadListing(objstore::Target& target,
                                     const FrameCodec& codec,
                                     const Clock& clock,
-                                    const std::optional<HistoryDir>& current,
+                                    const std::optional<LineageDir>& current,
                                     bool current_only) {
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target, codec));
-  std::ranges::stable_sort(catalog, {}, &StoredHistory::last_seen);
+  std::ranges::stable_sort(catalog, {}, &StoredLineage::last_seen);
   BackupListing out;
-  for (const StoredHistory& history : catalog) {
-    BackupHistory& entry = *out.add_histories() = HeadingOf(history);
-    if (history.dir == current || !current_only) {
-      if (StatusOr<BackupHistory> read = ReadInventory({target, codec, history.dir}, history);
+  for (const StoredLineage& lineage : catalog) {
+    BackupLineage& entry = *out.add_histories() = HeadingOf(lineage);
+    if (lineage.dir == current || !current_only) {
+      if (StatusOr<BackupLineage> read = ReadInventory({target, codec, lineage.dir}, lineage);
           read.ok()) {
         entry = *std::move(read);
       } else {
         entry.set_problem(LegibleText(Message(read.status())));
       }
     }
-    entry.set_current(history.dir == current);
+    entry.set_current(lineage.dir == current);
   }
   out.set_target(LegibleText(target.Describe()));
   out.set_time_ms(WholeMilliseconds(clock.WallNow()));

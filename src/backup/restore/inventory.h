@@ -1,4 +1,4 @@
-// Describes the content of a backup target for an operator: the full backups of each history, and
+// Describes the content of a backup target for an operator: the full backups of each lineage, and
 // the spans of time that can be restored.
 //
 // Invariants  I1 A span never covers a gap in the archived WAL, and never starts at a backup whose
@@ -29,18 +29,18 @@ std::string LegibleText(std::string_view text);
 // Returns the description of the backup with this manifest.
 BackupInfo InfoOf(const Manifest& manifest);
 
-// Reads the manifests of `history` from `archive`, lists its WAL segments, and returns its backups
+// Reads the manifests of `lineage` from `archive`, lists its WAL segments, and returns its backups
 // and spans. An unreadable backup or backup lease is reported in the result. Fails if the target
 // cannot be reached.
-StatusOr<BackupHistory> ReadInventory(Archive archive, const StoredHistory& history);
+StatusOr<BackupLineage> ReadInventory(Archive archive, const StoredLineage& lineage);
 
-// Returns all histories on `target`, and marks the one in the directory `current`. If `current_only`
+// Returns all lineages on `target`, and marks the one in the directory `current`. If `current_only`
 // is true, the others get only their ID and description. Fails if the target cannot be listed. An
-// unreadable history is reported in the result.
+// unreadable lineage is reported in the result.
 StatusOr<BackupListing> ReadListing(objstore::Target& target,
                                     const FrameCodec& codec,
                                     const Clock& clock,
-                                    const std::optional<HistoryDir>& current,
+                                    const std::optional<LineageDir>& current,
                                     bool current_only);
 
 }  // namespace mainstay::backup

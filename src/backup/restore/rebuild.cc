@@ -43,14 +43,12 @@ Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
 }
 
 // Fails if `revision` is ambiguous. A restored cluster assigns the same revision numbers again. So
-// `revision` may also occur in an older timeline (a gap-free run of backups and WAL segments) than
-// the one that contains `base`.
+// `revision` may also occur in an older timeline than the one that contains `base`.
 Status CheckRevisionIsUnique(Archive& archive,
                              const std::vector<Label>& backups,
                              const Label& base,
                              int64_t revision) {
-  // For each timeline (a gap-free run of backups and WAL segments) older than that of `base`, find
-  // the newest backup at or below `revision`.
+  // For each timeline older than that of `base`, find the newest backup at or below `revision`.
   std::map<uint32_t, Label> rivals;
   for (const Label& backup : backups) {
     if (backup.timeline < base.timeline && backup.revision <= revision) {
@@ -66,7 +64,7 @@ Status CheckRevisionIsUnique(Archive& archive,
   for (const Label& label : all) {
     if (rivals.contains(label.timeline) && label.revision >= revision && WentBack(label, first)) {
       return Ambiguous(
-          fmt::format("the cluster went back, so revision {} may be in two histories", revision),
+          fmt::format("the cluster went back, so revision {} may be in two lineages", revision),
           rivals[label.timeline], base);
     }
   }
@@ -93,12 +91,12 @@ Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, 
     if (end.revision > base.revision || (went_back && !identified)) {
       return FailedPrecondition(fmt::format(
           "the cluster was restored or started empty after it had reached revision {}; add --at "
-          "latest for the later history, or --backup {} --at latest for the earlier one",
+          "latest for the later lineage, or --backup {} --at latest for the earlier one",
           end.revision, (next == backups.begin() ? next : std::prev(next))->Text()));
     }
   }
   if (!identified) {
-    MS_LOG(kWarn, "the backups have a gap and no history ID; earlier ones may be another cluster's")
+    MS_LOG(kWarn, "the backups have a gap and no lineage ID; earlier ones may be another cluster's")
         .Str("chosen-backup", base.Text());
   }
   return absl::OkStatus();
@@ -169,7 +167,7 @@ class Rebuilder {
     MS_ASSIGN_OR_RETURN(const Label base, ChooseBase(archive_, backups, moment_));
     if (wants_newest() && !moment_.backup && !moment_.confirmed) {
       MS_RETURN_IF_ERROR(
-          CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->history));
+          CheckNewestTimeline(archive_, backups, backup_lease.ok() && backup_lease->lineage));
     }
     if (const Status status = DownloadOrEarlier(backups, base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
@@ -336,7 +334,7 @@ class Rebuilder {
     segment.before = Advance(segment.before, {segment.entries.begin(), rest});
     if (segment.before != point_ && !segment.before.fingerprint.empty() &&
         !point_.fingerprint.empty()) {
-      return DataLoss(fmt::format("{} belongs to another history", label.Text()));
+      return DataLoss(fmt::format("{} belongs to another lineage", label.Text()));
     }
     segment.entries.erase(segment.entries.begin(), rest);
     return segment;

@@ -60,7 +60,7 @@ void Activity::Describe(MemberBackups* out) const {
   out->set_archived_revision(tenure_->archived_revision);
 }
 
-std::optional<HistoryDir> Activity::directory() const {
+std::optional<LineageDir> Activity::directory() const {
   MutexLock lock(mu_);
   return directory_;
 }
@@ -88,7 +88,7 @@ void Activity::SetWake(std::function<void()> wake) {
   wake_ = std::move(wake);
 }
 
-void Activity::RecordLease(const HistoryDir& directory, MemberId holder) {
+void Activity::RecordLease(const LineageDir& directory, MemberId holder) {
   MutexLock lock(mu_);
   directory_ = directory;
   holder_ = holder;

@@ -45,7 +45,7 @@ class Activity {
   // Sets the fields of `out` that describe the scheduler's current state.
   void Describe(MemberBackups* out) const;
   // Returns the directory of the cluster's backups, or nullopt if the member has not found it yet.
-  std::optional<HistoryDir> directory() const;
+  std::optional<LineageDir> directory() const;
   // Adds the request `id` if it is new and this member holds the backup lease. Returns how far the
   // request is. The state is NONE if the request was not added.
   BackupJob Request(uint64_t id);
@@ -56,7 +56,7 @@ class Activity {
   // not call this object. The previous function is not running when this method returns.
   void SetWake(std::function<void()> wake);
   // Records the directory of the cluster's backups, and the member that its backup lease names.
-  void RecordLease(const HistoryDir& directory, MemberId holder);
+  void RecordLease(const LineageDir& directory, MemberId holder);
   // Records why the member cannot make a backup, or OK if it can.
   void RecordObstacle(const Status& obstacle);
   // Records the result of a step. A canceled step is ignored.
@@ -98,7 +98,7 @@ class Activity {
   const Clock& clock_;
   mutable Mutex mu_;
   std::function<void()> wake_ ABSL_GUARDED_BY(mu_);
-  std::optional<HistoryDir> directory_ ABSL_GUARDED_BY(mu_);
+  std::optional<LineageDir> directory_ ABSL_GUARDED_BY(mu_);
   MemberId holder_ ABSL_GUARDED_BY(mu_){};
   Status obstacle_ ABSL_GUARDED_BY(mu_);
   std::array<Failure, 3> failures_ ABSL_GUARDED_BY(mu_);  // Indexed by Step.

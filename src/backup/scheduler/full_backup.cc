@@ -316,8 +316,8 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
   for (const Label& orphan : orphans) {
     // An orphan is a snapshot without a manifest, usually left by an interrupted backup. Delete the
     // orphan if this member's last attempt wrote it. Also delete it if an earlier complete backup
-    // exists in the same timeline (gap-free run of backups). Keep any other orphan, because it may
-    // hold the only copy of the data. Prune() deletes an orphan that stays, once it has expired.
+    // exists in the same timeline. Keep any other orphan, because it may hold the only copy of the
+    // data. Prune() deletes an orphan that stays, once it has expired.
     const auto first = std::lower_bound(backups.begin(), backups.end(), Label{orphan.timeline});
     if (orphan != attempted && (first == backups.end() || orphan < *first)) {
       MS_LOG(kWarn, "a snapshot has no manifest; it is kept for as long as a backup would be")

@@ -20,7 +20,7 @@ namespace mainstay::backup {
 inline constexpr int kBackupNice = 10;
 
 // Writes and verifies a full backup of `state`. The caller sets the label, fingerprint, member,
-// version, keys, auth_enabled and history of `manifest`, and this function fills in the rest.
+// version, keys, auth_enabled and lineage of `manifest`, and this function fills in the rest.
 // `hash_control` cancels the hashing of the store, which runs on a second thread. `control` cancels
 // all other steps.
 Status WriteBackup(const Environment& env,

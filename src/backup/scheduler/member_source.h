@@ -41,8 +41,8 @@ class MemberSource {
   virtual ~MemberSource() = default;
   virtual Condition condition() const = 0;
   // Returns the ID and the origin (such as a bootstrap or a restore) of the member's data. See
-  // server::Server::history().
-  virtual History history() const = 0;
+  // server::Server::lineage().
+  virtual Lineage lineage() const = 0;
   // Returns the names of the cluster's members, separated by commas.
   virtual std::string member_names() const = 0;
   // Waits until the member has applied every entry that was committed before the call.

@@ -18,17 +18,16 @@ namespace {
 // Maximum number of backup directories for one cluster and its copies. A cluster that runs on
 // copied data has the same IDs as the original, but needs its own directory once its writes differ.
 constexpr int kDirsPerIdMax = 64;
-constexpr std::chrono::seconds kHistoryIdWait{10};
+constexpr std::chrono::seconds kLineageIdWait{10};
 constexpr int kProofRounds = 6;
 constexpr std::chrono::seconds kProofWaitExtra{2};
 constexpr int kParentFailuresMax = 5;
 
-// Returns all directories that a cluster may use on the backup target. `id` is its history ID (a
-// cluster identifier that changes with each restore). There are several directories, because
-// clusters that run on copies of the same data share both IDs but must not mix their backups.
-// NewDir() picks the first unused directory in this list.
-std::vector<HistoryDir> DirsFor(ClusterId cluster, uint64_t id) {
-  std::vector<HistoryDir> out = {{cluster, id}};
+// Returns all directories that a cluster may use on the backup target. `id` is its lineage ID.
+// There are several directories, because clusters that run on copies of the same data share both
+// IDs but must not mix their backups. NewDir() picks the first unused directory in this list.
+std::vector<LineageDir> DirsFor(ClusterId cluster, uint64_t id) {
+  std::vector<LineageDir> out = {{cluster, id}};
   for (int number = 2; number <= kDirsPerIdMax; ++number) {
     const std::string seed = fmt::format("{:016x} {:016x} {}", cluster.value(), id, number);
     out.push_back({cluster, LoadBE64(Sha256Of(seed).data())});
@@ -52,8 +51,8 @@ Placement::Placement(objstore::Target& target,
       round_(round) {}
 
 StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control) {
-  const History history = member_.history();
-  MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(history));
+  const Lineage lineage = member_.lineage();
+  MS_ASSIGN_OR_RETURN(std::vector<Candidate> candidates, ReadCandidates(lineage));
   // Catch up with the cluster after reading the backup target, not before. This member then has
   // every entry that its own cluster can have archived. So a backup with a higher Raft index must
   // come from a different cluster.
@@ -62,45 +61,45 @@ StatusOr<std::optional<Destination>> Placement::Find(const WorkControl& control)
   }
   MS_ASSIGN_OR_RETURN(head_, FindLogHead(member_, member_.Pin(), head_, env_, control));
   for (Candidate& candidate : candidates) {
-    MS_ASSIGN_OR_RETURN(candidate.relation, Classify(candidate, history));
+    MS_ASSIGN_OR_RETURN(candidate.relation, Classify(candidate, lineage));
   }
-  Destination destination{.dir = {}, .record = {.history = history}};
-  if (const Candidate* const chosen = Choose(candidates, history)) {
+  Destination destination{.dir = {}, .record = {.lineage = lineage}};
+  if (const Candidate* const chosen = Choose(candidates, lineage)) {
     destination.dir = chosen->stored.dir;
     destination.record.Complete(chosen->stored.record);
-  } else if (ShouldWait(candidates, history)) {
+  } else if (ShouldWait(candidates, lineage)) {
     return std::nullopt;
   } else {
-    MS_ASSIGN_OR_RETURN(destination.dir, NewDir(candidates, history));
+    MS_ASSIGN_OR_RETURN(destination.dir, NewDir(candidates, lineage));
   }
   MS_RETURN_IF_ERROR(ObserveParent(&destination.record));
   return destination;
 }
 
-void Placement::Confirm(const HistoryDir& dir) {
+void Placement::Confirm(const LineageDir& dir) {
   confirmed_ = dir;
   waiting_since_.reset();
 }
 
-StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const History& history) {
-  std::vector<HistoryDir> dirs = DirsFor(cluster_, history.id);
-  if (history.id != 0 && history.start == HistoryStart::kInherited) {
-    const std::vector<HistoryDir> without_id = DirsFor(cluster_, 0);
+StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Lineage& lineage) {
+  std::vector<LineageDir> dirs = DirsFor(cluster_, lineage.id);
+  if (lineage.id != 0 && lineage.start == LineageStart::kInherited) {
+    const std::vector<LineageDir> without_id = DirsFor(cluster_, 0);
     dirs.insert(dirs.end(), without_id.begin(), without_id.end());
   }
-  MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> listed, Archive::ListDirs(target_));
+  MS_ASSIGN_OR_RETURN(const std::vector<LineageDir> listed, Archive::ListDirs(target_));
   std::vector<Candidate> out;
-  for (const HistoryDir& dir : dirs) {
+  for (const LineageDir& dir : dirs) {
     // Skip a directory that is missing from the listing. The listing may be stale, so never skip
-    // the two most likely directories: the one named after `history.id`, and the one without a
+    // the two most likely directories: the one named after `lineage.id`, and the one without a
     // suffix.
-    if (dir.suffix != history.id && dir.suffix != 0 &&
+    if (dir.suffix != lineage.id && dir.suffix != 0 &&
         std::find(listed.begin(), listed.end(), dir) == listed.end()) {
       continue;
     }
     Archive archive(target_, codec_, dir);
     Candidate candidate;
-    MS_ASSIGN_OR_RETURN(candidate.stored, ReadHistory(archive));
+    MS_ASSIGN_OR_RETURN(candidate.stored, ReadLineage(archive));
     if (candidate.stored.end.timeline != 0) {
       MS_ASSIGN_OR_RETURN(const ArchivedEnd end, ReadEnd(archive, member_, candidate.stored.end));
       candidate.end = end.point;
@@ -112,9 +111,9 @@ StatusOr<std::vector<Placement::Candidate>> Placement::ReadCandidates(const Hist
   return out;
 }
 
-StatusOr<Relation> Placement::Classify(const Candidate& candidate, const History& history) const {
-  const StoredHistory& stored = candidate.stored;
-  if (stored.history_id() != 0 && history.id != 0 && stored.history_id() != history.id) {
+StatusOr<Relation> Placement::Classify(const Candidate& candidate, const Lineage& lineage) const {
+  const StoredLineage& stored = candidate.stored;
+  if (stored.lineage_id() != 0 && lineage.id != 0 && stored.lineage_id() != lineage.id) {
     return Relation::kForeign;
   }
   MS_ASSIGN_OR_RETURN(const Relation of_end, RelationOf(member_, head_, candidate.end));
@@ -127,11 +126,11 @@ StatusOr<Relation> Placement::Classify(const Candidate& candidate, const History
 }
 
 const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& candidates,
-                                              const History& history) const {
+                                              const Lineage& lineage) const {
   std::vector<const Candidate*> with_own_id;
   const Candidate* confirmed = nullptr;
   for (const Candidate& candidate : candidates) {
-    const StoredHistory& stored = candidate.stored;
+    const StoredLineage& stored = candidate.stored;
     if (candidate.relation == Relation::kOwn) {
       return &candidate;
     }
@@ -141,21 +140,21 @@ const Placement::Candidate* Placement::Choose(const std::vector<Candidate>& cand
     if (stored.dir == confirmed_) {
       confirmed = &candidate;
     }
-    if (history.id != 0 && (stored.history_id() == history.id || stored.dir.suffix == history.id)) {
+    if (lineage.id != 0 && (stored.lineage_id() == lineage.id || stored.dir.suffix == lineage.id)) {
       with_own_id.push_back(&candidate);
     }
   }
   // No directory's last archived entry was found in this member's WAL, which would have proved that
   // the directory belongs to this cluster. The WAL may have dropped that entry, for example during
   // a long outage of the backup target. Fall back to the directory from the last Confirm() call.
-  // Failing that, use the directory that matches `history.id`, if there is exactly one.
+  // Failing that, use the directory that matches `lineage.id`, if there is exactly one.
   return confirmed == nullptr && with_own_id.size() == 1 ? with_own_id.front() : confirmed;
 }
 
-bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const History& history) {
+bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Lineage& lineage) {
   const MonoTime now = env_.clock.Now();
   waiting_since_ = waiting_since_.value_or(now);
-  std::chrono::nanoseconds wait = history.id == 0 ? kHistoryIdWait : std::chrono::seconds(0);
+  std::chrono::nanoseconds wait = lineage.id == 0 ? kLineageIdWait : std::chrono::seconds(0);
   for (const Candidate& candidate : candidates) {
     if (candidate.relation != Relation::kUnknown) {
       continue;
@@ -172,34 +171,34 @@ bool Placement::ShouldWait(const std::vector<Candidate>& candidates, const Histo
   return now - *waiting_since_ < wait;
 }
 
-StatusOr<HistoryDir> Placement::NewDir(const std::vector<Candidate>& candidates,
-                                       const History& history) {
-  for (const HistoryDir& dir : DirsFor(cluster_, history.id)) {
+StatusOr<LineageDir> Placement::NewDir(const std::vector<Candidate>& candidates,
+                                       const Lineage& lineage) {
+  for (const LineageDir& dir : DirsFor(cluster_, lineage.id)) {
     if (std::none_of(candidates.begin(), candidates.end(),
                      [&dir](const Candidate& used) { return used.stored.dir == dir; })) {
       return dir;
     }
   }
   return FailedPrecondition(fmt::format(
-      "the target has {} diverged copies of history {}; remove those that are no longer needed",
-      kDirsPerIdMax, HistoryName(history.id)));
+      "the target has {} diverged copies of lineage {}; remove those that are no longer needed",
+      kDirsPerIdMax, LineageName(lineage.id)));
 }
 
-Status Placement::ObserveParent(HistoryRecord* record) {
-  if (record->history.parent == 0 || record->parent_seen != WallTime(0)) {
+Status Placement::ObserveParent(LineageRecord* record) {
+  if (record->lineage.parent == 0 || record->parent_seen != WallTime(0)) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(Catalog catalog, ReadCatalog(target_, codec_));
   // Remove this cluster's own backup directories from the catalog. Another member may have created
   // one already. The code below would mistake that directory for an earlier restore of the same
   // original cluster.
-  std::erase_if(catalog, [record](const StoredHistory& other) {
-    return other.history_id() != 0 && other.history_id() == record->history.id;
+  std::erase_if(catalog, [record](const StoredLineage& other) {
+    return other.lineage_id() != 0 && other.lineage_id() == record->lineage.id;
   });
-  const StoredHistory* const parent = FindHistory(catalog, record->history.parent);
+  const StoredLineage* const parent = FindLineage(catalog, record->lineage.parent);
   if (parent != nullptr && parent->error.ok()) {
     record->parent_seen = parent->last_seen;
-    if (const StoredHistory* const replaced = NewestSuccessor(catalog, *parent)) {
+    if (const StoredLineage* const replaced = NewestSuccessor(catalog, *parent)) {
       record->replaced = replaced->id;
       record->replaced_seen = replaced->last_seen;
     }
@@ -208,11 +207,11 @@ Status Placement::ObserveParent(HistoryRecord* record) {
   // This cluster was restored from another cluster's backups, but those backups were not found.
   // They may be in an unreadable directory, so return the read error a few times to make the caller
   // retry. Then give up, so that new backups can start. A later restore will then be unable to
-  // choose a directory without the flag --history.
-  for (const StoredHistory& history : catalog) {
-    if (!history.error.ok() && parent_failures_ < kParentFailuresMax) {
+  // choose a directory without the flag --lineage.
+  for (const StoredLineage& lineage : catalog) {
+    if (!lineage.error.ok() && parent_failures_ < kParentFailuresMax) {
       ++parent_failures_;
-      return history.error;
+      return lineage.error;
     }
   }
   return absl::OkStatus();

@@ -1,17 +1,16 @@
 // backup::Placement finds the directory on the backup target to which a member writes.
 //
-// Normally the directory is named after the member's history ID (a cluster identifier that changes
-// with each restore). There are two exceptions:
-//   - A cluster that was upgraded from a version without history IDs keeps its old directory
+// Normally the directory is named after the member's lineage ID. There are two exceptions:
+//   - A cluster that was upgraded from a version without lineage IDs keeps its old directory
 //     if its WAL proves that the backups there are its own.
-//   - A cluster that runs on copied or rolled-back data has the same history ID as the original. It
+//   - A cluster that runs on copied or rolled-back data has the same lineage ID as the original. It
 //     gets a separate backup directory once its WAL shows that the two have diverged.
 //
 // Invariants  I1 A directory is used in only three cases: it is empty, or the WAL proves that it
-//                belongs to this history, or it has this history ID and is not known to have
+//                belongs to this lineage, or it has this lineage ID and is not known to have
 //                diverged. A member never takes over a directory just because its writer has gone
 //                silent.
-//             I2 Members of one history that see the same target choose the same directory.
+//             I2 Members of one lineage that see the same target choose the same directory.
 // Threads     The class is not thread-safe. It only reads from the target.
 // Sources     docs/internals/backup-format.md and decision D100.
 #pragma once
@@ -28,10 +27,10 @@ namespace mainstay::backup {
 // The directory on the backup target that a member writes to, and the description of its cluster
 // that the member stores there.
 struct Destination {
-  HistoryDir dir;
+  LineageDir dir;
   // Describes the member's cluster and how it was created or restored. Fields that this member does
   // not know are copied from the description that is already stored in `dir`.
-  HistoryRecord record;
+  LineageRecord record;
 };
 
 class Placement {
@@ -54,37 +53,37 @@ class Placement {
   // directory if the member's WAL later becomes too short to prove that. Call this while the member
   // writes the backups in `dir`, or after finding the current writer's last Raft entry in the
   // member's own WAL.
-  void Confirm(const HistoryDir& dir);
+  void Confirm(const LineageDir& dir);
 
  private:
   // An existing directory on the backup target that may hold the backups of this member's cluster.
   struct Candidate {
-    StoredHistory stored;
+    StoredLineage stored;
     // The Raft log position at which the directory's last backup or WAL segment ends.
     LogPoint end;
     Relation relation = Relation::kUnknown;
   };
 
   // Reads the non-empty directories on the backup target that could hold the backups of this
-  // member's cluster. Only directories whose names derive from the cluster ID and `history.id` are
+  // member's cluster. Only directories whose names derive from the cluster ID and `lineage.id` are
   // considered.
-  StatusOr<std::vector<Candidate>> ReadCandidates(const History& history);
+  StatusOr<std::vector<Candidate>> ReadCandidates(const Lineage& lineage);
   // Returns whether the candidate directory holds the backups of this member's cluster.
-  StatusOr<Relation> Classify(const Candidate& candidate, const History& history) const;
+  StatusOr<Relation> Classify(const Candidate& candidate, const Lineage& lineage) const;
   // Returns the existing directory that this member should keep writing to, or null if no candidate
   // qualifies.
-  const Candidate* Choose(const std::vector<Candidate>& candidates, const History& history) const;
+  const Candidate* Choose(const std::vector<Candidate>& candidates, const Lineage& lineage) const;
   // Returns true if the member should wait before creating a new backup directory, because a
-  // premature one would split the cluster's backups. The member may not know `history.id` yet,
+  // premature one would split the cluster's backups. The member may not know `lineage.id` yet,
   // after which the directory is named. It may also still find that one of the candidates holds its
   // own cluster's backups.
-  bool ShouldWait(const std::vector<Candidate>& candidates, const History& history);
+  bool ShouldWait(const std::vector<Candidate>& candidates, const Lineage& lineage);
   // Returns the first backup directory that this cluster may use and that is still empty.
-  StatusOr<HistoryDir> NewDir(const std::vector<Candidate>& candidates, const History& history);
+  StatusOr<LineageDir> NewDir(const std::vector<Candidate>& candidates, const Lineage& lineage);
   // If this cluster was restored from a backup, looks up the older clusters that it replaced.
   // Stores in `record` when each of them last wrote to the backup target. A later restore picks
   // this cluster's backups automatically only if the older clusters have not written since.
-  Status ObserveParent(HistoryRecord* record);
+  Status ObserveParent(LineageRecord* record);
 
   objstore::Target& target_;
   const FrameCodec& codec_;
@@ -93,7 +92,7 @@ class Placement {
   const Environment& env_;
   const std::chrono::nanoseconds round_;
   LogHead head_;
-  std::optional<HistoryDir> confirmed_;
+  std::optional<LineageDir> confirmed_;
   std::optional<MonoTime> waiting_since_;
   // The time of the latest write to a backup directory whose owner is still undetermined.
   // ShouldWait() keeps waiting while this time advances, because the writer may be a member of this

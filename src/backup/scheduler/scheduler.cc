@@ -52,12 +52,12 @@ struct Session {
       : archive(target, codec, destination.dir),
         backup_lease(archive, p.env, p.settings.log_every),
         archiver(archive, *p.member),
-        history(destination.record) {}
+        lineage(destination.record) {}
 
   Archive archive;
   BackupLease backup_lease;
   WalArchiver archiver;
-  HistoryRecord history;
+  LineageRecord lineage;
   // Nonzero if this member could not resume archiving because its WAL lacks the next entries. The
   // value is the index of the last archived entry.
   uint64_t gap_index = 0;
@@ -152,10 +152,10 @@ class RunningScheduler : public Scheduler {
       status = RecheckNewest(session_->archive);
     }
     RecordRoundResult(status, began);
-    // Schedule the next round. The holder of the backup lease (the right to write backups) starts
-    // its rounds at fixed intervals. Any other member waits a full interval from now, because it
-    // may have just competed for the backup lease by writing the lease file. The last writer wins,
-    // so the member must let its rivals finish before it reads the file again.
+    // Schedule the next round. The holder of the backup lease starts its rounds at fixed intervals.
+    // Any other member waits a full interval from now, because it may have just competed for the
+    // backup lease by writing the lease file. The last writer wins, so the member must let its
+    // rivals finish before it reads the file again.
     const bool held = session_ && session_->backup_lease.held();
     next_round_ = (held && status.ok() ? began : Now()) + p_.settings.log_every;
   }
@@ -176,9 +176,9 @@ class RunningScheduler : public Scheduler {
     }
   }
 
-  // Does one round of the periodic work. First reads the backup lease, which elects the member that
-  // writes backups. Then catches up with the cluster, and renews or tries to take the backup lease.
-  // If this member holds the backup lease, it also archives the new WAL entries.
+  // Does one round of the periodic work. First reads the backup lease. Then catches up with the
+  // cluster, and renews or tries to take the backup lease. If this member holds the backup lease,
+  // it also archives the new WAL entries.
   Status Round() {
     if (const Status ready = SetUp(); !ready.ok()) {
       activity_.RecordObstacle(ready);
@@ -198,9 +198,9 @@ class RunningScheduler : public Scheduler {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const CatchUpResult catch_up, CatchUpWithCluster());
-    // Renew the backup lease (the right to write backups) only if the member has caught up. A
-    // member that has lost its quorum lets the backup lease expire, so that a connected member can
-    // take over. Until then, it still archives the entries that it has applied.
+    // Renew the backup lease only if the member has caught up. A member that has lost its quorum
+    // lets the backup lease expire, so that a connected member can take over. Until then, it still
+    // archives the entries that it has applied.
     if (catch_up.current) {
       MS_ASSIGN_OR_RETURN(const bool stays, CheckDestination());
       if (!stays) {
@@ -212,9 +212,8 @@ class RunningScheduler : public Scheduler {
     return ArchiveWal(catch_up);
   }
 
-  // Reads the backup lease (the right to write backups) and returns the member's health and role.
-  // Stops writing backups if this member no longer holds the backup lease, or if its store or WAL
-  // is damaged.
+  // Reads the backup lease and returns the member's health and role. Stops writing backups if this
+  // member no longer holds the backup lease, or if its store or WAL is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
     MS_RETURN_IF_ERROR(session_->backup_lease.Read());
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
@@ -244,14 +243,14 @@ class RunningScheduler : public Scheduler {
     if (stopping() || !p_.member->condition().healthy) {
       return absl::OkStatus();
     }
-    const uint64_t history_id = p_.member->history().id;
+    const uint64_t lineage_id = p_.member->lineage().id;
     MS_ASSIGN_OR_RETURN(const std::optional<Destination> destination,
                         placement_->Find(until_stop_));
-    placed_history_id_ = history_id;
+    placed_lineage_id_ = lineage_id;
     if (destination && session_ && destination->dir == session_->archive.dir()) {
-      HistoryRecord record = destination->record;
-      record.Complete(session_->history);
-      session_->history = record;
+      LineageRecord record = destination->record;
+      record.Complete(session_->lineage);
+      session_->lineage = record;
       return absl::OkStatus();
     }
     StopBeingLeaseHolder();
@@ -259,9 +258,9 @@ class RunningScheduler : public Scheduler {
     session_.reset();
     if (destination) {
       session_.emplace(*log_target_, codec_, p_, *destination);
-      MS_LOG(kInfo, "found the directory for the backups of this history")
+      MS_LOG(kInfo, "found the directory for the backups of this lineage")
           .Str("directory", destination->dir.Path())
-          .Str("history-id", HistoryName(destination->record.history.id));
+          .Str("lineage-id", LineageName(destination->record.lineage.id));
     }
     return absl::OkStatus();
   }
@@ -275,11 +274,11 @@ class RunningScheduler : public Scheduler {
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
     MS_ASSIGN_OR_RETURN(lease_relation_,
                         RelationOf(*p_.member, head_, lease ? lease->point : LogPoint{}));
-    const uint64_t history_id = p_.member->history().id;
-    const uint64_t leased_id = lease && lease->history ? lease->history->history.id : 0;
+    const uint64_t lineage_id = p_.member->lineage().id;
+    const uint64_t leased_id = lease && lease->lineage ? lease->lineage->lineage.id : 0;
     const bool recognized =
-        lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == history_id);
-    if ((session_->backup_lease.held() || recognized) && history_id == placed_history_id_) {
+        lease_relation_ == Relation::kOwn && (leased_id == 0 || leased_id == lineage_id);
+    if ((session_->backup_lease.held() || recognized) && lineage_id == placed_lineage_id_) {
       placement_->Confirm(session_->archive.dir());
       return true;
     }
@@ -288,15 +287,15 @@ class RunningScheduler : public Scheduler {
     return number == session_number_ && !stopping() && p_.member->condition().healthy;
   }
 
-  // Renews the backup lease (the right to write backups) if this member holds it. Otherwise tries
-  // to take the backup lease if it is available.
+  // Renews the backup lease if this member holds it. Otherwise tries to take the backup lease if it
+  // is available.
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
     const BackupLeaseRecord previous = s.backup_lease.record().value_or(BackupLeaseRecord{});
-    s.history.Complete(previous.history);
-    s.history.members = p_.member->member_names();
+    s.lineage.Complete(previous.lineage);
+    s.lineage.members = p_.member->member_names();
     if (MutexLock lock(mu_); timeline_ != 0) {
-      destination_.record = s.history;
+      destination_.record = s.lineage;
     }
     MS_ASSIGN_OR_RETURN(const bool gap, WouldLeaveGap(previous.saved));
     // The backup lease file also records how far the WAL is archived (`timeline` and `saved`). This
@@ -317,7 +316,7 @@ class RunningScheduler : public Scheduler {
                                 .keys = head_.keys,
                                 .log_every = std::chrono::ceil<std::chrono::milliseconds>(
                                     archives_wal() ? p_.settings.log_every : MonoTime(0)),
-                                .history = s.history};
+                                .lineage = s.lineage};
     return s.backup_lease.Write(own, [this](const LogPoint& point) {
       const bool unprovable = point.fingerprint.empty() || head_.point.fingerprint.empty();
       return unprovable ? point.index <= head_.point.index : lease_relation_ == Relation::kOwn;
@@ -337,10 +336,10 @@ class RunningScheduler : public Scheduler {
     return point.fingerprint.empty();
   }
 
-  // Starts archiving the WAL if this member has won the backup lease (the right to write backups)
-  // but is not archiving yet. This member's WAL may lack the entries that follow the last archived
-  // one, which would leave a permanent gap. In that case, the member first invites the other
-  // members to take over. It accepts the gap only if none of them does.
+  // Starts archiving the WAL if this member has won the backup lease but is not archiving yet. This
+  // member's WAL may lack the entries that follow the last archived one, which would leave a
+  // permanent gap. In that case, the member first invites the other members to take over. It
+  // accepts the gap only if none of them does.
   Status ResumeArchive() {
     if (!session_->backup_lease.held() || timeline_ != 0) {
       return absl::OkStatus();
@@ -367,9 +366,9 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // If this member holds the backup lease (the right to write backups), archives the WAL up to the
-  // last applied entry. Stops after one --backup-log-every interval, so that the next round can
-  // renew the backup lease in time. After repeated failures, invites another member to take over.
+  // If this member holds the backup lease, archives the WAL up to the last applied entry. Stops
+  // after one --backup-log-every interval, so that the next round can renew the backup lease in
+  // time. After repeated failures, invites another member to take over.
   Status ArchiveWal(const CatchUpResult& catch_up) {
     if (timeline_ == 0 || !archives_wal()) {
       return absl::OkStatus();
@@ -395,9 +394,8 @@ class RunningScheduler : public Scheduler {
   // Archives WAL segments until the archive reaches the last applied entry (`head_`), or until the
   // deadline `end`. Returns true if the archive has reached `head_`.
   //
-  // Uses smaller segments on a slow backup target, because this task cannot renew the backup
-  // lease (the right to write backups) during an upload. Losing the backup lease would cancel any
-  // running full backup.
+  // Uses smaller segments on a slow backup target, because this task cannot renew the backup lease
+  // during an upload. Losing the backup lease would cancel any running full backup.
   StatusOr<bool> ArchiveUntil(MonoTime end, WalArchiver& archiver, WallTime as_of) {
     while (true) {
       const MonoTime began = Now();
@@ -446,7 +444,7 @@ class RunningScheduler : public Scheduler {
         .Bool("encrypted", codec_.encrypts())
         .Unsigned("series", timeline);
     MutexLock lock(mu_);
-    destination_ = {session_->archive.dir(), session_->history};
+    destination_ = {session_->archive.dir(), session_->lineage};
     newest_ = newest ? std::optional(newest->label) : std::nullopt;
     due_ = Now();
     // Schedule the next backup relative to the newest one. If the newest backup's time is in the
@@ -570,7 +568,7 @@ class RunningScheduler : public Scheduler {
   }
 
   // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
-  Status BackUp(Archive& archive, const HistoryRecord& history, bool requested) {
+  Status BackUp(Archive& archive, const LineageRecord& lineage, bool requested) {
     RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
     const MonoTime began = Now();
     deadline_ = began + p_.settings.timeout;
@@ -589,7 +587,7 @@ class RunningScheduler : public Scheduler {
                       .version = p_.version,
                       .keys = head.keys,
                       .auth_enabled = head.auth_enabled,
-                      .history = history,
+                      .lineage = lineage,
                       .requested = requested};
     attempted_ = manifest.label;
     MS_RETURN_IF_ERROR(WriteBackup(p_.env, archive, std::move(state), backup_control_,
@@ -669,10 +667,9 @@ class RunningScheduler : public Scheduler {
   std::optional<Session> session_;
   MonoTime next_round_{0};
   uint64_t rounds_ = 0;  // Number of successful rounds.
-  // The member's history ID (a cluster identifier that changes with each restore) when
-  // FindDestination() last chose a backup directory. The directory's name depends on the ID, so the
-  // choice is repeated if the member learns its ID later.
-  uint64_t placed_history_id_ = 0;
+  // The member's lineage ID when FindDestination() last chose a backup directory. The directory's
+  // name depends on the ID, so the choice is repeated if the member learns its ID later.
+  uint64_t placed_lineage_id_ = 0;
   // Whether the member that currently writes the backups belongs to this member's cluster. That
   // writer records its last applied Raft entry on the backup target, and CheckDestination() looks
   // for that entry in this member's WAL.
@@ -714,8 +711,8 @@ class RunningScheduler : public Scheduler {
   // running full backup, because that backup is writing to the old directory.
   std::atomic<uint64_t> session_number_{0};
   std::atomic<bool> holds_lease_{false};
-  // The number of the timeline (gap-free run of backups and WAL segments) that this member appends
-  // to. It is 0 until the member holds the backup lease and ResumeArchive() has succeeded.
+  // The number of the timeline that this member appends to. It is 0 until the member holds the
+  // backup lease and ResumeArchive() has succeeded.
   std::atomic<uint32_t> timeline_{0};
   // The value of `timeline_` when the running full backup started, or 0 if no backup is running.
   std::atomic<uint32_t> backup_timeline_{0};

@@ -30,7 +30,7 @@ class ServerAsSource : public MemberSource {
             .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt)};
   }
 
-  History history() const override { return server_.history(); }
+  Lineage lineage() const override { return server_.lineage(); }
 
   std::string member_names() const override {
     const std::shared_ptr<const membership::View> cluster = server_.Members();

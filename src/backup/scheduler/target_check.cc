@@ -79,7 +79,7 @@ class TargetChecker {
 
   StatusOr<BackupCheckResult> Run(const Settings& settings,
                                   const FrameCodec& codec,
-                                  const std::optional<HistoryDir>& own) {
+                                  const std::optional<LineageDir>& own) {
     const WorkControl in_time([this](size_t) {
       return env_.clock.Now() < deadline_
                  ? control_.Check()
@@ -266,20 +266,20 @@ class TargetChecker {
     }
   }
 
-  // The results of reading the manifests of one history, newest first. A manifest is authenticated
+  // The results of reading the manifests of one lineage, newest first. A manifest is authenticated
   // with its snapshot's key.
   struct KeyTrial {
-    HistoryDir dir;
+    LineageDir dir;
     std::vector<Status> reads{};
   };
 
-  // Returns a trial for `own`, or for each history if it is nullopt. Omits those without a backup.
+  // Returns a trial for `own`, or for each lineage if it is nullopt. Omits those without a backup.
   StatusOr<std::vector<KeyTrial>> ReadManifests(const FrameCodec& codec,
-                                                const std::optional<HistoryDir>& own) {
-    MS_ASSIGN_OR_RETURN(const std::vector<HistoryDir> dirs,
+                                                const std::optional<LineageDir>& own) {
+    MS_ASSIGN_OR_RETURN(const std::vector<LineageDir> dirs,
                         own ? std::vector{*own} : Archive::ListDirs(*target_));
     std::vector<KeyTrial> out;
-    for (const HistoryDir& dir : dirs) {
+    for (const LineageDir& dir : dirs) {
       deadline_ = env_.clock.Now() + kProbeTimeMax;
       Archive archive(*target_, codec, dir);
       MS_ASSIGN_OR_RETURN(std::vector<Label> labels, archive.ListBackups());
@@ -299,20 +299,20 @@ class TargetChecker {
     return out;
   }
 
-  // Adds the finding for one history. Unreadable backups get the grade `if_unreadable`.
+  // Adds the finding for one lineage. Unreadable backups get the grade `if_unreadable`.
   void JudgeKey(const FrameCodec& codec, const KeyTrial& trial, Grade if_unreadable) {
     const auto& [dir, reads] = trial;
-    const std::string history = "history " + HistoryName(dir.id());
+    const std::string lineage = "lineage " + LineageName(dir.id());
     const auto bad = std::ranges::find(reads, false, &Status::ok);
     if (bad == reads.end()) {
       return Add("key", Grade::kOk,
                  codec.encrypts()
-                     ? fmt::format("the key file fits {} ({} tested)", history, reads.size())
-                     : fmt::format("there is no key file, and {} needs none", history));
+                     ? fmt::format("the key file fits {} ({} tested)", lineage, reads.size())
+                     : fmt::format("there is no key file, and {} needs none", lineage));
     }
     Add("key", if_unreadable,
         fmt::format("{} of {} backups of {} cannot be read{}: {}",
-                    std::ranges::count(reads, false, &Status::ok), reads.size(), history,
+                    std::ranges::count(reads, false, &Status::ok), reads.size(), lineage,
                     bad == reads.begin() ? ", including the newest" : "", Message(*bad)),
         absl::IsUnauthenticated(*bad)
             ? "These backups cannot be restored with this key file. Unless they are another "
@@ -320,7 +320,7 @@ class TargetChecker {
             : "These backups cannot be restored. Make a new one with `mainstayctl backup now`.");
   }
 
-  void TestKey(const FrameCodec& codec, const std::optional<HistoryDir>& own) {
+  void TestKey(const FrameCodec& codec, const std::optional<LineageDir>& own) {
     const StatusOr<std::vector<KeyTrial>> trials = ReadManifests(codec, own);
     if (!trials.ok()) {
       return Add("key", Grade::kUnknown,
@@ -331,7 +331,7 @@ class TargetChecker {
                  codec.encrypts() ? "the key file is valid; there is no backup to test it on yet"
                                   : "there is no key file, and no backup needs one");
     }
-    // If the key fits one history, the others may belong to clusters that have their own keys.
+    // If the key fits one lineage, the others may belong to clusters that have their own keys.
     const bool fits = std::ranges::any_of(
         *trials, [](const KeyTrial& trial) { return trial.reads.front().ok(); });
     for (const KeyTrial& trial : *trials) {
@@ -355,7 +355,7 @@ class TargetChecker {
 StatusOr<BackupCheckResult> CheckTarget(const Environment& env,
                                         const Settings& settings,
                                         const FrameCodec& codec,
-                                        const std::optional<HistoryDir>& own,
+                                        const std::optional<LineageDir>& own,
                                         const WorkControl& control) {
   return TargetChecker(env, control).Run(settings, codec, own);
 }

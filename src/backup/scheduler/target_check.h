@@ -7,7 +7,7 @@
 //             I2 A check deletes what it has written, and says so if it cannot. If the target
 //                refuses deletions, the check completes no large object.
 // Threads     The work runs on the caller's thread.
-// Limits      Each test takes at most a minute. The key is tested on 100 backups per history.
+// Limits      Each test takes at most a minute. The key is tested on 100 backups per lineage.
 #pragma once
 
 #include <optional>
@@ -20,13 +20,13 @@
 namespace mainstay::backup {
 
 // Tests the target `settings.url` with `settings.credentials_file`, and returns one finding for each
-// test. The keys in `codec` are tested on the backups in `own`, or else on each history.
+// test. The keys in `codec` are tested on the backups in `own`, or else on each lineage.
 // Also deletes what earlier checks have left behind. `control` cancels the work. Fails only if the
 // target cannot be opened, for example because the URL is invalid.
 StatusOr<BackupCheckResult> CheckTarget(const Environment& env,
                                         const Settings& settings,
                                         const FrameCodec& codec,
-                                        const std::optional<HistoryDir>& own,
+                                        const std::optional<LineageDir>& own,
                                         const WorkControl& control);
 
 }  // namespace mainstay::backup

@@ -155,8 +155,8 @@ class WireReader {
 
   explicit WireReader(std::string_view in) : at_(in.data()), end_(in.data() + in.size()) {}
   // Advances to the next field. Returns false at the end of the input or if the input is malformed.
-  // Call ok() to tell these cases apart. A group (a deprecated protobuf wire type) is reported as
-  // one field without a value, and its content is skipped.
+  // Call ok() to tell these cases apart. A group is reported as one field without a value, and its
+  // content is skipped.
   bool Next() {
     if (at_ == end_) {
       return false;

@@ -37,7 +37,7 @@
   FAULT(kJoinLate, "a watcher skips a revision when it becomes synced")                      \
   FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                      \
   FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")             \
-  FAULT(kAdmitAnyHistory, "a member of an older history is admitted")                        \
+  FAULT(kAdmitAnyLineage, "a member of an older lineage is admitted")                        \
   FAULT(kSkipValueSync, "the value log is not synced before RocksDB creates a table file")   \
   FAULT(kCollectLiveValue, "garbage collection frees a value that is still live")            \
   FAULT(kCheckpointAhead, "an index checkpoint that is ahead of the WAL is used")            \

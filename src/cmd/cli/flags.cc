@@ -122,7 +122,9 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     text = name.substr(equals + 1);
     name = name.substr(0, equals);
   }
-  const auto it = values_.find(name);
+  const auto it = std::ranges::find_if(values_, [name](const auto& flag) {
+    return flag.first == name || flag.second.spec->alias == name;
+  });
   if (it == values_.end()) {
     if (name == "help") {
       help_wanted_ = true;
@@ -139,7 +141,7 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
       return fmt::format("flag needs an argument: --{}", name);
     }
   }
-  return Set(name, *text);
+  return Set(it->first, *text);
 }
 
 std::optional<std::string> FlagSet::ParseShort(const std::vector<std::string>& args, size_t& i) {

@@ -95,33 +95,33 @@ Status AddWrites(const mvcc::ReadView& view, int64_t after, WallTime time, Chang
   return status;
 }
 
-// Returns why one of `histories` does not reveal which history wrote it, or OK if all of them do.
-// The directory that is named after the history `id` takes precedence.
-Status WhyUnidentified(const std::vector<const backup::StoredHistory*>& histories, uint64_t id) {
+// Returns the error that made the lineage ID of one of `lineages` unreadable, or OK if there is
+// none. Prefers the error of the directory that is named after `id`.
+Status WhyUnidentified(const std::vector<const backup::StoredLineage*>& lineages, uint64_t id) {
   Status cause;
-  for (const backup::StoredHistory* history : histories) {
-    const Status& problem = history->error.ok() ? history->damage : history->error;
-    if (history->history_id() == 0 && !problem.ok() && (cause.ok() || history->dir.id() == id)) {
+  for (const backup::StoredLineage* lineage : lineages) {
+    const Status& problem = lineage->error.ok() ? lineage->damage : lineage->error;
+    if (lineage->lineage_id() == 0 && !problem.ok() && (cause.ok() || lineage->dir.id() == id)) {
       cause = problem;
     }
   }
   return cause;
 }
 
-// Returns the directory on the target that the history `id` has written.
-StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
-                                                 const backup::HistoryFilter& filter,
+// Returns the directory on the target that the lineage `id` has written.
+StatusOr<backup::StoredLineage> ChooseOwnLineage(const backup::Catalog& catalog,
+                                                 const backup::LineageFilter& filter,
                                                  uint64_t id,
-                                                 bool any_history) {
-  MS_ASSIGN_OR_RETURN(auto candidates, backup::FilterHistories(catalog, filter));
+                                                 bool any_lineage) {
+  MS_ASSIGN_OR_RETURN(auto candidates, backup::FilterLineages(catalog, filter));
   std::string list;
-  for (const backup::StoredHistory* history : candidates) {
-    list += "\n  " + backup::DescribeHistory(*history);
+  for (const backup::StoredLineage* lineage : candidates) {
+    list += "\n  " + backup::DescribeLineage(*lineage);
   }
   const Status cause = WhyUnidentified(candidates, id);
-  if (!filter.history || (!any_history && id != 0)) {
-    std::erase_if(candidates, [id](const backup::StoredHistory* history) {
-      return id == 0 || history->history_id() != id;
+  if (!filter.lineage || (!any_lineage && id != 0)) {
+    std::erase_if(candidates, [id](const backup::StoredLineage* lineage) {
+      return id == 0 || lineage->lineage_id() != id;
     });
   }
   if (candidates.size() == 1) {
@@ -130,19 +130,19 @@ StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
   }
   if (candidates.empty() && id != 0 && !cause.ok()) {
     return FailedPrecondition(fmt::format(
-        "{}\nNo readable backup belongs to this cluster's history {}. These were found:{}",
-        Message(cause), backup::HistoryName(id), list));
+        "{}\nNo readable backup belongs to this cluster's lineage {}. These were found:{}",
+        Message(cause), backup::LineageName(id), list));
   }
   if (candidates.empty() && id != 0) {
     return FailedPrecondition(
-        fmt::format("no readable backup belongs to this cluster's history {}. Check the URL and "
+        fmt::format("no readable backup belongs to this cluster's lineage {}. Check the URL and "
                     "the key. To copy "
-                    "keys from another history, give --history together with --at or --revision. "
+                    "keys from another lineage, give --lineage together with --at or --revision. "
                     "These were found:{}",
-                    backup::HistoryName(id), list));
+                    backup::LineageName(id), list));
   }
-  return FailedPrecondition(fmt::format("{}; choose its backups with --history from these:{}",
-                                        id == 0 ? "the member does not report its history ID"
+  return FailedPrecondition(fmt::format("{}; choose its backups with --lineage from these:{}",
+                                        id == 0 ? "the member does not report its lineage ID"
                                                 : "copies of this cluster share the target",
                                         list));
 }
@@ -150,45 +150,46 @@ StatusOr<backup::StoredHistory> ChooseOwnHistory(const backup::Catalog& catalog,
 }  // namespace
 
 Backups::Backups(cli::OpenedBackups opened,
-                 backup::StoredHistory history,
+                 backup::StoredLineage lineage,
                  const std::string& scratch)
     : opened_(std::move(opened)),
-      history_(std::move(history)),
-      archive_(opened_.archive(history_)),
+      lineage_(std::move(lineage)),
+      archive_(opened_.archive(lineage_)),
       path_(scratch + "/backup") {}
 
 StatusOr<std::unique_ptr<Backups>> Backups::Open(const cli::FlagSet& flags,
                                                  const std::string& url,
                                                  const Cluster& cluster,
-                                                 bool any_history,
+                                                 bool any_lineage,
                                                  const std::string& scratch) {
-  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, cli::ReadHistoryFilter(flags));
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cli::ReadLineageFilter(flags));
   MS_ASSIGN_OR_RETURN(cli::OpenedBackups opened, cli::OpenBackups(flags, url));
-  // The cluster is asked after the target, so its own backups cannot have a higher revision.
+  // Read the cluster's revision after the catalog. Backups with a higher revision then cannot have
+  // come from this cluster.
   MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
-  MS_ASSIGN_OR_RETURN(backup::StoredHistory history,
-                      ChooseOwnHistory(opened.catalog, filter, now.history_id(), any_history));
-  if (!filter.history && history.end.revision > now.revision()) {
+  MS_ASSIGN_OR_RETURN(backup::StoredLineage lineage,
+                      ChooseOwnLineage(opened.catalog, filter, now.history_id(), any_lineage));
+  if (!filter.lineage && lineage.end.revision > now.revision()) {
     return FailedPrecondition(fmt::format(
         "the backups reach revision {}, but the cluster is at revision {}, so a copy of it wrote "
-        "them; add --history {} to use them anyway",
-        history.end.revision, now.revision(), backup::HistoryName(history.id)));
+        "them; add --lineage {} to use them anyway",
+        lineage.end.revision, now.revision(), backup::LineageName(lineage.id)));
   }
-  return std::unique_ptr<Backups>(new Backups(std::move(opened), std::move(history), scratch));
+  return std::unique_ptr<Backups>(new Backups(std::move(opened), std::move(lineage), scratch));
 }
 
 Status Backups::AwaitRevision(int64_t revision) {
   const backup::Environment env = backup::SystemEnvironment();
   const MonoTime start = env.clock.Now();
-  while (history_.end.revision < revision && history_.lease && !history_.lease->log_failing &&
-         history_.lease->log_every.count() > 0 &&
+  while (lineage_.end.revision < revision && lineage_.lease && !lineage_.lease->log_failing &&
+         lineage_.lease->log_every.count() > 0 &&
          env.clock.Now() - start <
              std::min<std::chrono::nanoseconds>(
-                 kArchiveRounds * history_.lease->log_every + kArchiveWaitExtra, kArchiveWaitMax)) {
+                 kArchiveRounds * lineage_.lease->log_every + kArchiveWaitExtra, kArchiveWaitMax)) {
     env.sleep(kArchivePollPeriod);
-    const uint64_t id = history_.id;
-    MS_ASSIGN_OR_RETURN(history_, backup::ReadHistory(archive_));
-    history_.id = id;
+    const uint64_t id = lineage_.id;
+    MS_ASSIGN_OR_RETURN(lineage_, backup::ReadLineage(archive_));
+    lineage_.id = id;
   }
   return absl::OkStatus();
 }
@@ -205,9 +206,9 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
                                                             int64_t until,
                                                             ChangeLog& log) {
   std::optional<Window> window;
-  for (auto label = history_.backups.rbegin(); label != history_.backups.rend() && !window;
+  for (auto label = lineage_.backups.rbegin(); label != lineage_.backups.rend() && !window;
        ++label) {
-    if (label != history_.backups.rbegin() && backup::WentBack(*label, *std::prev(label))) {
+    if (label != lineage_.backups.rbegin() && backup::WentBack(*label, *std::prev(label))) {
       break;  // Mainstay 0.1.0 wrote the backups from before a restore to the same directory.
     }
     if (last_read_ && *label >= *last_read_) {
@@ -250,12 +251,13 @@ StatusOr<State> Backups::ReadState(backup::Moment moment,
                                    const Selection& selection,
                                    ValueFile& values) {
   const int64_t revision = moment.revision;
-  // The next backup may still retain the revision. It then needs no archived WAL.
-  const auto next = std::ranges::find_if(history_.backups, [revision](const backup::Label& label) {
+  // If the next full backup has not compacted `revision`, read it there. That needs no archived
+  // WAL.
+  const auto next = std::ranges::find_if(lineage_.backups, [revision](const backup::Label& label) {
     return label.revision >= revision;
   });
-  if (revision != 0 && next != history_.backups.end() &&
-      std::ranges::is_sorted(history_.backups, {}, &backup::Label::revision)) {
+  if (revision != 0 && next != lineage_.backups.end() &&
+      std::ranges::is_sorted(lineage_.backups, {}, &backup::Label::revision)) {
     const StatusOr<backup::Manifest> manifest = archive_.ReadManifest(*next);
     if (manifest.ok() && manifest->compact_revision <= revision) {
       moment = {.backup = *next, .backup_only = true};

@@ -1,7 +1,7 @@
-// undelete::Backups reads the part of the past that the running cluster has compacted. It loads a
-// full backup into a scratch store, and replays the archived WAL on it.
+// undelete::Backups reads revisions that the running cluster has already compacted. It loads a full
+// backup into a scratch store, and replays the archived WAL on it.
 //
-// Invariants  I1 Backups of another history are read only if the operator names it with --history.
+// Invariants  I1 Backups of another lineage are read only if the operator names it with --lineage.
 // Errors      The errors of backup::Inspect() are passed on.
 // Limits      The scratch directory holds one snapshot file and one store at a time.
 #pragma once
@@ -24,36 +24,36 @@ struct State {
   std::vector<Item> items{};
 };
 
-// What Backups::ReadEarlierChanges() has read.
+// The range of revisions that one call of Backups::ReadEarlierChanges() has read.
 struct Window {
   int64_t after = 0;  // The changes after this revision were added.
-  // The backup's revision and time. The changes up to that revision lack their times.
+  // The full backup that was read. The times of the changes up to its revision are unknown.
   backup::Label backup{};
-  // Set if the archived WAL ends before the requested revision. It is the last state that was
-  // reached. Its items are read only for a key or a namespace.
+  // If the archived WAL ends before the requested revision, this is the state at its end. `items`
+  // stays empty if the selection is a prefix.
   std::optional<State> before_gap{};
 };
 
 class Backups {
  public:
   // Opens the target `url` with the flags of WithBackupFlags(), and finds the backups of `cluster`.
-  // Returns FailedPrecondition if it cannot tell which those are. `any_history` lets --history name
-  // the backups of another history. `scratch` is an existing private directory.
+  // Returns FailedPrecondition if it cannot tell which those are. `any_lineage` lets --lineage name
+  // the backups of another lineage. `scratch` is an existing private directory.
   static StatusOr<std::unique_ptr<Backups>> Open(const cli::FlagSet& flags,
                                                  const std::string& url,
                                                  const Cluster& cluster,
-                                                 bool any_history,
+                                                 bool any_lineage,
                                                  const std::string& scratch);
 
-  // Returns the ID of the chosen history, in the form of --history.
-  std::string history_name() const { return backup::HistoryName(history_.id); }
-  // If the cluster is archiving its WAL, waits a few of its rounds for `revision` to reach the
-  // target. It is no error if that does not happen.
+  // Returns the ID of the chosen lineage, in the form of --lineage.
+  std::string lineage_name() const { return backup::LineageName(lineage_.id); }
+  // Waits until the archived WAL reaches `revision`, for at most a few archiving intervals. Returns
+  // OK even if the wait times out or the cluster does not archive its WAL.
   Status AwaitRevision(int64_t revision);
-  // Reads the newest backup that has not been read and that tells about the revisions up to
-  // `until`. Adds its retained changes to `log`, and those of the archived WAL up to `until`. The
-  // log must already have all changes after `known_after`. Returns nullopt if no such backup is
-  // left.
+  // Extends `log` backward by one full backup: the newest unread one that has changes up to
+  // revision `until`. Adds the changes that the backup retains, and those in the archived WAL up to
+  // `until`. `log` must already have all changes after `known_after`. Returns nullopt if no such
+  // backup is left.
   StatusOr<std::optional<Window>> ReadEarlierChanges(int64_t known_after,
                                                      int64_t until,
                                                      ChangeLog& log);
@@ -61,12 +61,12 @@ class Backups {
   StatusOr<State> ReadState(backup::Moment moment, const Selection& selection, ValueFile& values);
 
  private:
-  Backups(cli::OpenedBackups opened, backup::StoredHistory history, const std::string& scratch);
+  Backups(cli::OpenedBackups opened, backup::StoredLineage lineage, const std::string& scratch);
   StatusOr<backup::Rebuilt> Inspect(const backup::Moment& moment,
                                     const backup::Inspector& inspector);
 
   cli::OpenedBackups opened_;
-  backup::StoredHistory history_;
+  backup::StoredLineage lineage_;
   backup::Archive archive_;
   const std::string path_;
   std::optional<backup::Label> last_read_;

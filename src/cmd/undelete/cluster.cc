@@ -12,8 +12,8 @@ namespace mainstay::undelete {
 namespace {
 
 constexpr std::chrono::milliseconds kProgressPeriod{50};
-// A watch sends nothing while it passes the history of other keys, which can take longer than
-// --command-timeout.
+// How long a watch may stay silent. The server sends nothing while it scans revisions that changed
+// only other keys, and that can take longer than --command-timeout.
 constexpr std::chrono::minutes kWatchSilenceMax{2};
 constexpr size_t kWatchResponsesMax = 64;
 

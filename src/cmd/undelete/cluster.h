@@ -1,4 +1,4 @@
-// undelete::Cluster reads the present and the retained history of the running cluster.
+// undelete::Cluster reads the current keys and the retained history of the running cluster.
 //
 // Errors      Errors of the client keep their code, and get the text that mainstayctl prints for
 //             them.
@@ -27,13 +27,13 @@ class Cluster {
   // Executes a transaction. After Unavailable or a timeout, it may have been applied.
   StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const;
   // Returns the last retained write of `key` up to `revision`, where 0 means the current revision.
-  // The response also has the store's revisions, time and history ID. Fails with Unimplemented on
+  // The response also has the store's revisions, time and lineage ID. Fails with Unimplemented on
   // etcd.
   StatusOr<KeyHistoryResponse> LastWrite(const std::string& key, int64_t revision = 0) const;
-  // Returns the store's revisions, time and history ID, as LastWrite() does.
+  // Returns the store's revisions, time and lineage ID, as LastWrite() does.
   StatusOr<KeyHistoryResponse> Describe() const { return LastWrite("/"); }
-  // Returns the revision at a time. Fails with OutOfRange or FailedPrecondition if the retained
-  // history does not tell.
+  // Returns the revision that was current at `time_ms`. Fails with OutOfRange or FailedPrecondition
+  // if that cannot be determined from the retained history.
   StatusOr<int64_t> RevisionAt(int64_t time_ms) const;
   // Returns true if the lease exists or `lease` is 0. The cluster is asked once for each lease.
   StatusOr<bool> HasLease(int64_t lease);

@@ -30,9 +30,9 @@ constexpr uint32_t kLeaseDurationField = 2;         // In LeaseSpec.
 constexpr int64_t kDefaultLeaseSeconds = 15;
 constexpr std::chrono::milliseconds kLeasePollPeriod{250};
 
-// Custom resources have stage 0, because operators own Deployments and StatefulSets. Resources that
-// are not listed have stage 1. Endpoints follow the pods, because their controllers delete those
-// without pods.
+// Custom resources have stage 0, because they often own Deployments and StatefulSets. Resources
+// that are not listed have stage 1. Endpoints are written after the pods, because Kubernetes
+// deletes endpoints whose pods are missing.
 constexpr int kLastUsualStage = 4;
 constexpr std::pair<std::string_view, int> kUsualStages[] = {{"controllerrevisions", 2},
                                                              {"jobs", 2},
@@ -40,7 +40,7 @@ constexpr std::pair<std::string_view, int> kUsualStages[] = {{"controllerrevisio
                                                              {"pods", 3},
                                                              {"endpoints", kLastUsualStage},
                                                              {"endpointslices", kLastUsualStage}};
-// Any object can own these, and they rarely own anything.
+// Resources whose objects can have any kind of owner, and rarely own other objects.
 constexpr std::string_view kUsualDependents[] = {"configmaps", "persistentvolumeclaims",
                                                  "resourceclaims", "secrets"};
 constexpr std::string_view kTerminatingResources[] = {"namespaces", "persistentvolumeclaims",
@@ -159,7 +159,7 @@ StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
   const auto reference = [value](uint32_t field) {
     return kube::ObjectFieldAt(value, {kSpecField, kClaimRefField, field});
   };
-  // Kubernetes reclaims only a volume that has been bound, which gives its reference a UID.
+  // Kubernetes reclaims only a volume that has been bound. The claimRef of such a volume has a UID.
   if (reference(kReferenceUidField).empty() ||
       kube::ObjectFieldAt(value, {kSpecField, kReclaimPolicyField}) == "Retain") {
     return std::string();

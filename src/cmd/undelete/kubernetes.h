@@ -1,4 +1,4 @@
-// What undelete knows about particular Kubernetes resources.
+// The rules that undelete applies to particular Kubernetes resources.
 //
 // Errors      The errors of Cluster are passed on.
 // Sources     The field numbers are those of generated.proto in k8s.io/api/core/v1 and
@@ -17,8 +17,8 @@
 
 namespace mainstay::undelete {
 
-// Returns true if objects of the key's resource are normally terminating when they are deleted.
-// `root` is Selection::root.
+// Returns true if Kubernetes normally marks the object at `key` as terminating before it deletes
+// the key, as it does for pods. `root` is Selection::root.
 bool AlwaysTerminatesFirst(std::string_view key, std::string_view root);
 
 // Returns the earliest stage in which an object of `resource` is written. The stages follow the
@@ -36,8 +36,8 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
 // 30080". Returns nullopt if the value is not readable protobuf.
 std::optional<std::vector<std::string>> AddressesOfService(std::string_view value);
 
-// Returns advice if the PersistentVolumeClaim with `key` and `value` cannot get its volume back by
-// itself, and otherwise an empty string.
+// Checks whether the PersistentVolumeClaim with `key` and `value` will bind to its volume again.
+// Returns an empty string if so, and otherwise advice for the operator.
 StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
                                          const Selection& selection,
                                          std::string_view key,
@@ -49,14 +49,14 @@ StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
                                          const Selection& selection,
                                          std::string_view value);
 
-// A key that must not change while keys are restored.
+// A condition on the transactions that restore keys: they fail if `key` has changed.
 struct Fence {
   std::string key;
   int64_t mod_revision = 0;  // It is 0 if the key must not exist.
   std::string violation;     // The error if the key has changed.
 };
-// Waits for at most `wait` until the leader Lease of kube-controller-manager has expired, and
-// returns that Lease. A controller manager writes it before it starts any controller. Returns
+// Waits for at most `wait` until the leader Lease of kube-controller-manager has expired. Returns a
+// fence on that Lease, which a controller manager writes before it starts any controller. Returns
 // FailedPrecondition if the Lease does not exist or is still being renewed.
 StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
                                         const Selection& selection,

@@ -9,12 +9,13 @@ namespace mainstay::undelete {
 namespace {
 
 constexpr int64_t kPageKeysMax = 128;
-// An upper estimate of the memory that the search and the plan use for a key, apart from its
-// copies.
+// The search and the plan use at most about kBytesPerKey of memory for each key, plus kCopiesPerKey
+// copies of the key itself.
 constexpr size_t kBytesPerKey = 512;
 constexpr size_t kCopiesPerKey = 3;
 
-// Visits one range for each Kubernetes resource. A resource is found by reading its first key.
+// Calls `visit` for the objects of the selected namespace, which form one key range in each
+// Kubernetes resource. Discovers the resources by reading the first key of each.
 Status ForEachInNamespace(const RangeReader& read,
                           const Selection& selection,
                           int64_t revision,

@@ -1,4 +1,4 @@
-// The types in which `mainstayctl undelete` collects what it learns about the past, whether that
+// The types in which `mainstayctl undelete` collects deleted keys and their old values. The data
 // comes from the running cluster (cluster.h) or from its backups (backups.h).
 //
 // The command has three steps. search.h finds the deletion and the values from before it, plan.h
@@ -67,7 +67,7 @@ class ValueFile {
   // Appends the value of `kv`. The caller is expected to keep the key in memory, so this returns
   // ResourceExhausted once the added keys exceed kKeyMemoryBytesMax.
   StatusOr<Version> Add(const mvccpb::KeyValue& kv);
-  // Returns the value of a result of Add(), or the error of the disk.
+  // Returns the value of `version`, which Add() has returned. Fails if the file cannot be read.
   StatusOr<std::string> Read(const Version& version) const;
 
  private:
@@ -87,9 +87,10 @@ struct Change {
 struct ChangeLog {
   using Position = std::pair<int64_t, std::string>;  // A revision and a key.
 
-  // Adds `event`, which must have its prev_kv, if it is a change of a selected key. Every write to
-  // an encrypted namespace counts, because any of them may have begun its deletion. Adding an event
-  // again only sets its time. Returns the errors of ValueFile::Add().
+  // Records `event` if it deletes a selected key or marks it as terminating. The event must have
+  // its prev_kv. Every write to an encrypted namespace is recorded, because any of them may have
+  // begun its deletion. Adding an event again only sets its time. Returns the errors of
+  // ValueFile::Add().
   Status Add(const mvccpb::Event& event, int64_t time_ms);
 
   const Selection& selection;

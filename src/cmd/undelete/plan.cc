@@ -17,7 +17,8 @@
 namespace mainstay::undelete {
 namespace {
 
-// Longer chains of owners, and cycles, share the last stage.
+// The last stage for the contents of a namespace. Objects in a longer chain of owners, or in a
+// cycle, all get this stage.
 constexpr int kStageMax = kNamespaceStage - 1;
 
 Status TooBroad() {
@@ -73,8 +74,7 @@ class Planner {
     LinkOwners();
     AssignStages();
     MS_RETURN_IF_ERROR(AddNotes());
-    // Within a stage, the order of creation puts owners first, unless they adopted their
-    // dependents.
+    // Sort each stage by creation. An owner is older than its dependents, unless it adopted them.
     std::ranges::stable_sort(plan_.items, {}, [](const Item& item) {
       return std::pair(item.stage, item.version.create_revision);
     });
@@ -86,7 +86,7 @@ class Planner {
   }
 
  private:
-  // Skips an item unless it already has a reason.
+  // Marks `item` as skipped. An earlier reason is kept.
   static void Skip(Item& item, std::string reason) {
     if (item.skip_reason.empty()) {
       item.skip_reason = std::move(reason);
@@ -172,7 +172,8 @@ class Planner {
     return absl::OkStatus();
   }
 
-  // Handles a live namespace that is not known to be the deleted one, `space`.
+  // Handles the case that a namespace with the selected name exists, but may not be the one that
+  // was deleted. `space` is the deleted Namespace object.
   Status CheckOtherNamespace(const Item& space) {
     MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(space.key));
     if (live && !kube::ReadObjectMetadata(live->value()).uid.empty() && !space.version.encrypted) {
@@ -193,8 +194,10 @@ class Planner {
     return absl::OkStatus();
   }
 
-  // The Namespace object is written after its contents, so what is missing now was deleted
-  // afterward. The exception is an object that it owns, directly or through other objects.
+  // Skips the contents of a namespace that an earlier run has restored. That run wrote the
+  // Namespace object after its contents, so an object that is missing now was deleted later.
+  // Objects that the namespace owns, directly or indirectly, are the exception: they may not have
+  // been written yet.
   void SkipRestoredNamespace() {
     const bool owns_objects = std::ranges::any_of(objects_, [](const Object& object) {
       return std::ranges::count(object.metadata.owners, "Namespace",
@@ -241,7 +244,7 @@ class Planner {
     return absl::OkStatus();
   }
 
-  // Skips the Services whose cluster IP or node port another Service has got in the meantime.
+  // Skips each Service whose cluster IP or node port now belongs to another Service.
   Status CheckServices() {
     const auto is_service = [](const Object& object) {
       return object.resource == "services" && object.restored();
@@ -302,7 +305,8 @@ class Planner {
           object.owners.push_back(found->second);
           continue;
         }
-        // The last letter of a kind can change in the plural.
+        // Match the kind to its resource without the last letter, which can change in the plural,
+        // as in NetworkPolicy and networkpolicies.
         const std::string stem = absl::AsciiStrToLower(owner.kind.substr(0, owner.kind.size() - 1));
         for (auto [at, end] = by_name.equal_range(owner.name); at != end; ++at) {
           if (at->second->resource.starts_with(stem) && at->second->space == object.space) {

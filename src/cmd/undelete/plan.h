@@ -1,4 +1,6 @@
-// Decides which of the keys that the search has found are restored, and in what order.
+// Decides which of the keys that the search has found are restored, and in what order. The keys are
+// written in numbered groups, called stages. Controllers get time to see each stage before the
+// next.
 //
 // Kubernetes controllers must neither delete nor duplicate what is restored:
 //
@@ -22,16 +24,16 @@ namespace mainstay::undelete {
 // The stage of the Namespace object. Only objects that it owns have a later one.
 inline constexpr int kNamespaceStage = 13;
 
-// The reasons for skipping a key that can also arise while it is written.
+// Values of Item::skip_reason that both MakePlan() and WritePlan() can set.
 inline constexpr char kExistsReason[] = "it exists";
 inline constexpr char kLeaseEndedReason[] = "its lease has ended (see --drop-leases)";
 
-// Fails if no search can lead to a safe plan: the prefix can cover several Kubernetes resources, or
-// the namespace is still terminating.
+// Returns an error if `selection` cannot be restored safely. That is the case for a prefix that can
+// cover several Kubernetes resources, and for a namespace that is still terminating.
 Status CheckSelection(const Cluster& cluster, const Selection& selection);
 
-// Compares the items of `plan` with the cluster, gives a reason to those that are skipped, sorts
-// them into the order of writing, and adds notes. It changes nothing in the cluster.
+// Compares the items of `plan` with the cluster, and sets the skip_reason of those that must not be
+// restored. Then sorts the items into write order, and adds notes. Does not change the cluster.
 Status MakePlan(Cluster& cluster,
                 const Selection& selection,
                 const ValueFile& values,

@@ -19,7 +19,7 @@ namespace {
 
 using Entry = std::pair<const ChangeLog::Position, Change>;
 
-// Objects that were deleted this shortly before their namespace are pointed out to the operator.
+// The plan lists the objects that were deleted at most this long before their namespace.
 constexpr int64_t kShortlyBeforeMs = 60'000;
 constexpr int kCompactionRetriesMax = 3;
 constexpr char kStoreHistory[] = "the store's history";
@@ -28,11 +28,12 @@ constexpr char kBackupsAdvice[] =
     "give "
     "the member's settings with --env-file";
 
-// The deletion of one key.
+// The deletion of one key. Kubernetes often deletes an object in two steps: it marks the object as
+// terminating, and deletes the key later.
 struct Deletion {
   Entry* end;  // The delete.
-  // The write that replaced the last ordinary version. It is `end` unless the key is a Kubernetes
-  // object that was terminating. It is null if that write has not been read yet.
+  // The write that marked the object as terminating, or null if that write has not been read yet.
+  // It equals `end` if the key was deleted in one step.
   Entry* begin;
 
   Entry& first_known() const { return begin != nullptr ? *begin : *end; }
@@ -64,8 +65,8 @@ std::vector<Deletion> ListDeletions(ChangeLog& log) {
   return deletions;
 }
 
-// Returns advice on how to undo an earlier deletion too. The order matters, because `revision` has
-// older values, and a key that has been restored is never overwritten.
+// Returns advice on how to undo an earlier deletion too. The current plan must be restored first,
+// because `revision` has older values and undelete never overwrites a key.
 std::string SecondRunAdvice(int64_t revision) {
   return fmt::format(
       "restore this plan first, so that its keys get their newest values. Then run the command "
@@ -73,7 +74,7 @@ std::string SecondRunAdvice(int64_t revision) {
       revision);
 }
 
-// What the changes that have been read say about the deletion.
+// The result of searching the changes that have been read so far.
 struct Finding {
   std::optional<Plan> plan{};  // The best result so far.
   bool complete = false;       // False if earlier changes could alter the result.
@@ -121,7 +122,8 @@ class Search {
   }
 
  private:
-  // Returns the key whose deletion is searched for, unless the selection is a prefix.
+  // Returns the selected key, or the key of the selected Namespace object. The selection must not
+  // be a prefix.
   std::string MainKey() const {
     return selection_.kind == Selection::Kind::kKey ? selection_.name
                                                     : selection_.NamespaceKey(selection_.name);
@@ -133,11 +135,11 @@ class Search {
 
   std::string SourceOf(int64_t revision) const {
     return revision >= compacted_ ? kStoreHistory
-                                  : "the backups of history " + backups_->history_name();
+                                  : "the backups of lineage " + backups_->lineage_name();
   }
 
   // Opens the backups on the first call, and waits for them to reach `revision`.
-  Status OpenBackups(int64_t revision, bool any_history = false) {
+  Status OpenBackups(int64_t revision, bool any_lineage = false) {
     if (backups_ != nullptr) {
       return absl::OkStatus();
     }
@@ -146,11 +148,11 @@ class Search {
                                   compacted_, kBackupsAdvice));
     }
     MS_ASSIGN_OR_RETURN(
-        backups_, Backups::Open(flags_, options_.source, cluster_, any_history, options_.scratch));
+        backups_, Backups::Open(flags_, options_.source, cluster_, any_lineage, options_.scratch));
     return backups_->AwaitRevision(revision);
   }
 
-  // Returns a plan with all selected keys of `revision`.
+  // Returns a plan with all selected keys as they were at `revision`.
   StatusOr<Plan> ReadRevision(int64_t revision) {
     State state;
     if (revision >= compacted_) {
@@ -166,13 +168,13 @@ class Search {
   }
 
   StatusOr<Plan> ReadChosenMoment() {
-    const bool names_history = flags_.Changed("history");
+    const bool names_lineage = flags_.Changed("lineage");
     backup::Moment moment{.revision = options_.revision};
     if (options_.time_ms) {
       moment.time = std::chrono::milliseconds(*options_.time_ms +
                                               (*options_.time_ms > 0 ? 0 : now_.time_ms()));
     }
-    if (options_.time_ms && !names_history && !HasSnapshotSource()) {
+    if (options_.time_ms && !names_lineage && !HasSnapshotSource()) {
       const StatusOr<int64_t> revision = cluster_.RevisionAt(*options_.time_ms);
       if (revision.ok()) {
         moment = {.revision = *revision};
@@ -183,7 +185,7 @@ class Search {
             fmt::format("{}; to read the backups, {}", Message(revision.status()), kBackupsAdvice));
       }
     }
-    if (moment.revision > now_.revision() && !options_.time_ms && !names_history &&
+    if (moment.revision > now_.revision() && !options_.time_ms && !names_lineage &&
         !HasSnapshotSource()) {
       return InvalidArgument(
           fmt::format("--revision is after the current revision {}", now_.revision()));
@@ -195,8 +197,8 @@ class Search {
                                             log_.values, options_.scratch));
       plan = {
           .revision = state.revision, .source = options_.source, .items = std::move(state.items)};
-    } else if (moment.time || names_history) {
-      MS_RETURN_IF_ERROR(OpenBackups(names_history ? 0 : now_.revision(), true));
+    } else if (moment.time || names_lineage) {
+      MS_RETURN_IF_ERROR(OpenBackups(names_lineage ? 0 : now_.revision(), true));
       MS_ASSIGN_OR_RETURN(State state, backups_->ReadState(moment, selection_, log_.values));
       plan = {.revision = state.revision, .source = SourceOf(0), .items = std::move(state.items)};
     } else {
@@ -249,7 +251,8 @@ class Search {
     }
   }
 
-  // Ends the search although the deletion may have begun earlier.
+  // Ends a search that cannot read further back. Returns the plan found so far, with a note if the
+  // deletion may have begun earlier. Returns `if_nothing_found` if there is no plan.
   StatusOr<Plan> GiveUp(Finding finding, Status if_nothing_found) const {
     if (!finding.plan) {
       return if_nothing_found;
@@ -326,8 +329,8 @@ class Search {
 
   // ---- A key or a prefix
 
-  // Returns false for a key under a prefix whose lease has ended. Such keys come and go by
-  // themselves.
+  // Returns true if the search should consider `deletion`. Under a prefix, it ignores a key whose
+  // lease has ended, unless --drop-leases is set. Such a key has usually just expired.
   StatusOr<bool> Counts(const Deletion& deletion) {
     if (selection_.kind == Selection::Kind::kKey || options_.drop_leases) {
       return true;
@@ -345,7 +348,8 @@ class Search {
     return status.ok();
   }
 
-  // Consecutive deletions that belong together.
+  // Consecutive deletions that are undone together, such as those of a script that deletes keys one
+  // by one.
   struct Series {
     int64_t last = 0;           // The revision of the last delete.
     Entry* first = nullptr;     // The earliest known write.
@@ -353,7 +357,8 @@ class Search {
     bool complete = false;      // False if the series may have begun before `first`.
   };
 
-  // Returns true if the deletion that ends with `end` belongs to the series that follows it.
+  // Returns true if the delete `end` overlaps `series`, or precedes it by less than
+  // SearchOptions::gap.
   StatusOr<bool> Joins(Entry& end, Series& series) {
     if (RevisionOf(end) >= RevisionOf(*series.first)) {
       return true;
@@ -383,7 +388,8 @@ class Search {
                                                   : Joins(*deletion.end, series));
       if (!joins) {
         series.previous = &deletion.first_known();
-        // A change that was read from a full backup gets its time from the WAL before that backup.
+        // A full backup does not record when its changes happened. If this delete came from one,
+        // the search must read the WAL before that backup to measure the pause.
         series.complete = alone || revision > timed_after_;
         return series;
       }
@@ -410,7 +416,7 @@ class Search {
     MS_ASSIGN_OR_RETURN(finding.plan->deleted_ms, TimeOf(*series.first));
     std::set<std::string_view> seen;
     std::set<std::string_view> repeated;
-    // A key that was deleted twice gets the value from before the first time.
+    // A key that was deleted twice gets the value from before its first deletion.
     for (const Deletion& deletion : deletions | std::views::reverse) {
       const int64_t revision = RevisionOf(*deletion.end);
       if (revision < first || revision > series.last) {
@@ -442,8 +448,8 @@ class Search {
     return finding;
   }
 
-  // Tells the operator what lies before and after `series`, and what its revision lacks. `newest`
-  // is the last delete under the prefix.
+  // Adds notes and warnings to `plan` about deletions before and after `series`, and about keys
+  // that were written during it. `newest` is the last delete under the prefix.
   Status DescribeLimits(const Series& series, const Entry& newest, Plan& plan) {
     if (RevisionOf(newest) > series.last) {
       plan.warnings.push_back(fmt::format(
@@ -475,9 +481,10 @@ class Search {
   // ---- A namespace
 
   // Returns the write that began the deletion of an encrypted namespace, or null if it has not been
-  // read yet. The namespace controller deletes the default ServiceAccount before it first updates
-  // the namespace. So the wanted write is the last one before that ServiceAccount was deleted for
-  // good.
+  // read yet. Encryption hides the deletionTimestamp, so the order of the writes decides. The
+  // namespace controller deletes the default ServiceAccount before it first updates the namespace.
+  // The result is therefore the last write to the namespace before the last delete of that
+  // ServiceAccount.
   Entry* FindEncryptedBegin(Entry& end) {
     const std::string account = selection_.DefaultAccountKey(selection_.name);
     const int64_t created = end.second.before.create_revision;
@@ -517,9 +524,9 @@ class Search {
     return Finding{std::move(plan), true};
   }
 
-  // Adds the objects that were deleted shortly before the namespace as skipped items. They may be
-  // part of the same accident, for example of `kubectl delete -f DIR`. `created` is the namespace's
-  // create revision.
+  // Lists the objects that were deleted shortly before the namespace in `plan`, marked as skipped.
+  // The same mistake, such as `kubectl delete -f DIR`, may have deleted them. `created` is the
+  // create revision of the namespace.
   Status AddRecentDeletions(const std::vector<Deletion>& deletions, int64_t created, Plan& plan) {
     std::set<std::string> listed;
     for (const Item& item : plan.items) {
@@ -573,8 +580,8 @@ class Search {
   int64_t compacted_ = 0;    // The oldest revision that the cluster can read.
   int64_t known_after_ = 0;  // The changes after this revision have been read.
   int64_t timed_after_ = 0;  // The changes after this revision have been read with their times.
-  std::optional<int64_t>
-      timed_since_ms_;  // The time of `timed_after_`, once a backup has been read.
+  // The time of `timed_after_`, once a backup has been read.
+  std::optional<int64_t> timed_since_ms_;
 };
 
 }  // namespace

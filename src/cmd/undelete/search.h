@@ -6,7 +6,7 @@
 //
 // - For a key, it is the key's last delete.
 // - For a prefix, it is the last request that deleted a key there. If that request deleted only one
-//   key, or the operator has set the gap, the deletes that precede it without a pause belong to it.
+//   key, or `gap_chosen` is set, the deletion extends back to the first pause of at least `gap`.
 // - For a namespace, it begins with the write that made the namespace terminate.
 //
 // Invariants  I1 Whether a key exists again has no effect on which deletion is found. A second run
@@ -30,11 +30,11 @@ namespace mainstay::undelete {
 inline constexpr int kSearchedBackupsMax = 48;
 
 struct SearchOptions {
-  // The operator's choice of the moment, which replaces the search. At most one of the two is set.
-  // The time has the form of RevisionAtTimeRequest.time_ms.
+  // The values of --revision and --at. At most one is set. If one is, the keys are read at that
+  // moment and no deletion is searched for. The time has the form of RevisionAtTimeRequest.time_ms.
   int64_t revision = 0;
   std::optional<int64_t> time_ms{};
-  // The longest pause between two deletes under a prefix that belong together.
+  // Deletes under a prefix count as one deletion if the pauses between them are shorter than this.
   std::chrono::milliseconds gap{0};
   bool gap_chosen = false;   // If true, `gap` also joins requests that deleted several keys.
   bool drop_leases = false;  // Restore a key whose lease has ended, without a lease.
@@ -42,23 +42,24 @@ struct SearchOptions {
   std::string scratch{};     // An existing private directory.
 };
 
-// The result of the search. MakePlan() then skips and orders its items.
+// The result of the search. MakePlan() then decides which items to skip, and sorts the items.
 struct Plan {
   int64_t revision = 0;    // The last revision before the deletion began, or the chosen one.
   int64_t deleted_ms = 0;  // When the deletion began, or 0 if that is unknown.
   bool chosen = false;     // True if the operator chose the moment.
   std::string source{};    // Where the values come from, such as "the store's history".
   std::vector<Item> items{};
-  int64_t never_deleted = 0;  // The number of keys of that moment that were left out of `items`.
+  int64_t never_deleted = 0;         // How many keys `items` omits because they were never deleted.
   std::vector<std::string> notes{};  // What else the operator should know, as complete sentences.
   // Reasons to doubt that the operator wants this plan. Unless `chosen` is true, --yes does not
   // accept a plan that has any.
   std::vector<std::string> warnings{};
   bool has_objects = false;  // True if Kubernetes objects are restored.
-  // True if the Namespace object is restored. Its absence holds back the controllers until then.
+  // True if the Namespace object is restored. Controllers cannot create objects in the namespace
+  // until then.
   bool namespace_last = false;
-  bool needs_stopped_controllers =
-      false;  // True if kube-controller-manager must not run meanwhile.
+  // True if kube-controller-manager must not run meanwhile.
+  bool needs_stopped_controllers = false;
 };
 
 // Finds the keys that may be restored, and copies their values to `values`. `flags` are those of

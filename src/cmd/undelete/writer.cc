@@ -16,8 +16,8 @@ constexpr size_t kTxnBytesMax = 1 << 20;
 
 using Items = std::span<Item* const>;
 
-// Returns true if the server or gRPC has refused a request for its size. The codes alone do not
-// tell, because a full database has the same one.
+// Returns true if the server or gRPC has refused a request as too large. The status code is not
+// enough, because a full database returns the same code.
 bool IsTooLarge(const Status& refusal) {
   return Message(refusal).ends_with("request is too large") ||
          Message(refusal).find("message larger than max") != std::string_view::npos;
@@ -58,8 +58,8 @@ class Writer {
     }
   }
 
-  // Returns those of the written `items` that are gone or terminating, other than through their
-  // lease.
+  // Returns the `items` that were written but are now deleted or terminating. Ignores keys with a
+  // lease, which may simply have expired.
   StatusOr<std::vector<Item*>> FindDeleted(Items items) const {
     std::vector<Item*> deleted;
     for (Item* item : items) {
@@ -76,7 +76,8 @@ class Writer {
  private:
   StatusOr<pb::TxnRequest> MakeTxn(Items items) {
     pb::TxnRequest outer;
-    // The fence can be the key of the namespace, which must exist for the stages that follow it.
+    // A fence with mod_revision 0 requires that the Namespace object does not exist. It no longer
+    // applies once that object has been written.
     if (options_.fence &&
         (options_.fence->mod_revision != 0 || items[0]->stage <= kNamespaceStage)) {
       pb::Compare& unchanged = *outer.add_compare();

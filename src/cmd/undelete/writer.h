@@ -25,7 +25,7 @@ struct WriteOptions {
   std::optional<Fence> fence{};  // If its key changes, nothing more is written.
 };
 
-// Writes the items of `plan` that have no skip reason, and gives a reason to those that can no
+// Writes the items of `plan` that are not skipped. Sets the skip_reason of each item that can no
 // longer be written. Returns the keys of the Kubernetes objects that were deleted again right after
 // they were restored. After an error, any part of the plan may have been written.
 StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,

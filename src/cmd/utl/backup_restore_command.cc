@@ -32,10 +32,10 @@ struct RestoreResult {
   RebuiltState state;
   RestorePlan plan;
   NewCluster cluster;
-  // The last revision of the restored history, and the time of its last write to the target.
+  // The last revision of the restored lineage, and the time of its last write to the target.
   int64_t last_revision = 0;
   WallTime last_seen{0};
-  std::string successor;   // The ID of a history that has replaced the restored one, if any.
+  std::string successor;   // The ID of a lineage that has replaced the restored one, if any.
   server::Options member;  // The member that this machine runs. It is known only if `written`.
   bool written = false;
   std::string owner;  // The user who owns the written directories.
@@ -55,7 +55,7 @@ Status CheckRestoreFlags(const Invocation& in) {
     return InvalidArgument("unsupported output format " + format);
   }
   for (const char* flag :
-       {"at", "revision", "backup", "history", "cluster-id", "bump-revision", "mark-compacted"}) {
+       {"at", "revision", "backup", "lineage", "cluster-id", "bump-revision", "mark-compacted"}) {
     if (flags.Changed("plan") && flags.Changed(flag)) {
       return InvalidArgument(fmt::format("--plan already fixes the result; remove --{}", flag));
     }
@@ -81,13 +81,13 @@ StatusOr<int64_t> StartRevision(const RebuiltState& state, uint64_t bump) {
   return state.revision + static_cast<int64_t>(backup::BumpAbove(state.revision, highest, bump));
 }
 
-// Returns true if the cluster of `history` consists of members that followed the same plan earlier.
-// `origin` is the History::origin of the planned state, or empty while that is not yet known.
-bool BeganWithPlan(const backup::StoredHistory& history,
+// Returns true if the cluster of `lineage` consists of members that followed the same plan earlier.
+// `origin` is the Lineage::origin of the planned state, or empty while that is not yet known.
+bool BeganWithPlan(const backup::StoredLineage& lineage,
                    const RestoreResult& result,
                    const std::string& origin = "") {
-  const History began = history.record ? history.record->history : History();
-  return began.start == HistoryStart::kRestored &&
+  const Lineage began = lineage.record ? lineage.record->lineage : Lineage();
+  return began.start == LineageStart::kRestored &&
          began.first_revision == result.plan.start_revision &&
          (origin.empty() || began.origin.empty() || began.origin == origin);
 }
@@ -101,8 +101,8 @@ Status CheckStartIsUnused(const backup::Catalog& catalog,
   }
   const int64_t start = result.plan.start_revision;
   MS_ASSIGN_OR_RETURN(const int64_t highest, result.state.highest_revision);
-  const auto has_other_data = [&](const backup::StoredHistory& history) {
-    return history.highest_revision == start && !BeganWithPlan(history, result, origin);
+  const auto has_other_data = [&](const backup::StoredLineage& lineage) {
+    return lineage.highest_revision == start && !BeganWithPlan(lineage, result, origin);
   };
   if (highest < start || (highest == start && std::ranges::none_of(catalog, has_other_data))) {
     return absl::OkStatus();
@@ -116,13 +116,13 @@ Status CheckStartIsUnused(const backup::Catalog& catalog,
 
 // Records in `out` what the target holds after the restored point.
 void NoteLaterWrites(const backup::Catalog& catalog,
-                     const backup::StoredHistory& history,
+                     const backup::StoredLineage& lineage,
                      RestoreResult* out) {
-  out->last_revision = std::max(history.highest_revision, out->state.revision);
-  out->last_seen = history.last_seen;
-  const backup::StoredHistory* const later = backup::NewestSuccessor(catalog, history);
+  out->last_revision = std::max(lineage.highest_revision, out->state.revision);
+  out->last_seen = lineage.last_seen;
+  const backup::StoredLineage* const later = backup::NewestSuccessor(catalog, lineage);
   if (later != nullptr && !(out->bumped() && BeganWithPlan(*later, *out))) {
-    out->successor = backup::HistoryName(later->id);
+    out->successor = backup::LineageName(later->id);
   }
 }
 
@@ -132,16 +132,16 @@ StatusOr<RestoreResult> MakePlan(const FlagSet& flags,
                                  const std::string& snapshot) {
   RestoreResult out;
   MS_ASSIGN_OR_RETURN(out.state, RebuildQuietly(flags, backups, snapshot));
-  MS_RETURN_IF_ERROR(CheckEndOfHistory(flags, out.state));
-  const backup::StoredHistory& history = *backup::FindHistory(backups.catalog, out.state.history);
-  const backup::StoredHistory* const later = backup::NewestSuccessor(backups.catalog, history);
-  const std::optional<backup::HistoryRecord>& newest = (later != nullptr ? *later : history).record;
+  MS_RETURN_IF_ERROR(CheckEndOfLineage(flags, out.state));
+  const backup::StoredLineage& lineage = *backup::FindLineage(backups.catalog, out.state.lineage);
+  const backup::StoredLineage* const later = backup::NewestSuccessor(backups.catalog, lineage);
+  const std::optional<backup::LineageRecord>& newest = (later != nullptr ? *later : lineage).record;
   MS_ASSIGN_OR_RETURN(out.cluster,
                       ChooseNewCluster(flags, snapshot, newest ? newest->members : ""));
   MS_ASSIGN_OR_RETURN(const int64_t start, StartRevision(out.state, flags.Uint("bump-revision")));
-  out.plan = {BackupDigest(history.dir, out.state.base.label), out.state.index, start,
+  out.plan = {BackupDigest(lineage.dir, out.state.base.label), out.state.index, start,
               StateDigest(out.state, start), MembersDigest(out.cluster.members, out.cluster.token)};
-  NoteLaterWrites(backups.catalog, history, &out);
+  NoteLaterWrites(backups.catalog, lineage, &out);
   return out;
 }
 
@@ -152,7 +152,7 @@ StatusOr<RestoreResult> FollowPlan(const FlagSet& flags,
   RestoreResult out;
   MS_ASSIGN_OR_RETURN(out.plan, RestorePlan::Parse(flags.String("plan")));
   MS_ASSIGN_OR_RETURN(const PlannedPoint point, FindPlannedPoint(backups.catalog, out.plan));
-  MS_ASSIGN_OR_RETURN(out.state, RebuildChosen(backups, {point.history, "--plan names it"},
+  MS_ASSIGN_OR_RETURN(out.state, RebuildChosen(backups, {point.lineage, "--plan names it"},
                                                point.moment, snapshot));
   if (StateDigest(out.state, out.plan.start_revision) != out.plan.state) {
     return FailedPrecondition(fmt::format(
@@ -162,7 +162,7 @@ StatusOr<RestoreResult> FollowPlan(const FlagSet& flags,
   }
   MS_RETURN_IF_ERROR(CheckStartIsUnused(backups.catalog, out));
   MS_ASSIGN_OR_RETURN(out.cluster, FindPlannedCluster(flags, snapshot, out.plan));
-  NoteLaterWrites(backups.catalog, *point.history, &out);
+  NoteLaterWrites(backups.catalog, *point.lineage, &out);
   return out;
 }
 
@@ -189,7 +189,7 @@ Status WriteRestoredMember(const FlagSet& flags,
   server::RestoreOptions options;
   options.snapshot = snapshot;
   options.member = result->member;
-  options.parent_history = result->state.history;
+  options.parent_lineage = result->state.lineage;
   if (result->bumped()) {
     MS_ASSIGN_OR_RETURN(const int64_t stored, RevisionToBump(result->state, snapshot));
     options.bump_revision = static_cast<uint64_t>(result->plan.start_revision - stored);
@@ -279,7 +279,7 @@ std::string DescribeDiscarded(const RestoreResult& result) {
   } else if (first < result.last_revision) {
     out = fmt::format("revisions {} to {}, and {}", first, result.last_revision, out);
   }
-  return result.successor.empty() ? out : out + ", including history " + result.successor;
+  return result.successor.empty() ? out : out + ", including lineage " + result.successor;
 }
 
 std::string AbsolutePath(const std::string& path) {
@@ -297,7 +297,7 @@ std::string RestoreSummary(const RestoreResult& result) {
   };
   line("State",
        fmt::format("revision {} of {}, {} keys", state.revision, TimeText(state.time), state.keys));
-  line("History", fmt::format("{}, because {}", backup::HistoryName(state.history), state.reason));
+  line("Lineage", fmt::format("{}, because {}", backup::LineageName(state.lineage), state.reason));
   line("Discards", DescribeDiscarded(result));
   line("Starts at", fmt::format("revision {}, {}", result.plan.start_revision,
                                 result.bumped() ? "with all earlier revisions compacted"
@@ -362,7 +362,7 @@ std::string RestoreJson(const Invocation& in, const RestoreResult& result) {
       R"({{"written":{},"plan":"{}","history":"{}","backup":"{}","index":{},"revision":{},)"
       R"("time":"{}","hash":{},"keys":{},"last_revision":{},"start_revision":{},"members":[{}],)"
       R"("left_out":{})",
-      result.written, result.plan.Text(), backup::HistoryName(state.history),
+      result.written, result.plan.Text(), backup::LineageName(state.lineage),
       state.base.label.Text(), state.index, state.revision, TimeText(state.time), state.hash,
       state.keys, result.last_revision, result.plan.start_revision, Join(members, ","),
       strings(result.cluster.left_out));

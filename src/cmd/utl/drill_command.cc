@@ -175,7 +175,8 @@ class Drill {
     const WallTime now = SystemClock().WallNow();
     MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt, RebuildQuietly(flags_, url_, restore.snapshot));
     const backup::Label& base = rebuilt.base.label;
-    AddRow("history", "", backup::HistoryName(rebuilt.history) + ": " + rebuilt.reason, true);
+    AddRow(LineageLabel(flags_), "", backup::LineageName(rebuilt.lineage) + ": " + rebuilt.reason,
+           true);
     AddRow("backup", "", base.Text(), true);
     const std::chrono::nanoseconds age_max = flags_.Duration("max-age");
     AddRow("age", age_max.count() == 0 ? "" : "at most " + GoDuration(age_max),

@@ -119,12 +119,12 @@ std::string PrintableKey(std::string_view key) {
 
 // ---- snapshot ls
 
-// Appends a row to `rows` for each backup of `history`. The row also shows the highest revision
+// Appends a row to `rows` for each backup of `lineage`. The row also shows the highest revision
 // that can be restored by replaying archived WAL segments on top of that backup.
 Status AddBackupRows(backup::Archive archive,
-                     const backup::StoredHistory& history,
+                     const backup::StoredLineage& lineage,
                      TableRows* rows) {
-  MS_ASSIGN_OR_RETURN(const BackupHistory read, backup::ReadInventory(std::move(archive), history));
+  MS_ASSIGN_OR_RETURN(const BackupLineage read, backup::ReadInventory(std::move(archive), lineage));
   for (const BackupInfo& info : read.backups()) {
     const std::string revision = std::to_string(info.revision());
     if (!info.problem().empty()) {
@@ -139,23 +139,24 @@ Status AddBackupRows(backup::Archive archive,
   return absl::OkStatus();
 }
 
-// Lists the backups that match --history and --cluster-id. The backups are grouped by history (a
-// cluster's lifetime from one bootstrap or restore to the next). The most recently written history
-// comes last.
+// Lists the backups that match --lineage and --cluster-id. The backups are grouped by lineage. The
+// most recently written lineage comes last.
 Status ListBackups(const Invocation& in) {
-  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(in.flags));
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, ReadLineageFilter(in.flags));
   MS_ASSIGN_OR_RETURN(const OpenedBackups opened, OpenBackups(in.flags, in.args[0]));
-  MS_ASSIGN_OR_RETURN(std::vector<const backup::StoredHistory*> histories,
-                      backup::FilterHistories(opened.catalog, filter));
-  std::stable_sort(histories.begin(), histories.end(),
+  MS_ASSIGN_OR_RETURN(std::vector<const backup::StoredLineage*> lineages,
+                      backup::FilterLineages(opened.catalog, filter));
+  std::stable_sort(lineages.begin(), lineages.end(),
                    [](const auto* a, const auto* b) { return a->last_seen < b->last_seen; });
   TableRows rows;
-  for (const backup::StoredHistory* history : histories) {
-    Err(fmt::format("History {}\n", backup::DescribeHistory(*history)));
-    MS_RETURN_IF_ERROR(AddBackupRows(opened.archive(*history), *history, &rows));
+  for (const backup::StoredLineage* lineage : lineages) {
+    Err(fmt::format("Lineage {}\n", backup::DescribeLineage(*lineage)));
+    MS_RETURN_IF_ERROR(AddBackupRows(opened.archive(*lineage), *lineage, &rows));
   }
   return PrintRows(
-      in.flags, {"name", "revision", "keys", "size", "hash", "log to revision", "history"}, rows);
+      in.flags,
+      {"name", "revision", "keys", "size", "hash", "log to revision", LineageLabel(in.flags)},
+      rows);
 }
 
 // Returns the prefix under which `snapshot ls` groups `key`. The prefix is the key's first `from`
@@ -411,7 +412,8 @@ Command SnapshotDiffCommand() {
                {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
                {"to-at", 0, kString, "", "like --at, for the second state"},
                {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
-               {"to-history", 0, kString, "", "like --history, for the second state"},
+               {"to-lineage", 0, kString, "", "like --lineage, for the second state",
+                /*hidden=*/false, /*alias=*/"to-history"},
                {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
           .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunDiff(in)); })};
 }

@@ -16,8 +16,8 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/history_file.h"
 #include "member/datadir/initial_cluster.h"
+#include "member/datadir/lineage_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/restore.h"
 #include "member/takeover/export.h"
@@ -124,13 +124,13 @@ Status Restore(const Invocation& in) {
     };
   }
   if (const std::optional<MemberDirectory> source = FindMemberDirectory(in.args[0])) {
-    // The parent history lets the source's former peers recognize the restored cluster.
-    const auto stored = server::ReadHistory(PosixFileSystem(), source->path);
+    // The parent lineage lets the source's former peers recognize the restored cluster.
+    const auto stored = server::ReadLineage(PosixFileSystem(), source->path);
     if (!stored.ok()) {
-      MS_LOG(kWarn, "ignoring an unreadable history file").Error(Message(stored.status()));
+      MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(stored.status()));
     }
-    options.parent_history =
-        stored.value_or(std::nullopt).value_or(server::StoredHistory()).history.id;
+    options.parent_lineage =
+        stored.value_or(std::nullopt).value_or(server::StoredLineage()).lineage.id;
   }
   MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
   if (options.bump_revision == 0) {

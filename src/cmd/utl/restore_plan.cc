@@ -38,7 +38,7 @@ StatusOr<RestorePlan> RestorePlan::Parse(std::string_view text) {
   return plan;
 }
 
-std::string BackupDigest(const backup::HistoryDir& dir, const backup::Label& backup) {
+std::string BackupDigest(const backup::LineageDir& dir, const backup::Label& backup) {
   return ShortDigest(dir.Path() + backup.Text(), kDigestDigits);
 }
 
@@ -54,16 +54,16 @@ std::string MembersDigest(const server::UrlsByName& members, std::string_view cl
 }
 
 StatusOr<PlannedPoint> FindPlannedPoint(const backup::Catalog& catalog, const RestorePlan& plan) {
-  for (const backup::StoredHistory& history : catalog) {
-    for (const backup::Label& label : history.backups) {
-      if (BackupDigest(history.dir, label) == plan.backup && label.index <= plan.index) {
-        return PlannedPoint{&history, {.backup = label, .index = plan.index}};
+  for (const backup::StoredLineage& lineage : catalog) {
+    for (const backup::Label& label : lineage.backups) {
+      if (BackupDigest(lineage.dir, label) == plan.backup && label.index <= plan.index) {
+        return PlannedPoint{&lineage, {.backup = label, .index = plan.index}};
       }
     }
   }
   // The backup may be in a directory that could not be read.
-  for (const backup::StoredHistory& history : catalog) {
-    MS_RETURN_IF_ERROR(history.error);
+  for (const backup::StoredLineage& lineage : catalog) {
+    MS_RETURN_IF_ERROR(lineage.error);
   }
   return NotFound(
       "the backup of this plan is not on the target; check --plan and the target's URL, or make a "

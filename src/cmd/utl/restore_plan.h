@@ -17,7 +17,7 @@
 namespace mainstay::cli {
 
 struct RestorePlan {
-  // BackupDigest() of the full backup from which the replay starts. It also identifies the history.
+  // BackupDigest() of the full backup from which the replay starts. It also identifies the lineage.
   std::string backup;
   uint64_t index = 0;          // The Raft index at which the replay ends.
   int64_t start_revision = 0;  // The revision of the restored cluster, after the bump.
@@ -32,13 +32,13 @@ struct RestorePlan {
 
 // These functions return a few hex digits of a SHA-256 over their arguments. The digests detect
 // mistakes. They are too short to resist an attacker.
-std::string BackupDigest(const backup::HistoryDir& dir, const backup::Label& backup);
+std::string BackupDigest(const backup::LineageDir& dir, const backup::Label& backup);
 std::string StateDigest(const backup::Rebuilt& rebuilt, int64_t start_revision);
 std::string MembersDigest(const server::UrlsByName& members, std::string_view cluster_token);
 
-// The history and the point in it that a plan names.
+// The lineage and the point in it that a plan names.
 struct PlannedPoint {
-  const backup::StoredHistory* history;  // Points into the catalog.
+  const backup::StoredLineage* lineage;  // Points into the catalog.
   backup::Moment moment;
 };
 // Looks up the backup of `plan` in `catalog`. Returns NotFound if the target does not have it.

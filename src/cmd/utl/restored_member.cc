@@ -62,7 +62,7 @@ StatusOr<NewCluster> ClusterOfFlag(const FlagSet& flags) {
   return out;
 }
 
-// Returns the names in the form of HistoryRecord::members.
+// Returns the names in the form of LineageRecord::members.
 std::string SortedNames(const std::vector<membership::Member>& members) {
   std::vector<std::string> names;
   for (const membership::Member& member : members) {

@@ -94,9 +94,10 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
         "file with the backups' encryption key (default: $MAINSTAY_BACKUP_KEY_FILE)"},
        {"backup-credentials-file", 0, kString, "",
         "file with the S3 credentials (default: $MAINSTAY_BACKUP_CREDENTIALS_FILE)"},
-       {"history", 0, kString, "",
-        "ID of the history to use if the backup target has several; see `snapshot ls --backups`"},
-       {"cluster-id", 0, kString, "", "consider only histories with this hexadecimal cluster ID"},
+       {"lineage", 0, kString, "",
+        "ID of the lineage to use if the backup target has several; see `snapshot ls --backups`",
+        /*hidden=*/false, /*alias=*/"history"},
+       {"cluster-id", 0, kString, "", "consider only lineages with this hexadecimal cluster ID"},
        kScratchDirFlag});
   return flags;
 }
@@ -170,14 +171,14 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
   return out;
 }
 
-StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
+StatusOr<backup::LineageFilter> ReadLineageFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix) {
-  backup::HistoryFilter out;
-  const bool own_flag = !flag_prefix.empty() && flags.Changed(flag_prefix + "history");
-  if (const std::string flag = own_flag ? flag_prefix + "history" : "history";
+  backup::LineageFilter out;
+  const bool own_flag = !flag_prefix.empty() && flags.Changed(flag_prefix + "lineage");
+  if (const std::string flag = own_flag ? flag_prefix + "lineage" : "lineage";
       flags.Changed(flag)) {
-    out.history = ToInteger<uint64_t>(flags.String(flag), 16);
-    if (out.history.value_or(0) == 0) {
+    out.lineage = ToInteger<uint64_t>(flags.String(flag), 16);
+    if (out.lineage.value_or(0) == 0) {
       return InvalidArgument(
           fmt::format("--{} must be 16 hex digits, as in `snapshot ls --backups`", flag));
     }
@@ -205,27 +206,27 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const std::string& path,
                                       const std::string& flag_prefix) {
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
-  MS_ASSIGN_OR_RETURN(const backup::HistoryFilter filter, ReadHistoryFilter(flags, flag_prefix));
-  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
-                      backup::ChooseHistory(backups.catalog, filter, moment));
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, ReadLineageFilter(flags, flag_prefix));
+  MS_ASSIGN_OR_RETURN(const backup::LineageChoice choice,
+                      backup::ChooseLineage(backups.catalog, filter, moment));
   return RebuildChosen(backups, choice, moment, path);
 }
 
 StatusOr<RebuiltState> RebuildChosen(const OpenedBackups& backups,
-                                     const backup::HistoryChoice& choice,
+                                     const backup::LineageChoice& choice,
                                      const backup::Moment& moment,
                                      const std::string& path) {
-  backup::Archive archive = backups.archive(*choice.history);
+  backup::Archive archive = backups.archive(*choice.lineage);
   const StatusOr<backup::Rebuilt> rebuilt =
       backup::Rebuild(backup::SystemEnvironment(), archive, moment, path);
   if (!rebuilt.ok() && backups.catalog.size() > 1) {
     return Status(rebuilt.status().code(),
-                  fmt::format("in history {}: {}", backup::HistoryName(choice.history->id),
+                  fmt::format("in lineage {}: {}", backup::LineageName(choice.lineage->id),
                               Message(rebuilt.status())));
   }
   MS_RETURN_IF_ERROR(rebuilt.status());
-  return RebuiltState{*rebuilt, choice.history->id, choice.reason,
-                      backup::HighestRelatedRevision(backups.catalog, *choice.history)};
+  return RebuiltState{*rebuilt, choice.lineage->id, choice.reason,
+                      backup::HighestRelatedRevision(backups.catalog, *choice.lineage)};
 }
 
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
@@ -233,19 +234,19 @@ StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& path,
                                    const std::string& flag_prefix) {
   MS_ASSIGN_OR_RETURN(RebuiltState state, RebuildQuietly(flags, source, path, flag_prefix));
-  Err(fmt::format("{} history {}, because {}.\n", flag_prefix.empty() ? "Using" : "Comparing with",
-                  backup::HistoryName(state.history), state.reason));
-  MS_RETURN_IF_ERROR(CheckEndOfHistory(flags, state, flag_prefix));
+  Err(fmt::format("{} lineage {}, because {}.\n", flag_prefix.empty() ? "Using" : "Comparing with",
+                  backup::LineageName(state.lineage), state.reason));
+  MS_RETURN_IF_ERROR(CheckEndOfLineage(flags, state, flag_prefix));
   return state;
 }
 
-Status CheckEndOfHistory(const FlagSet& flags,
+Status CheckEndOfLineage(const FlagSet& flags,
                          const RebuiltState& state,
                          const std::string& flag_prefix) {
   if (state.doubt.empty()) {
     return absl::OkStatus();
   }
-  const std::string doubt = fmt::format("the history may not end at revision {}, because {}",
+  const std::string doubt = fmt::format("the lineage may not end at revision {}, because {}",
                                         state.revision, state.doubt);
   if (!flags.Changed(flag_prefix + "at")) {
     return FailedPrecondition(
@@ -256,9 +257,9 @@ Status CheckEndOfHistory(const FlagSet& flags,
 }
 
 std::string Describe(const RebuiltState& rebuilt) {
-  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {} of history {}",
+  return fmt::format("revision {} of {} (index {}, hash {}, {} keys) from backup {} of lineage {}",
                      rebuilt.revision, TimeText(rebuilt.time), rebuilt.index, rebuilt.hash,
-                     rebuilt.keys, rebuilt.base.label.Text(), backup::HistoryName(rebuilt.history));
+                     rebuilt.keys, rebuilt.base.label.Text(), backup::LineageName(rebuilt.lineage));
 }
 
 void WarnIfRevisionGoesBack(const RebuiltState& rebuilt) {
@@ -291,9 +292,9 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
     return temp_path;
   }
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
-  if (moment.time || moment.backup || flags.Changed(flag_prefix + "history")) {
+  if (moment.time || moment.backup || flags.Changed(flag_prefix + "lineage")) {
     return InvalidArgument(
-        fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}history do not apply",
+        fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}lineage do not apply",
                     source, flag_prefix));
   }
   if (!NeedsConversion(source)) {

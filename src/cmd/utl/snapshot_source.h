@@ -52,35 +52,38 @@ struct OpenedBackups {
   std::unique_ptr<objstore::Target> target;
   backup::FrameCodec codec;
   backup::Catalog catalog;
-  // Returns a reader for the backups and archived WAL segments of one history. A history is a
-  // cluster's lifetime from one bootstrap or restore to the next. The reader must not outlive this
-  // OpenedBackups.
-  backup::Archive archive(const backup::StoredHistory& history) const {
-    return {*target, codec, history.dir};
+  // Returns a reader for the backups and archived WAL segments of one lineage. The reader must not
+  // outlive this OpenedBackups.
+  backup::Archive archive(const backup::StoredLineage& lineage) const {
+    return {*target, codec, lineage.dir};
   }
 };
 // Opens the backup target `source`, which is a URL or a directory path, and reads its catalog. The
 // key file and the credentials file come from their flags, or else from MAINSTAY_BACKUP_KEY_FILE
 // and MAINSTAY_BACKUP_CREDENTIALS_FILE.
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source);
-// Reads --history and --cluster-id. A backup location can hold the backups of several clusters, and
+// Returns the label of a table's row or column of lineages. Scripts expect "history" in JSON.
+inline const char* LineageLabel(const FlagSet& flags) {
+  return flags.String("write-out") == "json" ? "history" : "lineage";
+}
+
+// Reads --lineage and --cluster-id. A backup location can hold the backups of several clusters, and
 // these flags select one. `snapshot diff` passes "to-" as `flag_prefix` for its second source, so
-// that --to-history takes precedence if it is set.
-StatusOr<backup::HistoryFilter> ReadHistoryFilter(const FlagSet& flags,
+// that --to-lineage takes precedence if it is set.
+StatusOr<backup::LineageFilter> ReadLineageFilter(const FlagSet& flags,
                                                   const std::string& flag_prefix = "");
 
 // Describes a snapshot that was rebuilt from a backup and the archived WAL.
 struct RebuiltState : backup::Rebuilt {
-  // ID of the history whose backups were used. A history is a cluster's lifetime from one bootstrap
-  // or restore to the next.
-  uint64_t history = 0;
+  // ID of the lineage whose backups were used.
+  uint64_t lineage = 0;
   std::string reason;  // Tells the user why these backups were chosen.
   // The highest revision that clients may have seen before the restore, judging by the backups of
   // this and related clusters. Restoring to a lower revision would confuse clients that cache or
   // watch.
   StatusOr<int64_t> highest_revision;
 };
-// Builds the new snapshot file `path` from the backups at `source`. The flags --history, --backup,
+// Builds the new snapshot file `path` from the backups at `source`. The flags --lineage, --backup,
 // --at and --revision select the point in time. `flag_prefix` is prepended to their names, as in
 // --to-revision.
 //
@@ -96,18 +99,18 @@ StatusOr<RebuiltState> RebuildQuietly(const FlagSet& flags,
                                       const OpenedBackups& backups,
                                       const std::string& path,
                                       const std::string& flag_prefix = "");
-// Like RebuildQuietly(), but the caller selects the history and the point in time.
+// Like RebuildQuietly(), but the caller selects the lineage and the point in time.
 StatusOr<RebuiltState> RebuildChosen(const OpenedBackups& backups,
-                                     const backup::HistoryChoice& choice,
+                                     const backup::LineageChoice& choice,
                                      const backup::Moment& moment,
                                      const std::string& path);
 // Fails if the newest writes may be missing from `state`. If --at was given, the user has accepted
 // that loss, and the function prints a warning instead.
-Status CheckEndOfHistory(const FlagSet& flags,
+Status CheckEndOfLineage(const FlagSet& flags,
                          const RebuiltState& state,
                          const std::string& flag_prefix = "");
 // Like RebuildQuietly(), but prints to stderr which cluster's backups were chosen, and calls
-// CheckEndOfHistory().
+// CheckEndOfLineage().
 StatusOr<RebuiltState> RebuildFrom(const FlagSet& flags,
                                    const std::string& source,
                                    const std::string& path,

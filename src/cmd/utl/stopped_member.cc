@@ -23,7 +23,7 @@
 #include "base/env/file_system.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
@@ -287,8 +287,8 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
     return absl::OkStatus();
   };
   MS_RETURN_IF_ERROR(WithStoppedMember(member, wal_dir, work_dir, inspect));
-  MS_ASSIGN_OR_RETURN(const auto stored, server::ReadHistory(PosixFileSystem(), member.path));
-  state.history = stored ? stored->history.id : 0;
+  MS_ASSIGN_OR_RETURN(const auto stored, server::ReadLineage(PosixFileSystem(), member.path));
+  state.lineage = stored ? stored->lineage.id : 0;
   return state;
 }
 

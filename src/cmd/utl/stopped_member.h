@@ -45,7 +45,7 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
 // Who a stopped member is, and how far its Raft log reaches.
 struct StoppedMemberState {
   uint64_t member = 0, cluster = 0;
-  uint64_t history = 0;  // The history ID, or 0 if the directory has none.
+  uint64_t lineage = 0;  // The lineage ID, or 0 if the directory has none.
   uint64_t commit_index = 0, last_term = 0, last_index = 0;
   int64_t revision = 0;  // The revision after the last entry.
   membership::View members{};

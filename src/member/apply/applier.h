@@ -62,8 +62,8 @@ class Applier : public Task {
     std::function<void()> raise_no_space;
     std::function<void(CompactionBegun)> compaction_begun;
     // Called just before the applier applies a Raft entry that publishes a member's client URLs.
-    // The argument is the entry's payload. A cluster derives a unique ID for its data from the
-    // first such entry (see HistoryIdOfEntry()).
+    // The argument is the entry's payload. A cluster derives its lineage ID from the first such
+    // entry (see LineageIdOfEntry()).
     std::function<void(std::string_view)> before_publish;
     std::function<void()> members_changed;
     std::function<void()> removed;  // Called when this member is removed from the cluster.

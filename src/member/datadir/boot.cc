@@ -137,9 +137,9 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
   if (out.dir.fault_may_have_passed) {
-    // Delete the index checkpoint (the saved copy of the in-memory key index), so that the index is
-    // rebuilt from the backend. The store was marked as faulty earlier, and the checkpoint may be
-    // damaged too. Open() below verifies the store's other files, but not the checkpoint.
+    // Delete the index checkpoint, so that the index is rebuilt from the backend. The store was
+    // marked as faulty earlier, and the checkpoint may be damaged too. Open() below verifies the
+    // store's other files, but not the checkpoint.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   // An entry whose data was not loaded counts as a possible compaction.
@@ -167,12 +167,12 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
     dir.log_incomplete = true;
   }
-  MS_ASSIGN_OR_RETURN(const bool has_history,
-                      CheckExists(boot.env.files, dir.member + kHistoryFile));
-  if (has_history) {
-    // Reset the history file that an earlier member left in this otherwise empty directory. The
+  MS_ASSIGN_OR_RETURN(const bool has_lineage,
+                      CheckExists(boot.env.files, dir.member + kLineageFile));
+  if (has_lineage) {
+    // Reset the lineage file that an earlier member left in this otherwise empty directory. The
     // file identifies the old cluster's data, and the new member must not inherit that identity.
-    MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, dir.member, {}));
+    MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, dir.member, {}));
   }
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
@@ -296,65 +296,62 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Loads the history file into `out.history`. The file holds an ID that changes at each restore, so
-// that members with data from before and after a restore can be kept apart. etcd and older Mainstay
-// versions write no such file. If the file is absent, its contents are inferred from the store.
+// Loads the lineage file into `out.lineage`. etcd and older Mainstay versions write no such file.
+// If the file is absent, its contents are inferred from the store.
 //
 // `elected` is true if the WAL shows that a leader has ever been elected.
-Status LoadHistory(const BootContext& boot, bool elected, BootResult& out) {
+Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
-  const auto stored = ReadHistory(files, out.dir.member);
+  const auto stored = ReadLineage(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
-    out.history = **stored;
+    out.lineage = **stored;
     // `unused` means that the member was restored from a snapshot and has not run since. If the WAL
     // shows an election, the member has run, so clear the flag. The flag in the file can be stale,
     // because Mainstay 0.1.0 never clears it.
-    out.history.unused = out.history.unused && !elected;
+    out.lineage.unused = out.lineage.unused && !elected;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
-      // The history file, which holds the ID of this cluster's data, is unreadable. A single-member
-      // cluster has no peer that could supply the ID. Refuse to start, so that the operator can
-      // make the file readable again. Generating a new ID would overwrite the old one for good.
+      // The lineage file is unreadable. A single-member cluster has no peer that could supply the
+      // ID. Refuse to start, so that the operator can make the file readable again. Generating a
+      // new ID would overwrite the old one for good.
       return FailedPrecondition(fmt::format(
-          "{}. Make {} readable, remove it to continue under a new history ID, or restore a "
+          "{}. Make {} readable, remove it to continue under a new lineage ID, or restore a "
           "snapshot",
-          Message(stored.status()), out.dir.member + kHistoryFile));
+          Message(stored.status()), out.dir.member + kLineageFile));
     }
-    MS_LOG(kWarn, "failed to read the history file; the history ID will come from a peer")
+    MS_LOG(kWarn, "failed to read the lineage file; the lineage ID will come from a peer")
         .Error(Message(stored.status()));
   }
-  out.history.history.origin = ReadOrigin(files, out.dir.member);
+  out.lineage.lineage.origin = ReadOrigin(files, out.dir.member);
   const bool served = std::ranges::any_of(
       view->members, [](const auto& member) { return !member.second.client_urls.empty(); });
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }
   // The store has data, but no leader was ever elected and no member has published client URLs. So
-  // the directory was just restored from a snapshot. Record the restore in the history file (which
-  // says where the data came from), because etcdutl and older mainstayutl versions do not write
-  // that file.
-  out.history.history.start = HistoryStart::kRestored;
-  out.history.history.first_revision = out.store->revision();
-  out.history.unused = true;
-  return WriteHistory(files, out.dir.member, out.history);
+  // the directory was just restored from a snapshot. Record the restore in the lineage file,
+  // because etcdutl and older mainstayutl versions do not write that file.
+  out.lineage.lineage.start = LineageStart::kRestored;
+  out.lineage.lineage.first_revision = out.store->revision();
+  out.lineage.unused = true;
+  return WriteLineage(files, out.dir.member, out.lineage);
 }
 
-// Gives the data directory a new history ID for --force-new-cluster. The ID distinguishes the new
-// cluster's data from the old cluster's. Call this function before writing the Raft entries that
-// remove the other members. Otherwise a crash between the two steps would leave the new cluster
-// with the old ID.
-Status ForceNewHistory(const BootContext& boot, BootResult& out) {
-  out.history = {{.id = boot.env.random.Next64() | 1,
-                  .parent = out.history.history.id,
-                  .start = HistoryStart::kForced,
+// Gives the data directory a new lineage ID for --force-new-cluster. Call this function before
+// writing the Raft entries that remove the other members. Otherwise a crash between the two steps
+// would leave the new cluster with the old ID.
+Status ForceNewLineage(const BootContext& boot, BootResult& out) {
+  out.lineage = {{.id = boot.env.random.Next64() | 1,
+                  .parent = out.lineage.lineage.id,
+                  .start = LineageStart::kForced,
                   .first_revision = out.store->revision(),
                   .origin = fmt::format("the store of member {:x}", out.self.value()),
                   .began_ms = boot.env.clock.WallNow() / std::chrono::milliseconds(1)}};
-  return WriteHistory(boot.env.files, out.dir.member, out.history);
+  return WriteLineage(boot.env.files, out.dir.member, out.lineage);
 }
 
 // The store can lack the newest members, so the check also gets those that the WAL names.
@@ -372,7 +369,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
       !out.dir.log_incomplete && out.log_fault.empty()) {
     if (const auto initial_members = InitialMembersOf(log, options); !initial_members.empty()) {
-      MS_RETURN_IF_ERROR(WriteHistory(boot.env.files, out.dir.member, {BootstrappedHistory()}));
+      MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, {BootstrappedLineage()}));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(initial_members)));
     }
   }
@@ -388,10 +385,10 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
     RecordFingerprint(boot.env.files, out.dir.member);
   }
-  MS_RETURN_IF_ERROR(LoadHistory(boot, log.hard_state.term > Term(1), out));
+  MS_RETURN_IF_ERROR(LoadLineage(boot, log.hard_state.term > Term(1), out));
   if (options.force_new_cluster && !out.dir.is_new) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
-    MS_RETURN_IF_ERROR(ForceNewHistory(boot, out));
+    MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
@@ -517,7 +514,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.users = std::make_unique<auth::Store>();
   MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
-  MS_RETURN_IF_ERROR(LoadHistory(boot, /*elected=*/true, out));
+  MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/true, out));
   AdoptLog(std::move(log), out);
   MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", out.self.value())

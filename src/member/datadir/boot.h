@@ -11,7 +11,7 @@
 
 #include "member/datadir/data_dir.h"
 #include "member/datadir/durable_log.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/request/alarms.h"
 #include "member/state/options.h"
 #include "raft/output.h"
@@ -34,7 +34,7 @@ struct BootResult {
   std::unique_ptr<auth::Store> users;
   std::unique_ptr<DurableLog> log;
   MemberId self;
-  StoredHistory history;
+  StoredLineage lineage;
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
   bool was_initialized = false;  // True if the member had a WAL before this startup.

@@ -49,8 +49,8 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
   return names;
 }
 
-// Returns the paths of a store's value log segments (the files that hold the key-values), oldest
-// first. These files make up nearly all of the store's size.
+// Returns the paths of a store's value log segments, oldest first. These files make up nearly all
+// of the store's size.
 StatusOr<Names> ValueLogSegmentsIn(FileSystem& files, const std::string& store_dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
   Names paths;

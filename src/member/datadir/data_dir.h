@@ -4,7 +4,7 @@
 //   <data-dir>/member.part/   an unfinished snapshot restore
 //   <data-dir>/member/        mode 0700
 //     member.id               the format number and the member's identity (member_id.h)
-//     history                 the history ID (history_file.h)
+//     history                 the lineage ID (lineage_file.h)
 //     split, force.used       keep the member from becoming a second cluster (split_marks.h)
 //     wal/                    the WAL, unless --wal-dir is set
 //     log.newest, log.synced  record how far the WAL was written (store/wal/sync_mark.h)
@@ -130,10 +130,9 @@ Status MarkStoreFaulty(FileSystem& files,
 // Durably removes the marker that MarkStoreFaulty() wrote. Returns FailedPrecondition if the store
 // has diverged.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// The prefix that identifies a diverged store (one whose data differs from the other members') in
-// the marker file store.faulty. That file describes the fault in words, and for a diverged store
-// the text must begin with this prefix, as in "another state than the majority's". Startup matches
-// on the prefix, so it must never change.
+// The prefix that identifies a diverged store in the marker file store.faulty. That file describes
+// the fault in words, and for a diverged store the text must begin with this prefix, as in "another
+// state than the majority's". Startup matches on the prefix, so it must never change.
 inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.

@@ -16,7 +16,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/first_entries.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "store/backend/backend.h"
 #include "store/membership/buckets.h"
 #include "store/snapshot/import.h"
@@ -210,15 +210,15 @@ Status MakeMember(FileSystem& files,
   }
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                       MakeStore(files, open_backend, options, who, meta, paths.part + "/store"));
-  const History history{.parent = options.parent_history,
-                        .start = HistoryStart::kRestored,
+  const Lineage lineage{.parent = options.parent_lineage,
+                        .start = LineageStart::kRestored,
                         .first_revision = imported.revision,
                         .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
                                               imported.revision, imported.content_crc)};
   if (options.check_origin) {
-    MS_RETURN_IF_ERROR(options.check_origin(history.origin));
+    MS_RETURN_IF_ERROR(options.check_origin(lineage.origin));
   }
-  MS_RETURN_IF_ERROR(WriteHistory(files, paths.part, {history, /*unused=*/true}));
+  MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
   MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
   MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, paths));

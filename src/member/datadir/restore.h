@@ -29,7 +29,7 @@ struct RestoreOptions {
   // data directory as unfinished. So if the function is interrupted, no member can start on the
   // directory.
   std::function<Status()> make_snapshot = nullptr;
-  // An optional function that receives the new History::origin, which identifies the restored data.
+  // An optional function that receives the new Lineage::origin, which identifies the restored data.
   // If it returns an error, the restore fails.
   std::function<Status(const std::string& origin)> check_origin = nullptr;
   // Describes the new member: its name, data_dir, wal_dir, initial_cluster and
@@ -40,9 +40,8 @@ struct RestoreOptions {
   // as compacted. Clients then do not see the revision go backward, and their watches fail instead
   // of resuming.
   uint64_t bump_revision = 0;
-  // The history ID of the cluster that the snapshot was taken from, or 0 if unknown. A history ID
-  // is a number that identifies a cluster's data, and each restore assigns a new one.
-  uint64_t parent_history = 0;
+  // The lineage ID of the cluster that the snapshot was taken from, or 0 if unknown.
+  uint64_t parent_lineage = 0;
   // Turns authentication off in the restored store, so that a test restore of a backup can read the
   // data without a password.
   bool disable_auth = false;

@@ -22,7 +22,7 @@ constexpr std::chrono::seconds kFoundingWarningInterval{10};
 
 SplitGuard::SplitGuard(Params params)
     : p_(std::move(params)),
-      founding_(p_.env.get_from_peer && p_.history.IsFounding()),
+      founding_(p_.env.get_from_peer && p_.lineage.IsFounding()),
       holding_(founding_) {}
 
 void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cluster) {
@@ -87,16 +87,16 @@ OwnSide SplitGuard::DescribeSelf() const {
   OwnSide own{Position::kMember,
               {.id = p_.self},
               *p_.cluster.view(),
-              p_.history.history(),
+              p_.lineage.lineage(),
               HasClusterToken(p_.options)};
   if (const membership::Member* const listed = own.cluster.Find(p_.self)) {
     own.self = *listed;
   }
-  const bool is_empty = own.history.start == HistoryStart::kBootstrapped && !p_.holds_data();
+  const bool is_empty = own.lineage.start == LineageStart::kBootstrapped && !p_.holds_data();
   if (is_current && own.cluster.IsOnlyVoter(p_.self)) {
     const bool had_peers = own.cluster.members.size() > 1 || !own.cluster.removed.empty();
     own.position = is_empty && !had_peers ? Position::kEmptyFounder : Position::kAlone;
-  } else if (is_empty && !founding_ && own.history.id == 0 && p_.log.looks_new()) {
+  } else if (is_empty && !founding_ && own.lineage.id == 0 && p_.log.looks_new()) {
     own.position = Position::kEmpty;
   }
   return own;
@@ -116,12 +116,12 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
       survey.Ask(url, contact);
     }
   }
-  // A rival that does not list this member never dials it, so HistoryGuard may not know of it.
+  // A rival that does not list this member never dials it, so LineageGuard may not know of it.
   for (const Rival& rival : survey.rivals()) {
     for (const auto& [id, member] : own.cluster.members) {
       if (rival.contact == Contact::kRejected && rival.cluster_id == own.cluster.cluster_id &&
           std::ranges::count(member.peer_urls, rival.url) > 0) {
-        p_.history.OnOtherHistory(id, rival.history);
+        p_.lineage.OnOtherLineage(id, rival.lineage);
       }
     }
   }
@@ -141,9 +141,9 @@ bool SplitGuard::RunOnce() {
   const Survey::Decision decision = survey.Decide(own);
   const bool yields = decision.ruling != Ruling::kContinue;
   // A member that cannot serve anyway need not stop. Its directory then stays usable, in case the
-  // operator gives up the rival. A member without a history ID may just be catching up.
+  // operator gives up the rival. A member without a lineage ID may just be catching up.
   const bool could_serve = p_.ready() || own.position == Position::kEmptyFounder ||
-                           (p_.shared.leadership.has_leader() && own.history.id != 0);
+                           (p_.shared.leadership.has_leader() && own.lineage.id != 0);
   if (decision.ruling == Ruling::kRejoin || (yields && could_serve)) {
     StopMember(own, decision);
     return true;
@@ -161,7 +161,7 @@ bool SplitGuard::RunOnce() {
 void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
   founding_until_ = std::min(founding_until_, round_began + p_.options.founder_wait);
   MutexLock lock(mu_);
-  if (p_.cluster.view()->members.size() > 1 || !p_.history.IsFounding()) {
+  if (p_.cluster.view()->members.size() > 1 || !p_.lineage.IsFounding()) {
     founding_ = false;  // The WAL has shown that this is not the member's first start.
   } else if (position == Position::kMember) {
     next_round_ = std::min(next_round_, round_began + kFoundingPoll);

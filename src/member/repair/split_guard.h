@@ -22,7 +22,7 @@
 
 #include "base/common/mutex.h"
 #include "member/datadir/split_marks.h"
-#include "member/repair/history_guard.h"
+#include "member/repair/lineage_guard.h"
 #include "member/repair/log_repair.h"
 #include "member/repair/survey.h"
 
@@ -35,7 +35,7 @@ class SplitGuard : public Task {
     const Environment& env;
     SharedState& shared;
     const membership::Cluster& cluster;
-    HistoryGuard& history;
+    LineageGuard& lineage;
     const LogRepair& log;
     MemberId self;
     std::string member_dir;

@@ -4,18 +4,18 @@
 
 #include "fmt/format.h"
 
-#include "member/repair/history_claim.h"
+#include "member/repair/lineage_claim.h"
 
 namespace mainstay::server {
 namespace {
 
-bool IsRecovery(const History& history) {
-  return history.start == HistoryStart::kRestored || history.start == HistoryStart::kForced;
+bool IsRecovery(const Lineage& lineage) {
+  return lineage.start == LineageStart::kRestored || lineage.start == LineageStart::kForced;
 }
 
 // Returns true if `later` is known to have begun after `earlier`. The clocks decide only if neither
-// history names the other as its parent.
-bool Succeeds(const History& later, const History& earlier) {
+// lineage names the other as its parent.
+bool Succeeds(const Lineage& later, const Lineage& earlier) {
   if (later.id == 0 || later.id == earlier.id || earlier.parent == later.id) {
     return false;
   }
@@ -24,9 +24,9 @@ bool Succeeds(const History& later, const History& earlier) {
 
 // Returns true if `recovery` wins over `other`. A recovery is deliberate, whereas members can start
 // empty by accident, so it wins over a bootstrap even if that came later.
-bool Prevails(const History& recovery, const History& other) {
+bool Prevails(const Lineage& recovery, const Lineage& other) {
   return IsRecovery(recovery) && recovery.id != 0 &&
-         (other.start == HistoryStart::kBootstrapped || Succeeds(recovery, other));
+         (other.start == LineageStart::kBootstrapped || Succeeds(recovery, other));
 }
 
 // Returns how many of the rival's members are or were peers of this member.
@@ -43,7 +43,7 @@ int64_t CommonPeers(const OwnSide& own, const Rival& rival) {
 bool IsOwnCluster(const OwnSide& own, const Rival& rival, const membership::Member* place) {
   return rival.cluster_id == own.cluster.cluster_id ||
          (place != nullptr && place->name == own.self.name &&
-          (IsRecovery(rival.history) || (!own.has_token && !place->client_urls.empty())));
+          (IsRecovery(rival.lineage) || (!own.has_token && !place->client_urls.empty())));
 }
 
 Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Member* place) {
@@ -62,31 +62,31 @@ Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Mem
     return rival.has_quorum ? Ruling::kRejoin : Ruling::kAwaitQuorum;
   }
   if (has_partners) {
-    return IsRecovery(rival.history) ? Ruling::kRefuseAsNew : Ruling::kContinue;
+    return IsRecovery(rival.lineage) ? Ruling::kRefuseAsNew : Ruling::kContinue;
   }
   // A member that has never served has forgotten nothing, so it may help to form the quorum.
   return Ruling::kRejoin;
 }
 
 Ruling RuleOnAlone(const OwnSide& own, const Rival& rival) {
-  if (Prevails(rival.history, own.history)) {
+  if (Prevails(rival.lineage, own.lineage)) {
     return Ruling::kStopAsFormer;
   }
   // A rival with common peers may consist of members that missed their own removal.
-  if (Prevails(own.history, rival.history) || CommonPeers(own, rival) > 0) {
+  if (Prevails(own.lineage, rival.lineage) || CommonPeers(own, rival) > 0) {
     return Ruling::kContinue;
   }
-  const bool is_older_copy = own.history.id != 0 && own.history.id == rival.history.id;
-  return is_older_copy || !IsRecovery(own.history) || Succeeds(rival.history, own.history)
+  const bool is_older_copy = own.lineage.id != 0 && own.lineage.id == rival.lineage.id;
+  return is_older_copy || !IsRecovery(own.lineage) || Succeeds(rival.lineage, own.lineage)
              ? Ruling::kStopAsStray
              : Ruling::kContinue;
 }
 
 Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
   if (rival.contact == Contact::kRejected) {
-    return Prevails(rival.history, own.history) ? Ruling::kStopAsFormer : Ruling::kContinue;
+    return Prevails(rival.lineage, own.lineage) ? Ruling::kStopAsFormer : Ruling::kContinue;
   }
-  // Without a history ID, --force-new-cluster shows only in the member list, in which the forced
+  // Without a lineage ID, --force-new-cluster shows only in the member list, in which the forced
   // member is the last of the former peers. With two voters, an ordinary removal looks the same.
   const bool was_forced = rival.contact == Contact::kExpelled && !has_place &&
                           CommonPeers(own, rival) == 1 && own.cluster.Voters().size() > 2;
@@ -97,13 +97,13 @@ Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
 Ruling RuleOnOtherClusterId(const OwnSide& own,
                             const Rival& rival,
                             const membership::Member* place) {
-  if (rival.contact == Contact::kRejected && own.history.id != 0 &&
-      rival.history.parent == own.history.id) {
+  if (rival.contact == Contact::kRejected && own.lineage.id != 0 &&
+      rival.lineage.parent == own.lineage.id) {
     return Ruling::kStopAsFormer;
   }
   const bool founded_since = own.position == Position::kAlone &&
-                             own.history.start == HistoryStart::kBootstrapped &&
-                             Succeeds(own.history, rival.history);
+                             own.lineage.start == LineageStart::kBootstrapped &&
+                             Succeeds(own.lineage, rival.lineage);
   return founded_since && IsOwnCluster(own, rival, place) ? Ruling::kStopAsStray
                                                           : Ruling::kContinue;
 }
@@ -144,9 +144,9 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival) {
 }
 
 std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival) {
-  const std::string histories =
-      fmt::format("This member has {}. The cluster at {} has {}", DescribeHistory(own.history),
-                  rival.url, DescribeHistory(rival.history));
+  const std::string lineages =
+      fmt::format("This member has {}. The cluster at {} has {}", DescribeLineage(own.lineage),
+                  rival.url, DescribeLineage(rival.lineage));
   const membership::Member* const place = PlaceOf(own.self, rival.members);
   const char* const join_flags =
       place != nullptr
@@ -182,12 +182,12 @@ std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival)
           "directory away, and any --wal-dir too. Then start this member with the same flags, and "
           "restart its clients. The writes that only this member has accepted stay in the moved "
           "directory",
-          histories);
+          lineages);
     case Ruling::kStopAsFormer:
       return fmt::format(
           "the cluster was restored or forced without this member. {}. To return to it, first give "
           "this member {}. Then move the data directory away, and any --wal-dir too",
-          histories, join_flags);
+          lineages, join_flags);
   }
   return "";
 }

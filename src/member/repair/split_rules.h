@@ -1,11 +1,11 @@
 // The rules that keep one cluster from becoming two. They decide what a member does when it meets a
-// rival: a group of servers whose member list or history disagrees with this member's.
+// rival: a group of servers whose member list or lineage disagrees with this member's.
 //
 // Role        start_check.h applies the rules before a member starts, and SplitGuard applies them
 //             while it runs. Both get their facts from a Survey.
 // Invariants  I1 A member that holds data stops only for a rival that has a quorum.
 //             I2 A rival with another cluster ID counts only if it was restored from this member's
-//                history, or if it lists this member, which has since started empty.
+//                lineage, or if it lists this member, which has since started empty.
 //             I3 A member with other voters stops only for a rival at the address of a peer.
 //             I4 No rule discards data.
 // Threads     All functions are pure and thread-safe.
@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "base/common/history.h"
+#include "base/common/lineage.h"
 #include "store/membership/cluster.h"
 
 namespace mainstay::server {
@@ -39,7 +39,7 @@ struct OwnSide {
   Position position = Position::kMember;
   membership::Member self;  // Only the ID, the name and the peer URLs are used.
   membership::View cluster;
-  History history{};
+  Lineage lineage{};
   // True if --initial-cluster-token is set. Another cluster ID may then be what the operator wants.
   bool has_token = false;
 };
@@ -58,7 +58,7 @@ struct Rival {
   std::string url;  // The peer URL of the server that was asked.
   ClusterId cluster_id;
   std::vector<membership::Member> members{};
-  History history{};  // Has the default values if the server runs etcd.
+  Lineage lineage{};  // Has the default values if the server runs etcd.
   // True if a majority of the rival's voters respond and can vote. This member does not count.
   bool has_quorum = false;
 };

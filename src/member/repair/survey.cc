@@ -31,12 +31,12 @@ const Survey::Report* Survey::ReportOf(const std::string& url) {
     return nullptr;
   }
   StatusOr<std::vector<membership::Member>> members = membership::MembersFromJson(list->body);
-  const StatusOr<PeerDocument> history = get_(url, transport::kHistoryPath);
-  if (!members.ok() || !history.ok()) {
+  const StatusOr<PeerDocument> lineage = get_(url, transport::kLineagePath);
+  if (!members.ok() || !lineage.ok()) {
     return nullptr;
   }
-  const std::optional<HistoryClaim> claim =
-      history->status == kHttpNotFound ? HistoryClaim() : DecodeClaim(history->body);
+  const std::optional<LineageClaim> claim =
+      lineage->status == kHttpNotFound ? LineageClaim() : DecodeClaim(lineage->body);
   return claim ? &report.emplace(Report{list->cluster_id, *std::move(members), *claim}) : nullptr;
 }
 
@@ -52,10 +52,10 @@ bool Survey::VotesIn(const Rival& rival, const membership::Member& voter) {
       return std::ranges::count(report->members, member.id, &membership::Member::id) > 0;
     };
     const membership::Member* const own_entry = PlaceOf({.id = voter.id}, report->members);
-    const uint64_t history_id = report->claim.history.id;
+    const uint64_t lineage_id = report->claim.lineage.id;
     return report->cluster_id == rival.cluster_id && !report->claim.recovering &&
            own_entry != nullptr && !own_entry->client_urls.empty() &&
-           (history_id == 0 || rival.history.id == 0 || history_id == rival.history.id) &&
+           (lineage_id == 0 || rival.lineage.id == 0 || lineage_id == rival.lineage.id) &&
            2 * std::ranges::count_if(rival.members, listed) > std::ssize(rival.members);
   }
   return false;
@@ -71,7 +71,7 @@ void Survey::Ask(const std::string& url, Contact contact) {
   if (report == nullptr) {
     return;
   }
-  Rival rival{contact, url, report->cluster_id, report->members, report->claim.history};
+  Rival rival{contact, url, report->cluster_id, report->members, report->claim.lineage};
   const membership::Member* const own_place = PlaceOf(self_, rival.members);
   size_t voters = 0, voting = 0;
   for (const membership::Member& member : rival.members) {

@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "member/repair/history_claim.h"
+#include "member/repair/lineage_claim.h"
 #include "member/repair/split_rules.h"
 #include "member/state/options.h"
 
@@ -46,7 +46,7 @@ class Survey {
   struct Report {
     ClusterId cluster_id;
     std::vector<membership::Member> members;
-    HistoryClaim claim{};  // Has the default values if the server runs etcd.
+    LineageClaim claim{};  // Has the default values if the server runs etcd.
   };
   // Returns what the server at `url` says about itself, or null if it gives no usable response.
   const Report* ReportOf(const std::string& url);

@@ -13,7 +13,7 @@
 #include "base/common/json.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
-#include "member/repair/history_claim.h"
+#include "member/repair/lineage_claim.h"
 #include "member/request/alarms.h"
 #include "member/server/admin_parts.h"
 #include "member/server/peer_calls.h"
@@ -61,26 +61,26 @@ bool IsOk(const MemberResponse& response) {
 
 // Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster
 // by the words "belongs to another".
-std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_history) {
-  // A member serves its claim to every history, but only within its cluster ID.
+std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage) {
+  // A member serves its claim to every lineage, but only within its cluster ID.
   const StatusOr<transport::CallResponse>& claimed = round.claims[i].result;
   if (claimed.ok() && claimed->status == kHttpPreconditionFailed) {
     return "belongs to another cluster";
   }
-  const std::optional<HistoryClaim> claim =
+  const std::optional<LineageClaim> claim =
       IsOk(round.claims[i]) ? DecodeClaim(claimed->body) : std::nullopt;
-  if (claim && claim->history.id != 0 && own_history != 0 && claim->history.id != own_history) {
-    return fmt::format("belongs to another history: {:016x} instead of {:016x}", claim->history.id,
-                       own_history);
+  if (claim && claim->lineage.id != 0 && own_lineage != 0 && claim->lineage.id != own_lineage) {
+    return fmt::format("belongs to another lineage: {:016x} instead of {:016x}", claim->lineage.id,
+                       own_lineage);
   }
   const StatusOr<transport::CallResponse>& report = round.reports[i].result;
   const bool refused = report.ok() ? report->status == kHttpPreconditionFailed
-                                   : Message(report.status()).ends_with("another history");
-  return claimed.ok() && refused ? "belongs to another history" : kNoResponse;
+                                   : Message(report.status()).ends_with("another lineage");
+  return claimed.ok() && refused ? "belongs to another lineage" : kNoResponse;
 }
 
 // Returns the report of the `i`th other member.
-MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_history) {
+MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_lineage) {
   MemberReport report;
   const StatusOr<transport::CallResponse>& response = round.reports[i].result;
   if (response.ok() && response->status == kHttpNotFound && IsOk(round.versions[i])) {
@@ -89,7 +89,7 @@ MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_history) 
     report.set_version(version ? "etcd " + version->Short() : "unknown");
   } else if (!IsOk(round.reports[i]) || !wire::Parse(response->body, &report)) {
     report.Clear();
-    report.set_problem(WhyNoReport(round, i, own_history));
+    report.set_problem(WhyNoReport(round, i, own_lineage));
   } else if (report.id() != round.reports[i].member.value()) {
     report.Clear();
     report.set_problem("has another member's peer URL");
@@ -324,7 +324,7 @@ void StatusCollector::StartRound(Step& step) {
       MS_CHECK(wire::Parse(own, status->add_members()));
     }
     for (size_t i = 0; i < round->reports.size(); ++i) {
-      *status->add_members() = ReportOf(*round, i, p_.server.history().id);
+      *status->add_members() = ReportOf(*round, i, p_.server.lineage().id);
     }
     CompareMembers(*cluster, *status);
     JudgeQuorum(*status);
@@ -341,7 +341,7 @@ void StatusCollector::StartRound(Step& step) {
   for (const auto& [path, into] :
        {std::pair<const char*, std::vector<MemberResponse>*>{kReportPath, &round->reports},
         {"/version", &round->versions},
-        {transport::kHistoryPath, &round->claims},
+        {transport::kLineagePath, &round->claims},
         {kDowngradeEnabledPath, &round->probes}}) {
     QueryMembers(*p_.peers, others, {"GET", path}, kReportTimeout,
                  [round, finish, responses = into](std::vector<MemberResponse> received) {

@@ -206,7 +206,7 @@ bool Housekeeper::RunOnce() {
   }
   bool any = DrainResults(now);
   any = p_.leader_calls.Run(now) || any;
-  p_.history.Tick(now, ready());
+  p_.lineage.Tick(now, ready());
   Publish(now);
   if (p_.shared.leadership.has_leader()) {
     DecideVersion(now);
@@ -256,7 +256,7 @@ MonoTime Housekeeper::NextWake() const {
 // Publishing twice is harmless.
 void Housekeeper::Publish(MonoTime now) {
   if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
-      !p_.history.MayPublish()) {
+      !p_.lineage.MayPublish()) {
     publish_ = {};
     return;
   }

@@ -1,7 +1,7 @@
 // server::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
 // entries: publishing the member's name and client URLs, setting the cluster version, revoking
 // expired leases, checkpointing leases, auto compaction, and clearing the member's own NOSPACE
-// alarm. It also drives the timers of other components, such as LeaderCalls and HistoryGuard.
+// alarm. It also drives the timers of other components, such as LeaderCalls and LineageGuard.
 //
 // Role        The housekeeper changes replicated state only by proposing Raft entries.
 // Threads     RunOnce() and NextWake() run on the timer thread. OnNotServing() must be called
@@ -21,7 +21,7 @@
 #include "base/common/mutex.h"
 #include "base/common/queue.h"
 #include "base/env/executor.h"
-#include "member/repair/history_guard.h"
+#include "member/repair/lineage_guard.h"
 #include "member/replication/consensus.h"
 #include "member/request/alarms.h"
 #include "member/server/auto_compactor.h"
@@ -45,7 +45,7 @@ class Housekeeper : public Task {
     membership::Cluster& cluster;
     Alarms& alarms;
     LeaderCalls& leader_calls;
-    HistoryGuard& history;
+    LineageGuard& lineage;
     transport::Peers* peers;
     MemberId self;
     std::function<HealthInfo()> health;

@@ -84,9 +84,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   const Leadership& leadership = p_.shared.leadership;
   Step step;
   bool waited = false;
-  // A renewal must clear the lease's checkpoint (its remaining TTL as saved through Raft), or a new
-  // leader would expire the lease too early. Lessor::Renew() returns this number when it asks for
-  // that step. Passing the number back tells the lessor that the checkpoint is cleared.
+  // A renewal must clear the lease's checkpoint, or a new leader would expire the lease too early.
+  // Lessor::Renew() returns this number when it asks for that step. Passing the number back tells
+  // the lessor that the checkpoint is cleared.
   uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();

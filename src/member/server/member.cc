@@ -67,7 +67,7 @@ Member::Member(Options options, Environment env, BootResult boot)
       history_([this] { return boot_.store->View(); }),
       pool_(env_.pool),
       maintenance_pool_(env_.maintenance_pool),
-      history_guard_(HistoryGuardParams()),
+      lineage_guard_(LineageGuardParams()),
       hub_(HubParams()),
       space_gate_(SpaceGateParams()),
       driver_(DriverParams()),
@@ -122,7 +122,7 @@ Member::~Member() {
 // The ...Params() methods below run during construction. They may pass a reference to a component
 // that is constructed later, as long as nothing uses that reference before Start().
 
-HistoryGuard::Params Member::HistoryGuardParams() {
+LineageGuard::Params Member::LineageGuardParams() {
   return {.clock = env_.clock,
           .random = env_.random,
           .metrics = env_.metrics,
@@ -133,7 +133,7 @@ HistoryGuard::Params Member::HistoryGuardParams() {
           .peers = env_.peers,
           .self = boot_.self,
           .member_dir = boot_.dir.member,
-          .stored = boot_.history,
+          .stored = boot_.lineage,
           .is_only_initial_member = options_.initial_cluster.size() == 1};
 }
 
@@ -185,7 +185,7 @@ Housekeeper::Params Member::HousekeeperParams() {
           .cluster = *boot_.cluster,
           .alarms = *boot_.alarms,
           .leader_calls = leader_calls_,
-          .history = history_guard_,
+          .lineage = lineage_guard_,
           .peers = env_.peers,
           .self = boot_.self,
           .health = [this] { return GetHealth(); },
@@ -221,7 +221,7 @@ SnapshotReceiver::Params Member::ReceiverParams() {
           .driver = driver_,
           .stores = stores_,
           .admit = [this](MemberId from, Index index, int64_t revision) {
-            return history_guard_.AdmitSnapshot(from, index, revision);
+            return lineage_guard_.AdmitSnapshot(from, index, revision);
           }};
 }
 
@@ -242,7 +242,7 @@ Applier::Params Member::ApplierParams() {
       .raise_no_space = [this] { proposer_.RaiseNoSpace(); },
       .compaction_begun = [this](CompactionBegun begun) { jobs_.HashCompaction(std::move(begun)); },
       .before_publish =
-          [this](std::string_view entry) { history_guard_.BeforePublishEntry(entry); },
+          [this](std::string_view entry) { lineage_guard_.BeforePublishEntry(entry); },
       .members_changed =
           [this] {
             if (env_.peers != nullptr) {
@@ -335,7 +335,7 @@ SplitGuard::Params Member::SplitGuardParams() {
           .env = env_,
           .shared = shared_,
           .cluster = *boot_.cluster,
-          .history = history_guard_,
+          .lineage = lineage_guard_,
           .log = repairs_.log,
           .self = boot_.self,
           .member_dir = boot_.dir.member,
@@ -354,7 +354,7 @@ PeerHost::Params Member::PeerHostParams() {
           .snapshots_in = snapshot_receiver_,
           .calls = PeerCalls(*this),
           .log_repair = repairs_.log,
-          .history = history_guard_,
+          .lineage = lineage_guard_,
           .split_guard = split_guard_,
           .shared = shared_,
           .cluster = *boot_.cluster,

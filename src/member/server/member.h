@@ -11,7 +11,7 @@
 #include "member/datadir/boot.h"
 #include "member/datadir/store_registry.h"
 #include "member/repair/corruption.h"
-#include "member/repair/history_guard.h"
+#include "member/repair/lineage_guard.h"
 #include "member/repair/store_repair.h"
 #include "member/replication/proposer.h"
 #include "member/replication/raft_driver.h"
@@ -104,7 +104,7 @@ class Member : public Server, private watch::HeaderSource {
 
   watch::Hub& hub() override { return hub_; }
   std::shared_ptr<const membership::View> Members() const override { return boot_.cluster->view(); }
-  History history() const override { return history_guard_.history(); }
+  Lineage lineage() const override { return lineage_guard_.lineage(); }
   void ChangeMembers(MemberChange change, Responder responder) override {
     membership_.Change(std::move(change), std::move(responder));
   }
@@ -125,7 +125,7 @@ class Member : public Server, private watch::HeaderSource {
   }
 
   // The methods below are used by PeerCalls to serve requests from other members.
-  HistoryGuard& history_guard() { return history_guard_; }
+  LineageGuard& lineage_guard() { return lineage_guard_; }
   const StatusCollector& status() const { return status_; }
   AdminParts& admin_parts() { return admin_parts_; }
   LeaseRouter& lease_router() { return leases_; }
@@ -147,7 +147,7 @@ class Member : public Server, private watch::HeaderSource {
 
   // These methods assemble the constructor arguments of the components.
   raft::CoreOptions CoreOptions() const;
-  HistoryGuard::Params HistoryGuardParams();
+  LineageGuard::Params LineageGuardParams();
   watch::Hub::Params HubParams();
   SpaceGate::Params SpaceGateParams();
   RaftDriver::Params DriverParams();
@@ -172,8 +172,7 @@ class Member : public Server, private watch::HeaderSource {
   // Runs on the timer thread once per second.
   void Maintain();
   // Frees disk space by flushing the store, deleting old WAL entries, and garbage collecting the
-  // value log (the files that hold values). Each step starts only if it is due. Runs on the timer
-  // thread.
+  // value log. Each step starts only if it is due. Runs on the timer thread.
   void FreeSpace();
 
   struct Repairs {
@@ -200,7 +199,7 @@ class Member : public Server, private watch::HeaderSource {
   // therefore closes both pools before any field is destroyed.
   TrackedPool pool_;
   TrackedPool maintenance_pool_;
-  HistoryGuard history_guard_;
+  LineageGuard lineage_guard_;
   watch::Hub hub_;
   SpaceState space_{options_};
   SpaceGate space_gate_;

@@ -136,7 +136,7 @@ constexpr Path kPaths[] = {
     {kLeaseDeadlinesPath, "POST"}, {kDowngradeEnabledPath, "GET"},
     {"/version", "GET"},           {kStateHashPath, "GET"},
     {kStorePath, "POST"},          {kFeaturesPath, "GET"},
-    {kReportPath, "GET"},          {transport::kHistoryPath, "GET"},
+    {kReportPath, "GET"},          {transport::kLineagePath, "GET"},
 };
 
 }  // namespace
@@ -189,8 +189,8 @@ void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
     done({kHttpOk, kJson, VersionJson()});
   } else if (path == kDowngradeEnabledPath) {
     DowngradeEnabled(std::move(done));
-  } else if (path == transport::kHistoryPath) {
-    done({kHttpOk, kJson, member_.history_guard().Respond(from)});
+  } else if (path == transport::kLineagePath) {
+    done({kHttpOk, kJson, member_.lineage_guard().Respond(from)});
   } else if (path == kStateHashPath) {
     done({kHttpOk, kBinary, EncodeHashSummary(member_.Facts())});
   } else if (path == kFeaturesPath) {

@@ -11,12 +11,12 @@
 //   GET  /downgrade/enabled       Returns whether a downgrade is in progress.
 //
 // More paths exist only in Mainstay (see admin_parts.h, cluster_status.h, space_monitor.h, and
-// history_guard.h and store_repair.h in member/repair):
+// lineage_guard.h and store_repair.h in member/repair):
 //
 //   POST /mainstay/admin/<method> Returns this member's part of an Admin method.
 //   GET  /mainstay/features       Returns the features that this member has beyond etcd's.
 //   GET  /mainstay/report         Returns this member's state, for `mainstayctl status`.
-//   GET  /mainstay/history        Returns which cluster history this member belongs to.
+//   GET  /mainstay/history        Returns which lineage this member belongs to.
 //   GET  /mainstay/state-hash     Returns this member's recent state hashes.
 //   POST /mainstay/store          Requests a snapshot to replace the caller's faulty store.
 //   POST /mainstay/lease-deadlines Takes the former leader's deadlines (see lease_handover.h).

@@ -10,7 +10,7 @@
 #include <memory>
 #include <set>
 
-#include "member/repair/history_guard.h"
+#include "member/repair/lineage_guard.h"
 #include "member/repair/log_repair.h"
 #include "member/repair/split_guard.h"
 #include "member/replication/raft_driver.h"
@@ -30,7 +30,7 @@ class PeerHost : public transport::Host {
     SnapshotReceiver& snapshots_in;
     PeerCalls calls;
     LogRepair& log_repair;
-    HistoryGuard& history;
+    LineageGuard& lineage;
     SplitGuard& split_guard;
     const SharedState& shared;
     const membership::Cluster& cluster;
@@ -39,11 +39,11 @@ class PeerHost : public transport::Host {
   };
   explicit PeerHost(Params params) : p_(std::move(params)) {}
 
-  std::string HistoryClaimFor(MemberId peer) const override { return p_.history.ClaimFor(peer); }
-  Status AdmitHistory(MemberId peer, std::string_view claim) override {
-    return p_.history.Admit(peer, claim);
+  std::string LineageClaimFor(MemberId peer) const override { return p_.lineage.ClaimFor(peer); }
+  Status AdmitLineage(MemberId peer, std::string_view claim) override {
+    return p_.lineage.Admit(peer, claim);
   }
-  bool Refuses(MemberId peer) const override { return p_.history.Refuses(peer); }
+  bool Refuses(MemberId peer) const override { return p_.lineage.Refuses(peer); }
   bool OnMessage(raft::Message message) override;
   StatusOr<std::unique_ptr<transport::SnapshotSink>> OnSnapshot(
       raft::Message message, transport::SnapshotFormat format) override;
@@ -52,7 +52,7 @@ class PeerHost : public transport::Host {
   void OnConnected(MemberId peer) override;
   void OnDisconnected(MemberId peer) override;
   void OnRemoved(MemberId by) override;
-  void OnHistoryRefused(MemberId peer) override {
+  void OnLineageRefused(MemberId peer) override {
     p_.split_guard.NoticeRefusal(peer, Contact::kRejected);
   }
   void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) override {

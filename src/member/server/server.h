@@ -38,7 +38,7 @@
 
 #include "base/common/buffer.h"
 #include "base/common/error.h"
-#include "base/common/history.h"
+#include "base/common/lineage.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
 #include "base/env/clock.h"
@@ -282,10 +282,9 @@ class Server {
   // Returns an immutable view of the member list and the cluster version, as applied on this
   // member.
   virtual std::shared_ptr<const membership::View> Members() const = 0;
-  // Returns this member's cluster history, which identifies the sequence of writes since the
-  // cluster was created or last restored (see member/repair/history_guard.h). The history ID is 0
-  // until the member has learned it, and never changes afterward.
-  virtual History history() const = 0;
+  // Returns this member's lineage (see member/repair/lineage_guard.h). The lineage ID is 0 until
+  // the member has learned it, and never changes afterward.
+  virtual Lineage lineage() const = 0;
   // Adds, removes, updates or promotes a member. Responds with a MembersResult once this member has
   // applied the change. The proposal waits for at most kMemberChangeTimeMax. Before the leader is
   // removed, leadership is transferred to another member.

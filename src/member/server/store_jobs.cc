@@ -147,9 +147,9 @@ void StoreJobs::Tick(MonoTime now) {
                          return p_.store.WriteIndexCheckpoint(WorkControl(canceled), p_.random);
                        });
   }
-  // Garbage collect the value log (the files that hold values) when its garbage reaches half the
-  // size of the live data. During a compaction, raise the threshold to three quarters. Collecting
-  // earlier would needlessly copy values that the compaction is about to delete.
+  // Garbage collect the value log when its garbage reaches half the size of the live data. During a
+  // compaction, raise the threshold to three quarters. Collecting earlier would needlessly copy
+  // values that the compaction is about to delete.
   const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
   const int64_t live = p_.store.published_logical_bytes();
   if (stored - live >= std::max(p_.options.garbage_bytes_min,

@@ -1,6 +1,6 @@
 // server::StoreJobs runs operations whose duration grows with the size of the store. Clients
 // request defragmentation and hashes. Two other jobs start automatically: saving the in-memory key
-// index to disk, and garbage collecting the value log (the files that hold values).
+// index to disk, and garbage collecting the value log.
 //
 // Invariants  I1 A job is canceled when the store is found damaged or diverged ("faulty"), or when
 //                a snapshot replaces the store. A client's job then restarts on the new store, if

@@ -19,8 +19,8 @@
 
 namespace mainstay::server {
 
-// Wakes a task (a unit of background work, such as the applier) so that it runs again. A Waker is
-// safe to use even before the task has started or after it has stopped.
+// Wakes a task so that it runs again. A Waker is safe to use even before the task has started or
+// after it has stopped.
 //
 // Any thread may call Wake(). Only the task's owner calls Open() and Close(). After Close()
 // returns, the TaskHandle is no longer used and may be destroyed.

@@ -15,7 +15,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
@@ -279,7 +279,7 @@ Status PutOwnFilesAside(FileSystem& files,
     if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
         plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
         name == wal::kSyncedMarkFile || name == server::kOriginFile ||
-        name == server::kHistoryFile || name == server::kSplitFile ||
+        name == server::kLineageFile || name == server::kSplitFile ||
         name == server::kForceUsedFile || name == server::kFingerprintFile ||
         name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));

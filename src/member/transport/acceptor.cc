@@ -209,11 +209,10 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
     return discard();
   }
-  // Reject a sender whose data comes from another cluster bootstrap or backup restore than this
-  // member's data. The sender names that origin in kHistoryHeader. Skip the check if the header is
-  // missing, because etcd members and joining members do not send it.
-  if (!head.headers.Get(kHistoryHeader).empty() && !IsServedToAnyHistory(head.path) &&
-      !AdmitHistory(stream)) {
+  // Reject a sender of another lineage. The sender names its lineage in kLineageHeader. Skip the
+  // check if the header is missing, because etcd members and joining members do not send it.
+  if (!head.headers.Get(kLineageHeader).empty() && !IsServedToAnyLineage(head.path) &&
+      !AdmitLineage(stream)) {
     return discard();
   }
   if (calls_ >= kCallsMax) {
@@ -267,13 +266,13 @@ bool Acceptor::Admit(net::Stream& stream) {
     return false;
   }
   links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
-  return AdmitHistory(stream);
+  return AdmitLineage(stream);
 }
 
-bool Acceptor::AdmitHistory(net::Stream& stream) {
+bool Acceptor::AdmitLineage(net::Stream& stream) {
   const net::Headers& headers = stream.head().headers;
   const Status admitted =
-      links_->context().host.AdmitHistory(SenderOf(headers), headers.Get(kHistoryHeader));
+      links_->context().host.AdmitLineage(SenderOf(headers), headers.Get(kLineageHeader));
   if (!admitted.ok()) {
     RespondError(stream, absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
                  Message(admitted), cluster_);

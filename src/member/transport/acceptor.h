@@ -50,13 +50,13 @@ class Acceptor : public net::Handler {
   // been removed from the cluster, or if the message is addressed to another member.
   SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
   // Returns true if the request's sender passes the version check, the cluster ID check and
-  // AdmitHistory(). Otherwise responds with an error and returns false. If the sender is not a
+  // AdmitLineage(). Otherwise responds with an error and returns false. If the sender is not a
   // known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
   bool Admit(net::Stream& stream);
-  // Returns true if the data of the request's sender and of this member come from the same cluster
-  // bootstrap or backup restore. Otherwise responds with an error and returns false. This check
-  // keeps an old member from rejoining a cluster that was restored without it.
-  bool AdmitHistory(net::Stream& stream);
+  // Returns true if the request's sender belongs to this member's lineage. Otherwise responds with
+  // an error and returns false. This check keeps an old member from rejoining a cluster that was
+  // restored without it.
+  bool AdmitLineage(net::Stream& stream);
 
   Links* links_ = nullptr;
   ClusterId cluster_{};

@@ -86,8 +86,8 @@ void Caller::SendCall(MemberId to,
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
-  if (context_.host.Refuses(to) && !IsServedToAnyHistory(call.path)) {
-    return done(Unavailable("the member belongs to another history"));
+  if (context_.host.Refuses(to) && !IsServedToAnyLineage(call.path)) {
+    return done(Unavailable("the member belongs to another lineage"));
   }
   net::ConnectionLimit::Slot slot;
   if (connections_ != nullptr) {

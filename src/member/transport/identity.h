@@ -26,10 +26,10 @@ inline constexpr std::string_view kMinClusterVersion = "3.0.0";
 // The receiver uses the interval to detect a dead connection quickly. etcd does not send this
 // header.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
-// The header that identifies the cluster bootstrap or backup restore that the sender's data comes
-// from (its "history"). Members reject a peer with another history, so that an old member cannot
-// undo a restore. The header is sent with requests, and with the response that opens a Raft stream.
-inline constexpr std::string_view kHistoryHeader = "x-mainstay-history";
+// The header that carries the sender's lineage claim. Its name is fixed by the peer protocol.
+// Members reject a peer with another lineage, so that an old member cannot undo a restore. The
+// header is sent with requests, and with the response that opens a Raft stream.
+inline constexpr std::string_view kLineageHeader = "x-mainstay-history";
 
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterMismatch = "cluster ID mismatch";

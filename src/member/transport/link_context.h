@@ -103,11 +103,10 @@ inline bool AgreesToCompress(const net::Headers& headers) {
 
 struct LinkContext {
   // Returns the headers for a request to `peer`. They identify this member and its cluster. One
-  // header also names the cluster bootstrap or backup restore that this member's data comes from,
-  // so that the peer can reject a mismatch.
+  // header also names this member's lineage, so that the peer can reject a mismatch.
   RequestHeaders HeadersFor(MemberId peer) const {
     RequestHeaders headers = HeadersOf(identity);
-    headers.emplace_back(kHistoryHeader, host.HistoryClaimFor(peer));
+    headers.emplace_back(kLineageHeader, host.LineageClaimFor(peer));
     return headers;
   }
 

@@ -10,10 +10,9 @@
 // because its entries would then be applied twice. A call is an ordinary HTTP request to another
 // member's peer port, such as GET /version. etcd's members send the same requests to each other.
 //
-// Members form a cluster only if their data comes from the same cluster bootstrap or backup
-// restore. Equal cluster IDs are not enough. This origin of the data is called its "history". Each
-// member describes its history to its peers in a line of text, the "history claim". See
-// docs/backups/histories.md.
+// Members form a cluster only if they belong to the same lineage (base/common/lineage.h). Equal
+// cluster IDs are not enough. Each member describes its lineage to its peers in a line of text, the
+// "lineage claim". See docs/backups/lineages.md.
 //
 // Sources     The paths and status codes follow etcd's rafthttp. See
 //             docs/internals/peer-protocol.md.
@@ -41,18 +40,15 @@ namespace mainstay::transport {
 // The HTTP path that returns the hash of a member's key-value store. Hashing reads the whole store,
 // so this request has a longer timeout than other requests between members.
 inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The HTTP path at which a member reports which cluster bootstrap or backup restore its data comes
-// from. This origin of the data is called its "history".
-inline constexpr char kHistoryPath[] = "/mainstay/history";
-// The start of the error text with which a member rejects a peer whose data comes from another
-// cluster bootstrap or backup restore. An example is an old member that restarts after the rest of
-// its cluster was restored.
-inline constexpr char kHistoryMismatch[] = "history mismatch";
-// Returns true if any peer may request `path`. Other paths are closed to a peer whose data comes
-// from another cluster bootstrap or backup restore (another "history"). These two stay open because
-// members need them to compare their histories.
-inline bool IsServedToAnyHistory(std::string_view path) {
-  return path == kHistoryPath || path == "/members";
+// The HTTP path at which a member reports its lineage. The path is fixed by the peer protocol.
+inline constexpr char kLineagePath[] = "/mainstay/history";
+// The start of the error text with which a member rejects a peer of another lineage. Peers match
+// this text, so it must not change.
+inline constexpr char kLineageMismatch[] = "history mismatch";
+// Returns true if any peer may request `path`. Other paths are closed to a peer of another lineage.
+// These two stay open because members need them to compare their lineages.
+inline bool IsServedToAnyLineage(std::string_view path) {
+  return path == kLineagePath || path == "/members";
 }
 
 // An HTTP request to another member, such as "GET /members/hashkv" with a JSON body or "POST
@@ -110,20 +106,18 @@ class SnapshotSink {
 class Host {
  public:
   virtual ~Host() = default;
-  // Returns one line of text that identifies the cluster bootstrap or backup restore that this
-  // member's data comes from (its "history"). The network sends the text to `peer`, which compares
-  // it with its own history in AdmitHistory().
-  virtual std::string HistoryClaimFor(MemberId peer) const = 0;
-  // Checks that the data of `peer` and of this member come from the same cluster bootstrap or
-  // backup restore (the same "history"). A restore usually keeps the cluster ID, so without this
-  // check an old member could rejoin and undo the restore.
+  // Returns this member's lineage claim. The network sends the text to `peer`, which compares it
+  // with its own lineage in AdmitLineage().
+  virtual std::string LineageClaimFor(MemberId peer) const = 0;
+  // Checks that `peer` belongs to this member's lineage. A restore usually keeps the cluster ID, so
+  // without this check an old member could rejoin and undo the restore.
   //
-  // `claim` is the text from the peer's HistoryClaimFor(), or empty if the peer sent none. Returns
-  // FailedPrecondition if the histories differ, and Unavailable if they cannot be compared yet. On
+  // `claim` is the text from the peer's LineageClaimFor(), or empty if the peer sent none. Returns
+  // FailedPrecondition if the lineages differ, and Unavailable if they cannot be compared yet. On
   // either error, the network rejects the peer's stream or request.
-  virtual Status AdmitHistory(MemberId peer, std::string_view claim) = 0;
+  virtual Status AdmitLineage(MemberId peer, std::string_view claim) = 0;
   // Returns true if the network must send `peer` no Raft messages or snapshots, even on open
-  // streams. This is the case if the peer failed its latest AdmitHistory() check, for example
+  // streams. This is the case if the peer failed its latest AdmitLineage() check, for example
   // because the cluster was restored from a backup without it. This method is cheap enough to call
   // for each message.
   virtual bool Refuses(MemberId peer) const = 0;
@@ -147,8 +141,8 @@ class Host {
   // Reports that, according to the member `by`, this member has been removed from the cluster.
   virtual void OnRemoved(MemberId by) = 0;
   // Reports that the server at the address of `peer` has refused a stream, because it belongs to
-  // another history or has another cluster ID.
-  virtual void OnHistoryRefused(MemberId peer) = 0;
+  // another lineage or has another cluster ID.
+  virtual void OnLineageRefused(MemberId peer) = 0;
   // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the
   // server gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
   virtual void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) = 0;

@@ -92,10 +92,9 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     refusal_ = "unsupported stream type";
     return;
   }
-  if (!context_.host.AdmitHistory(remote_, headers.Get(kHistoryHeader)).ok()) {
-    // The peer's data is not known to come from the same cluster bootstrap or backup restore as
-    // this member's data, so its Raft messages are unsafe to accept. Cancel the request and retry
-    // later. AdmitHistory() has already logged the details.
+  if (!context_.host.AdmitLineage(remote_, headers.Get(kLineageHeader)).ok()) {
+    // The peer is not known to belong to this member's lineage, so its Raft messages are unsafe to
+    // accept. Cancel the request and retry later. AdmitLineage() has already logged the details.
     exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
@@ -158,8 +157,8 @@ void StreamReader::Refused(const std::string& text) {
   }
   if (SaysRemoved(status_, text)) {
     context_.host.OnRemoved(remote_);
-  } else if (text.starts_with(kHistoryMismatch) || text.starts_with(kClusterMismatch)) {
-    context_.host.OnHistoryRefused(remote_);
+  } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
+    context_.host.OnLineageRefused(remote_);
   }
   if (const std::string refusal = fmt::format("{} ({})", reason, status_);
       std::exchange(logged_, refusal) != refusal && LogEnabled(LogLevel::kWarn)) {

@@ -71,14 +71,14 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   const std::string cluster = HexId(context_.identity.cluster.value());
   const std::string beat = std::to_string(
       std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
-  const std::string claim = context_.host.HistoryClaimFor(reader);
+  const std::string claim = context_.host.LineageClaimFor(reader);
   // Exempt this stream from the peer port's memory budget. Otherwise other connections could use up
   // the budget and interrupt Raft traffic. Flush() still limits this stream's unsent output to
   // about kWindowBytes.
   stream.Exempt();
   net::FieldList fields{{"X-Server-Version", context_.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
-                        {kHistoryHeader, claim},
+                        {kLineageHeader, claim},
                         {kHeartbeatHeader, beat}};
   encoder_ = NewStreamEncoder(type_);
   if (AgreesToCompress(stream.head().headers)) {

@@ -33,8 +33,7 @@ std::string ErrorText(int error) {
 
 }  // namespace
 
-// An outgoing connection. It carries one Exchange (a request and its response) at a time. The event
-// loop owns the connection.
+// An outgoing connection. It carries one Exchange at a time. The event loop owns the connection.
 class Exchange::Connection : public Pollable {
  public:
   Connection(Client& client, int fd, std::string target, std::string peer)

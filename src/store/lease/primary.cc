@@ -270,10 +270,9 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   lease->restarted = false;
   state_->ScheduleCheckpoint(id, *lease, now);
-  // If a checkpoint (a remaining TTL replicated through Raft) was proposed or applied for this
-  // lease, ask the caller to clear it. Otherwise the next leader would use that outdated TTL and
-  // expire the lease too early. Check even if checkpoints are disabled on this member, because an
-  // earlier leader may have written one.
+  // If a checkpoint was proposed or applied for this lease, ask the caller to clear it. Otherwise
+  // the next leader would use that outdated TTL and expire the lease too early. Check even if
+  // checkpoints are disabled on this member, because an earlier leader may have written one.
   if (lease->remaining_seconds > 0 || lease->checkpoint_round > cleared_round) {
     return {Outcome::kClearCheckpoint, 0, state_->checkpoint_rounds_proposed};
   }

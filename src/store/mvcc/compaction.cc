@@ -19,9 +19,9 @@ constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
 // A step also ends once it has listed this many bytes of keys, because one key can have megabytes.
 constexpr size_t kStepKeyBytesMax = 1 << 20;
-// Each compaction step writes a "removal entry" to the backend, which lists the versions that it
-// deleted. Startup needs only those written after the last index checkpoint. Each step also deletes
-// up to this many of the older removal entries.
+// Each compaction step writes a removal entry (entries.h) to the backend. Startup needs only those
+// written after the last index checkpoint. Each step also deletes up to this many of the older
+// removal entries.
 constexpr int kRemovalEntriesDeletedMax = 16;
 constexpr std::string_view kFinished = "finishedCompactRev";
 }  // namespace
@@ -112,9 +112,8 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
   return true;
 }
 
-// Adds a "removal entry" to the batch, which lists the versions that this compaction step deleted.
-// The copy of the key index on disk (the index checkpoint) may still contain those versions.
-// Startup reads the list to drop them from the loaded index.
+// Adds a removal entry for this compaction step to the batch. The index checkpoint may still
+// contain the deleted versions. Startup reads the list to drop them from the loaded index.
 //
 // Also deletes a few removal entries that the checkpoint already reflects. The newest one is never
 // deleted, because startup derives the next sequence number from it.

@@ -4,7 +4,7 @@
 // - 'r' + revision key: a revision entry. There is one for each retained put or delete. It holds
 //   the user key, the key's metadata and the value log address of the encoded key-value.
 // - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted.
-//   Startup drops those versions from the index checkpoint (the key index as last saved to disk).
+//   Startup drops those versions from the index checkpoint.
 // - 'i': the IDs of the last two index checkpoints that this store wrote.
 // - 'j' and 'o': the write journal, which write_journal.h defines.
 //

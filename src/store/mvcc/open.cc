@@ -32,10 +32,10 @@ StatusOr<int64_t> ReadCompactionRevision(const backend::Backend& backend, std::s
   return id->revision.main;
 }
 
-// Each index checkpoint file (a saved copy of the key index) has a random ID. This backend key
-// holds the IDs of the last two files that this store wrote. Startup accepts only those IDs, and so
-// rejects a checkpoint from another copy of the store. Two IDs are kept, because a crash can occur
-// after storing a new ID but before replacing the old file.
+// Each index checkpoint file has a random ID. This backend key holds the IDs of the last two files
+// that this store wrote. Startup accepts only those IDs, and so rejects a checkpoint from another
+// copy of the store. Two IDs are kept, because a crash can occur after storing a new ID but before
+// replacing the old file.
 constexpr std::string_view kCheckpointIdsKey = "i";
 
 // Returns the IDs of the last two checkpoints, newest first, as 8 bytes each.
@@ -160,8 +160,7 @@ Status Store::WriteIndexCheckpoint(const WorkControl& control, Random& random) c
         saved = saved.value_or(state->totals);
         return state;
       });
-  // Tell compaction which "removal entries" to keep. Each compaction step writes one such backend
-  // entry, which lists the versions that it deleted. Startup needs those written after the
+  // Tell compaction which removal entries to keep. Startup needs those written after the
   // checkpoint, to drop the listed versions from the loaded index.
   //
   // If writing the checkpoint failed, keep none (UINT64_MAX). The disk may be full, and they would

@@ -59,9 +59,8 @@ struct Shared {
   // The index's change counter (IndexTotals::changes) at the time when the index was last saved to
   // disk. The difference from the current counter tells how stale the saved copy is.
   mutable std::atomic<int64_t> saved_changes = 0;
-  // Sequence number of the oldest "removal entry" that must be kept. Each compaction step writes
-  // one such backend entry, which lists the versions that it deleted. Startup needs those that are
-  // newer than the saved key index (the index checkpoint), to drop the listed versions from it.
+  // Sequence number of the oldest removal entry (entries.h) that must be kept. Startup needs those
+  // that are newer than the index checkpoint, to drop the listed versions from it.
   mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;
 };
 
@@ -75,8 +74,7 @@ struct IndexTotals {
   // count extra (see IndexWeight()).
   int64_t changes = 0;
   uint64_t next_address = 0;  // Value log address at which the next key-value will be written.
-  // Sequence number for the next removal entry. A removal entry lists the versions that one
-  // compaction step deleted.
+  // Sequence number for the next removal entry.
   uint64_t next_removal = 0;
 };
 

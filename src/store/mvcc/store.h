@@ -562,10 +562,9 @@ class Store {
   // Returns true if a compaction still had old versions to delete at the last Publish(). This is
   // the thread-safe counterpart of compacting().
   bool published_compacting() const;
-  // Describes how stale the index checkpoint (the saved copy of the key index) is. `changes` is the
-  // amount of change since the checkpoint, which startup would have to replay. `size` is the size
-  // of the whole index. Both count key versions, and a version with a long key counts extra (see
-  // IndexWeight()).
+  // Describes how stale the index checkpoint is. `changes` is the amount of change since the
+  // checkpoint, which startup would have to replay. `size` is the size of the whole index. Both
+  // count key versions, and a version with a long key counts extra (see IndexWeight()).
   struct IndexLag {
     int64_t changes = 0, size = 0;
   };

@@ -161,8 +161,8 @@ struct Store::Impl {
   int64_t revision_changes = 0;  // The number of puts and deletes that the last write made.
   int64_t compact_revision = -1;
   IndexTotals totals;
-  // Sequence number of the oldest "removal entry" in the backend. Each compaction step writes one
-  // such entry, so that startup can drop the deleted versions from the saved key index.
+  // Sequence number of the oldest removal entry (entries.h) in the backend. Each compaction step
+  // writes one such entry, so that startup can drop the deleted versions from the saved key index.
   uint64_t first_removal = 0;
   Status read_failure;
   BufferArena arena;

@@ -143,7 +143,7 @@ struct CreateRequest {
 };
 
 struct HubOptions {
-  // Number of shards. A shard is a thread that serves a subset of the watch streams.
+  // Number of shards.
   int shards = 1;
   // The interval between periodic progress notifications (--watch-progress-notify-interval). Zero
   // selects 10 minutes. Other values are raised to at least 100 ms. Each stream adds a random
@@ -174,8 +174,7 @@ struct HubOptions {
   // Memory budget for all watchers, including their keys. One stream may use half of the budget.
   // Create requests that would exceed either limit are rejected.
   size_t watcher_bytes_max = 512 << 20;
-  // Maximum number of client requests that may be queued for one shard (a thread that serves watch
-  // streams).
+  // Maximum number of client requests that may be queued for one shard.
   size_t inbox_max = 65536;
   // Maximum number of past revisions to read at a time for watchers that are catching up.
   int64_t chunk_revisions_max = 1000;
@@ -214,13 +213,13 @@ class Hub {
   // Stops the threads that Start() created and waits for them to exit.
   ~Hub();
 
-  // Starts the "watch-N" threads, each of which serves one shard (a subset of the streams). Tests
-  // may skip Start() and run each shard_task() themselves.
+  // Starts the "watch-N" threads, each of which serves one shard. Tests may skip Start() and run
+  // each shard_task() themselves.
   void Start(Executor& executor);
-  // Returns the number of shards (threads that serve watch streams), as set by HubOptions::shards.
+  // Returns the number of shards, as set by HubOptions::shards.
   int shard_count() const;
-  // Returns the Task that serves one shard (a subset of the streams). Tests and the simulator run
-  // these tasks themselves instead of calling Start().
+  // Returns the Task that serves one shard. Tests and the simulator run these tasks themselves
+  // instead of calling Start().
   // REQUIRES: 0 <= shard < shard_count().
   Task& shard_task(int shard);
   // Aborts the process if the state of any stream or watcher is inconsistent.

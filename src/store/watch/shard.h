@@ -103,8 +103,8 @@ struct Drained {
   size_t bytes;
 };
 
-// The work queue of one Shard (a thread that serves watch streams). An Inbox can outlive its Shard,
-// because a read on the thread pool holds a shared_ptr to the Inbox until the read has finished.
+// The work queue of one Shard. An Inbox can outlive its Shard, because a read on the thread pool
+// holds a shared_ptr to the Inbox until the read has finished.
 class Inbox {
  public:
   explicit Inbox(size_t count_max) : queue_(count_max) {}

@@ -207,7 +207,7 @@ class Scenario {
                            in_.Edited(transport::ProbeResponse(rig_.clock.WallNow())));
     } else {
       const transport::CallResponse response =
-          OwnResponse({.path = in_.Pick({"/members", transport::kHistoryPath})});
+          OwnResponse({.path = in_.Pick({"/members", transport::kLineagePath})});
       rig_.peer_document = {response.status,
                             ClusterId(in_.OneIn(4) ? 1 : rig_.server().Header().cluster_id.value()),
                             in_.Edited(response.body)};

@@ -80,7 +80,7 @@ uint64_t PeerTraffic::Near(uint64_t usual) {
 }
 
 std::string PeerTraffic::Claim(MemberId from) {
-  const std::string own = rig_.peers.host->HistoryClaimFor(from);
+  const std::string own = rig_.peers.host->LineageClaimFor(from);
   return in_.OneIn(8) ? in_.Edited(own) : own;
 }
 

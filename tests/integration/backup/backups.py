@@ -78,8 +78,8 @@ class BackupCluster(Cluster):
     def backups(self):
         return [row[0] for row in self.rows('snapshot', 'ls', '--backups', self.url)]
 
-    def histories(self):
-        """Returns the IDs of the histories that have backups. The most recently written history is last."""
+    def lineages(self):
+        """Returns the IDs of the lineages that have backups. The most recently written lineage is last."""
         return list(dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url)))
 
     def restore_error(self, *flags):

@@ -166,10 +166,10 @@ class DirectoryTest(CommandsTest):
         other.key_file.write_text('11' * 32 + '\n')
         other.configure(self.c.url, access=('--backup-key-file', other.key_file))
         other.wait_for_backup(other.start()[0])
-        history, = (one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current'))
+        lineage, = (one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current'))
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
         self.assertEqual((code, remarks(check['results'][0])), (0, {'key': 'warning'}))
-        self.assertIn(f'backups of history {history} cannot be read', str(check))
+        self.assertIn(f'backups of lineage {lineage} cannot be read', str(check))
         self.assertEqual(report(member, 'check')[1]['verdict'], 'ok')
 
     def test_requested_backups_are_three_rounds_apart(self):
@@ -262,8 +262,8 @@ class BucketTest(CommandsTest):
         self.assertEqual([path.rsplit('/', 1)[1] for path in self.link.names('/check-')], ['small'])
         self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
         self.wait_until_healthy(member)
-        history, = report(member, 'list')[1]['histories']
-        self.assertEqual(history['backups'][-1]['name'], name)
+        lineage, = report(member, 'list')[1]['histories']
+        self.assertEqual(lineage['backups'][-1]['name'], name)
 
         self.link.refusal = NO_REASON
         code, check = report(member, 'check')

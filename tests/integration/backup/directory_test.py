@@ -203,7 +203,7 @@ class OneMemberTest(TestCase):
         with replaced(self.files('duty.json')[0], None):
             self.assertRegex(c.restore_error(), f'may not end at revision {states[2][0]}.*add --at latest')
             self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
-            self.assertIn('Warning: the history may not end', c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr)
+            self.assertIn('Warning: the lineage may not end', c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr)
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
@@ -237,7 +237,7 @@ class OneMemberTest(TestCase):
         c.access = ()
         self.assertIn('needs --backup-key-file', c.restore_error())
 
-    def test_a_restored_cluster_starts_a_new_history_and_keeps_the_old_one(self):
+    def test_a_restored_cluster_starts_a_new_lineage_and_keeps_the_old_one(self):
         m, c = self.m, self.c
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
@@ -251,7 +251,7 @@ class OneMemberTest(TestCase):
         self.assertIn('each of them has the requested moment', c.restore_error('--revision', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
 
-    def test_a_restored_history_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(self):
+    def test_a_restored_lineage_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(self):
         m, c = self.m, self.c
         self.start()
         old, old_time = self.save({'k': 'old'}), now()
@@ -263,14 +263,17 @@ class OneMemberTest(TestCase):
         self.start()
         self.save({'k': 'new'})
         m.stop()
-        first, second = c.histories()
-        self.assertRegex(c.utl('drill', '--from', c.url), f'{second}: it was restored from history {first}')
-        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--revision', old[0]), 'old'), (('--history', first), 'old'):
+        first, second = c.lineages()
+        self.assertRegex(c.utl('drill', '--from', c.url), f'{second}: it was restored from lineage {first}')
+        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--revision', old[0]), 'old'), (('--lineage', first), 'old'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
+        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--lineage', first, '--to-lineage', second), [['changed', 'k', '2', '1003']])
+        # Scripts for version 0.2.0 use these names.
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--history', first, '--to-history', second), [['changed', 'k', '2', '1003']])
+        self.assertIn(f'"history":"{first}"', c.utl('snapshot', 'ls', '--backups', c.url, '-w', 'json'))
         m.dir = original
         self.start()
-        self.assertIn(f'history {first} may have been in use after {second} began', c.restore_error())
+        self.assertIn(f'lineage {first} may have been in use after {second} began', c.restore_error())
 
     def test_a_second_restore_bumps_the_revision_above_all_that_clients_have_seen(self):
         m, c = self.m, self.c
@@ -283,9 +286,9 @@ class OneMemberTest(TestCase):
             self.assertGreater(self.start()[0], seen + 500)
             seen = self.save({'a': '1', 'b': '2'})[0]
         self.assertIn(f'clients may have seen revision {seen}',
-                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--history', c.histories()[0]).stderr)
+                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', c.lineages()[0]).stderr)
 
-    def test_a_second_restore_of_a_history_replaces_the_first_while_the_first_is_inactive(self):
+    def test_a_second_restore_of_a_lineage_replaces_the_first_while_the_first_is_inactive(self):
         m, c = self.m, self.c
         self.start()
         moment, revisions = self.save({'k': 'original'})[0], []
@@ -296,13 +299,13 @@ class OneMemberTest(TestCase):
             self.start()
             revisions.append(self.save({'k': value})[0])
         m.stop()
-        original, first, second = c.histories()
-        self.assertIn(f'{second}: it was restored from history {original} in place of {first}', c.utl('drill', '--from', c.url))
+        original, first, second = c.lineages()
+        self.assertIn(f'{second}: it was restored from lineage {original} in place of {first}', c.utl('drill', '--from', c.url))
         for flags, value in ((), 'second'), (('--revision', revisions[0]), 'first'), (('--revision', moment), 'original'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         m.dir = previous
         self.start()
-        self.assertIn(f'history {first} may have been in use after {second} began', c.restore_error())
+        self.assertIn(f'lineage {first} may have been in use after {second} began', c.restore_error())
 
     def test_a_cluster_that_started_empty_neither_hides_nor_deletes_older_backups(self):
         m, c = self.m, self.c
@@ -318,11 +321,11 @@ class OneMemberTest(TestCase):
         new = self.save({'a': '1', 'b': '2'})
         wait_until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
-        first, second = c.histories()
+        first, second = c.lineages()
         for flags in (), ('--at', 'latest'), ('--revision', old[0]):
             self.assertRegex(c.restore_error(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
         self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
-        self.assertEqual([c.restored_state('--history', one) for one in (first, second)], [old, new])
+        self.assertEqual([c.restored_state('--lineage', one) for one in (first, second)], [old, new])
         self.assertTrue(all(path.exists() for path in objects))
 
     def test_the_only_snapshot_outlives_its_manifest_until_it_expires(self):
@@ -353,7 +356,7 @@ class OneMemberTest(TestCase):
             twin.wait_until_archived(other)
         other.stop()
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
-        self.assertIn('belongs to another history', c.restore_error())
+        self.assertIn('belongs to another lineage', c.restore_error())
         os.remove(foreign)
         # `other` began as a copy of m's data, but has since received different writes. Stop m, and
         # let `other` back up to m's backup target. The target must keep the backups of the two
@@ -361,8 +364,8 @@ class OneMemberTest(TestCase):
         m.stop()
         other.start('--backup-to', c.url)
         theirs = twin.wait_until_archived(other)
-        self.assertIn('a diverged copy of history', c.restore_error())
-        self.assertEqual([c.restored_state('--history', one) for one in c.histories()], [ours, theirs])
+        self.assertIn('a diverged copy of lineage', c.restore_error())
+        self.assertEqual([c.restored_state('--lineage', one) for one in c.lineages()], [ours, theirs])
 
     def test_two_clusters_share_a_target_and_backup_options_work_in_yaml_and_the_environment(self):
         self.start()
@@ -375,7 +378,7 @@ class OneMemberTest(TestCase):
         self.assertTrue(other.wait_for_log('made and verified a backup'))
         self.assertEqual((metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0))
         other.stop()
-        self.assertIn('choose one with --history ID', self.c.restore_error())
+        self.assertIn('choose one with --lineage ID', self.c.restore_error())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
         self.assertEqual(self.c.restored_state('--cluster-id', f'{cluster_id:x}'), ours)
         with unittest.mock.patch.dict(os.environ, MAINSTAY_BACKUP_TO='s3://user:hunter2@bucket'):

@@ -331,7 +331,7 @@ class ThreeMembersTest(RestoreTestCase):
             member.launch()
         self.assertTrue(all(member.wait_ready() for member in early), c.logs())
         restored = c.wait_for_backup(self.m)
-        self.assertNotIn('including history', self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)))
+        self.assertNotIn('including lineage', self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)))
         late.start()
         self.assertEqual(state(late), restored)
 

@@ -275,15 +275,15 @@ class KeysTest(UndeleteTestCase):
         self.start(backups=True)
         self.put({'/a': 'foreign'})
         revision = self.c.wait_until_archived(self.m)[0]
-        url, (history,), snapshot = self.c.url, self.c.histories(), self.c.work / 'db'
+        url, (lineage,), snapshot = self.c.url, self.c.lineages(), self.c.work / 'db'
         self.m.ctl('snapshot', 'save', snapshot)
         self.start()
         self.put({'/a': 'own'})
         self.delete('/a')
         self.compact()
-        for flags in ((), ('--revision', revision), ('--history', history)):
-            self.assertIn("no readable backup belongs to this cluster's history", self.refusal('/a', '--from', url, *flags))
-        for flags in (('--from', url, '--history', history, '--revision', revision), ('--from', snapshot)):
+        for flags in ((), ('--revision', revision), ('--lineage', lineage)):
+            self.assertIn("no readable backup belongs to this cluster's lineage", self.refusal('/a', '--from', url, *flags))
+        for flags in (('--from', url, '--lineage', lineage, '--revision', revision), ('--from', snapshot)):
             self.undelete('/a', *flags)
             self.assertEqual(self.values(), {'/a': b'foreign'})
             self.delete('/a')

@@ -23,7 +23,7 @@ def pairs(prefix, count, size=100):
     return {f'{prefix}{i}': 'v' * size for i in range(count)}
 
 
-def history_id(member):
+def lineage_id(member):
     return wait_until(lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', member.metrics()), member.log)[1]
 
 
@@ -237,7 +237,7 @@ class DiskFaultTest(TestCase):
         saved = old.put(pairs('saved', 5))
         old.ctl('snapshot', 'save', snapshot)
         old.put(pairs('later', 100))
-        old_id = history_id(old)
+        old_id = lineage_id(old)
         for member in cluster.members:
             member.stop()
         for member in restored:
@@ -247,31 +247,31 @@ class DiskFaultTest(TestCase):
             member.launch()
         self.assertTrue(restored[0].wait_ready() and restored[1].wait_ready())
         written = saved | restored[0].put(pairs('new', 20))
-        new_id = history_id(restored[0])
+        new_id = lineage_id(restored[0])
         self.assertNotEqual(new_id, old_id)
         old.launch()
-        self.assertTrue(old.wait_for_log('refusing a member of another history'))
+        self.assertTrue(old.wait_for_log('refusing a member of another lineage'))
         self.assertRegex(old.log(), f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing')
         old.stop()
-        # Delete the file with the history ID, which tells a cluster apart from its restored copies.
+        # Delete the file with the lineage ID, which tells a cluster apart from its restored copies.
         # The directory then looks as if etcd or an older Mainstay had written it.
         (old.dir / 'member' / 'history').unlink()
         old.launch()
-        self.assertTrue(old.wait_for_log('but never in the history of the other'))
+        self.assertTrue(old.wait_for_log('but never in the lineage of the other'))
         wait_until(lambda: 'mainstay_history_refused_peers 1' in restored[0].metrics(), restored[0].log)
         self.assertEqual(restored[0].contents(), written)
         old.stop()
         shutil.rmtree(old.dir)
         old.start('--initial-cluster-state', 'existing')
-        self.assertEqual((old.contents(), history_id(old)), (written, new_id))
+        self.assertEqual((old.contents(), lineage_id(old)), (written, new_id))
         self.assertIn('mainstay_history_refused_peers 0', restored[0].metrics())
 
-    def test_members_without_a_history_id_agree_on_one(self):
+    def test_members_without_a_lineage_id_agree_on_one(self):
         cluster = self.cluster(3)
         for member in cluster.start():
             member.stop()
             (member.dir / 'member' / 'history').unlink()
-        self.assertEqual(len({history_id(member) for member in cluster.start()}), 1)
+        self.assertEqual(len({lineage_id(member) for member in cluster.start()}), 1)
 
     def test_promotion_through_the_peer_port_requires_root(self):
         member, = self.cluster(1, '--bcrypt-cost=4').start()

@@ -77,7 +77,7 @@ class SplitTestCase(TestCase):
         with paused(m2, m3):
             founder.start()
             founder.put({'stray': 'v'})
-        self.assertRegex(exit_error(founder), 'cluster of its own.*This member has history.*move the data directory away')
+        self.assertRegex(exit_error(founder), 'cluster of its own.*This member has lineage.*move the data directory away')
         with paused(m2, m3):
             self.assertIn('cluster of its own', founder.startup_error())
         founder.dir.rename(founder.cluster.work / 'moved')
@@ -244,7 +244,7 @@ class SplitTest(SplitTestCase):
             self.assertIn('restored or forced without this member', exit_error(member))
         self.assertEqual(survivor.contents(), written)
 
-    def test_a_forged_history_does_not_separate_the_members(self):
+    def test_a_forged_lineage_does_not_separate_the_members(self):
         leader, *followers = self.cluster(3).start()
         claim = {'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60}, 'served': True}
         for member in followers:
@@ -257,7 +257,7 @@ class SplitTest(SplitTestCase):
                     'X-Server-Version': '3.7.0', 'X-Mainstay-History': json.dumps(claim)})
                 self.assertIn(b'history mismatch', peer.getresponse().read())
         leader.put({'k': 'v'})
-        self.assertNotIn('refusing a member of another history', leader.log())
+        self.assertNotIn('refusing a member of another lineage', leader.log())
 
 
 class MixedSplitTest(SplitTestCase):

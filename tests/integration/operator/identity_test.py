@@ -1,4 +1,4 @@
-"""Tests that mainstayctl checks which member, and which history, responds at each address."""
+"""Tests that mainstayctl checks which member, and which lineage, responds at each address."""
 import pathlib
 import re
 import sys
@@ -14,7 +14,7 @@ def ctl(members, command):
     return done.returncode, done.stdout + done.stderr
 
 
-def history_of(member):
+def lineage_of(member):
     return wait_until(lambda: re.search(r'history_id="(\w+)"', member.metrics()))[1]
 
 
@@ -26,7 +26,7 @@ class IdentityTest(FastTestCase):
             for text in texts:
                 self.assertIn(text, output)
 
-    def test_commands_name_both_histories_of_a_split_cluster(self):
+    def test_commands_name_both_lineages_of_a_split_cluster(self):
         cluster = self.cluster(2)
         first, lone = cluster.start()
         self.assertEqual(ctl([first, lone], 'endpoint health --cluster')[0], 0)
@@ -34,10 +34,10 @@ class IdentityTest(FastTestCase):
             member.stop()
         for member in cluster.members:  # With new peer ports, the two sides never meet.
             member.start('--force-new-cluster', f'--listen-peer-urls=http://127.0.0.1:{cluster.reserve_port()}')
-        histories = history_of(first), history_of(lone)
+        lineages = lineage_of(first), lineage_of(lone)
         for command in ('status', 'status --can-stop m1', 'doctor', 'endpoint health', 'endpoint health --cluster', 'endpoint status',
                         'endpoint hashkv --compare', 'move-leader m1', 'recover-quorum'):
-            self.assert_fails([first, lone], command, *histories)
+            self.assert_fails([first, lone], command, *lineages)
 
     def test_the_cluster_flag_notices_another_cluster_at_a_client_url(self):
         first, _, gone = self.cluster(3).start()
@@ -46,9 +46,9 @@ class IdentityTest(FastTestCase):
         stranger, = self.cluster(1).members
         stranger.port = gone.port
         stranger.start()
-        self.assert_fails([first], 'endpoint health --cluster', 'different clusters', history_of(first), history_of(stranger))
+        self.assert_fails([first], 'endpoint health --cluster', 'different clusters', lineage_of(first), lineage_of(stranger))
 
-    def test_status_says_that_a_member_belongs_to_another_history(self):
+    def test_status_says_that_a_member_belongs_to_another_lineage(self):
         source = self.member()
         cluster = self.cluster(3)
         first, second, odd = cluster.members
@@ -59,7 +59,7 @@ class IdentityTest(FastTestCase):
                 check_output('mainstayutl', 'snapshot', 'restore', cluster.work / 'saved.db', *member.identity_flags())
                 member.launch()
         first.wait_ready()
-        wait_until(lambda: 'm3 belongs to another history' in ctl([first], 'status')[1], lambda: ctl([first], 'status'))
+        wait_until(lambda: 'm3 belongs to another lineage' in ctl([first], 'status')[1], lambda: ctl([first], 'status'))
         wait_until(lambda: re.search(r'(?i)fail\w* +members +m3 belongs', ctl([first], 'doctor')[1]), lambda: ctl([first], 'doctor'))
 
     def test_a_shared_client_url_does_not_pass_for_all_members(self):

@@ -104,9 +104,9 @@ class BackupInventoryTest : public ::testing::Test {
   }
   // Returns each span as "FROM-TO" in seconds, followed by its revisions.
   std::vector<std::string> Spans(std::optional<BackupLeaseRecord> lease = {}) {
-    StoredHistory history = ReadHistory(archive_).value();
-    history.lease = std::move(lease);
-    const BackupHistory read = ReadInventory(archive_, history).value();
+    StoredLineage lineage = ReadLineage(archive_).value();
+    lineage.lease = std::move(lease);
+    const BackupLineage read = ReadInventory(archive_, lineage).value();
     std::vector<std::string> out;
     for (const RestorableSpan& span : read.spans()) {
       out.push_back(fmt::format("{}-{}s r{}-{}", span.from_ms() / 1000, span.to_ms() / 1000,

@@ -135,7 +135,7 @@ TEST_F(BackupErrorTest, ARevisionThatOccursBeforeAndAfterARestoreIsAmbiguous) {
             Status());
   const Label after = Add({2, 5, 3h, 20});
   EXPECT_THAT(RestoreError({.revision = 50}),
-              HasSubstr("revision 50 may be in two histories; choose where to begin with --backup "
+              HasSubstr("revision 50 may be in two lineages; choose where to begin with --backup "
                         "(see " +
                         before.Text() + " and " + after.Text()));
   // The first timeline never reached revision 51, so the restore goes on to create its file.
@@ -153,15 +153,15 @@ TEST_F(BackupErrorTest, NothingExpiresOnceAnotherMemberHasStartedALaterTimeline)
 }
 
 TEST_F(BackupErrorTest, AnUnreadableDirectoryStaysInTheCatalogAndBlocksAnAutomaticChoice) {
-  EXPECT_THAT(ChooseHistory({}, {}, {}).status().ToString(), HasSubstr("has no backup"));
+  EXPECT_THAT(ChooseLineage({}, {}, {}).status().ToString(), HasSubstr("has no backup"));
   Add({1, 1, 1h, 1});
-  target_.unreachable = HistoryDir{ClusterId(1), 7}.Path();
+  target_.unreachable = LineageDir{ClusterId(1), 7}.Path();
   target_.objects[target_.unreachable + "duty.json"] = "x";
   const Catalog catalog = ReadCatalog(target_, codec_).value();
   ASSERT_EQ(catalog.size(), 2u);
-  EXPECT_THAT(ChooseHistory(catalog, {}, {}).status().ToString(),
+  EXPECT_THAT(ChooseLineage(catalog, {}, {}).status().ToString(),
               HasSubstr("unreadable (the server is down)"));
-  EXPECT_THAT(FilterHistories(catalog, {.cluster = ClusterId(9)}).status().ToString(),
+  EXPECT_THAT(FilterLineages(catalog, {.cluster = ClusterId(9)}).status().ToString(),
               HasSubstr("--cluster-id must name"));
 }
 

@@ -102,10 +102,10 @@ TEST(BackupRetentionTest, NewEmptyClusterNeverExpiresTheLastBackupOfTheOldOne) {
   EXPECT_EQ(h.backups.front(), last);
 }
 
-TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedHistoryStay) {
-  // A timeline is a gapless series of backups and archived WAL segments. Timeline 1 ended 100 hours
-  // ago with a restore. It has one backup of an empty store, and one WAL segment with all later
-  // writes. Retention must keep both, because restoring those writes needs both.
+TEST(BackupRetentionTest, WritesAfterTheLastBackupOfAReplacedLineageStay) {
+  // Timeline 1 ended 100 hours ago with a restore. It has one backup of an empty store, and one WAL
+  // segment with all later writes. Retention must keep both, because restoring those writes needs
+  // both.
   HourlyBackups h{*ParseRetention("2h", "7h")};
   const Label backup{1, 5, h.time, 1}, writes{1, 105, h.time, 101, 6};
   h.timeline = 2;
@@ -194,63 +194,62 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
   EXPECT_THAT(nameless.data.view(), Not(HasSubstr("key")));
 }
 
-// ---- Choosing which history to restore. Each bootstrap or restore starts a new backup history.
+// ---- Choosing which lineage to restore.
 
-// Returns a description of one backup history of cluster 1. A backup history holds all backups from
-// one bootstrap or restore up to the next. This one covers the revisions `first` to `highest`,
-// began at hour `id` and lasted 30 minutes. `parent` is the history from which it was restored, or
-// null.
-StoredHistory Stored(uint64_t id, const StoredHistory* parent, int64_t first, int64_t highest) {
+// Returns a description of one lineage of cluster 1. This one covers the revisions `first` to
+// `highest`, began at hour `id` and lasted 30 minutes. `parent` is the lineage from which it was
+// restored, or null.
+StoredLineage Stored(uint64_t id, const StoredLineage* parent, int64_t first, int64_t highest) {
   const WallTime began = std::chrono::hours(id);
-  const History history{id, parent != nullptr ? parent->id : 0,
-                        parent != nullptr ? HistoryStart::kRestored : HistoryStart::kBootstrapped,
+  const Lineage lineage{id, parent != nullptr ? parent->id : 0,
+                        parent != nullptr ? LineageStart::kRestored : LineageStart::kBootstrapped,
                         first};
   return {.dir = {ClusterId(1), id},
           .id = id,
-          .record = HistoryRecord{history, "m", parent != nullptr ? parent->last_seen : 0h},
+          .record = LineageRecord{lineage, "m", parent != nullptr ? parent->last_seen : 0h},
           .backups = {{1, 5, began, first}},
           .highest_revision = highest,
           .last_seen = began + 30min};
 }
 
-// Returns the ID of the backup history that ChooseHistory() selects, or 0 if ChooseHistory() fails.
-uint64_t Chosen(const Catalog& catalog, const Moment& moment, const HistoryFilter& filter = {}) {
-  const StatusOr<HistoryChoice> choice = ChooseHistory(catalog, filter, moment);
-  return choice.ok() ? choice->history->id : 0;
+// Returns the ID of the lineage that ChooseLineage() selects, or 0 if ChooseLineage() fails.
+uint64_t Chosen(const Catalog& catalog, const Moment& moment, const LineageFilter& filter = {}) {
+  const StatusOr<LineageChoice> choice = ChooseLineage(catalog, filter, moment);
+  return choice.ok() ? choice->lineage->id : 0;
 }
 
-TEST(BackupCatalogTest, FollowsTheLineageToTheHistoryThatContainsTheRestorePoint) {
-  const StoredHistory first = Stored(1, nullptr, 1, 50), second = Stored(2, &first, 1020, 1090);
+TEST(BackupCatalogTest, FollowsTheLineageToTheLineageThatContainsTheRestorePoint) {
+  const StoredLineage first = Stored(1, nullptr, 1, 50), second = Stored(2, &first, 1020, 1090);
   const Catalog catalog = {second, Stored(3, &second, 1080, 1200), first};
   EXPECT_EQ(Chosen(catalog, {}), 3u);
   EXPECT_EQ(Chosen(catalog, {.time = 1h + 10min}), 1u);
   EXPECT_EQ(Chosen(catalog, {.time = 2h + 40min}), 2u);
   EXPECT_EQ(Chosen(catalog, {.revision = 50}), 1u);
   EXPECT_EQ(Chosen(catalog, {.revision = 1020}), 2u);
-  // Revision 1085 is ambiguous: the cluster reached it both before its second restore (history 2)
-  // and after it (history 3). ChooseHistory() must fail unless a filter selects one of the two.
+  // Revision 1085 is ambiguous: the cluster reached it both before its second restore (lineage 2)
+  // and after it (lineage 3). ChooseLineage() must fail unless a filter selects one of the two.
   EXPECT_EQ(Chosen(catalog, {.revision = 1085}), 0u);
-  EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.history = 2}), 2u);
+  EXPECT_EQ(Chosen(catalog, {.revision = 1085}, {.lineage = 2}), 2u);
   EXPECT_EQ(Chosen(catalog, {.backup = first.backups[0]}), 1u);
-  EXPECT_EQ(Chosen(catalog, {}, {.history = 9}), 0u);
+  EXPECT_EQ(Chosen(catalog, {}, {.lineage = 9}), 0u);
 }
 
 TEST(BackupCatalogTest, WithoutAProvenLineageTheOperatorChooses) {
-  const StoredHistory parent = Stored(1, nullptr, 1, 50), child = Stored(2, &parent, 50, 60);
-  StoredHistory still_running = parent, without_backup = child;
+  const StoredLineage parent = Stored(1, nullptr, 1, 50), child = Stored(2, &parent, 50, 60);
+  StoredLineage still_running = parent, without_backup = child;
   still_running.last_seen += 1ms;
   without_backup.backups.clear();
   for (const Catalog& catalog :
        {Catalog{parent, Stored(2, nullptr, 1, 99)}, Catalog{still_running, child},
         Catalog{parent, child, Stored(3, &parent, 40, 45)}, Catalog{parent, without_backup}}) {
-    EXPECT_THAT(Message(ChooseHistory(catalog, {}, {.confirmed = true}).status()),
-                testing::AllOf(HasSubstr("0000000000000002 in"), HasSubstr("--history ID")));
-    EXPECT_EQ(Chosen(catalog, {}, {.history = 1}), 1u);
+    EXPECT_THAT(Message(ChooseLineage(catalog, {}, {.confirmed = true}).status()),
+                testing::AllOf(HasSubstr("0000000000000002 in"), HasSubstr("--lineage ID")));
+    EXPECT_EQ(Chosen(catalog, {}, {.lineage = 1}), 1u);
   }
 }
 
-TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
-  const StoredHistory own = Stored(1, nullptr, 1, 50);
+TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedLineage) {
+  const StoredLineage own = Stored(1, nullptr, 1, 50);
   Catalog catalog = {own, Stored(2, &own, 1020, 1090), Stored(3, nullptr, 1, 7000)};
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].dir.cluster = ClusterId(2);
@@ -258,7 +257,7 @@ TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedHistory) {
   // Mark the other cluster as restored from an unknown snapshot file. It might now be a copy of our
   // cluster, so our clients may have seen its revisions. HighestRelatedRevision() must therefore
   // count those revisions again.
-  catalog[2].record->history.start = HistoryStart::kRestored;
+  catalog[2].record->lineage.start = LineageStart::kRestored;
   EXPECT_EQ(*HighestRelatedRevision(catalog, catalog[0]), 7000);
   catalog[2].error = Unavailable("EIO");
   EXPECT_FALSE(HighestRelatedRevision(catalog, catalog[0]).ok());
@@ -324,8 +323,8 @@ class BackupArchiveTest : public testing::Test, public Clock {
     return label;
   }
   // Advances the clock by 2 seconds, and lets `member` try once to acquire or renew the backup
-  // lease (the right to write backups). If `offered` is true, the member offers to hand the lease
-  // over. Returns true if the member held the lease at the start of this round.
+  // lease. If `offered` is true, the member offers to hand the lease over. Returns true if the
+  // member held the lease at the start of this round.
   bool Round(BackupLease& backup_lease, uint64_t member, bool offered = false) {
     now_ += 2s;
     EXPECT_EQ(backup_lease.Read(), Status());
@@ -490,7 +489,7 @@ TEST_F(BackupArchiveTest, ABackupThatIsMissedOrUnreadableOnceKeepsItsWal) {
   EXPECT_EQ(archive_.ListSegments({})->size(), 1u);
 }
 
-TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
+TEST_F(BackupArchiveTest, AnOlderVersionsLineageDoesNotEndAtItsLastBackup) {
   const Label first = AddBackup(1, 1h);
   ASSERT_EQ(archive_.WriteSegment(
                 {.label = {1, 2, 2h, 101, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
@@ -498,7 +497,7 @@ TEST_F(BackupArchiveTest, AnOlderVersionsHistoryDoesNotEndAtItsLastBackup) {
   AddBackup({2, 5, 3h, 1});
   EXPECT_THAT(
       Message(Rebuild(SystemEnvironment(), archive_, {}, dir_ + "/a").status()),
-      HasSubstr("reached revision 101; add --at latest for the later history, or --backup " +
+      HasSubstr("reached revision 101; add --at latest for the later lineage, or --backup " +
                 first.Text()));
   EXPECT_THAT(Rebuild(SystemEnvironment(), archive_, {.confirmed = true}, dir_ + "/b")->doubt,
               HasSubstr("lease"));
@@ -541,7 +540,7 @@ class FakeMember : public MemberSource {
     }
   }
   Condition condition() const override { return {.healthy = true}; }
-  History history() const override { return own_history; }
+  Lineage lineage() const override { return own_lineage; }
   std::string member_names() const override { return "m"; }
   Status CatchUp(const WorkControl&) override { return absl::OkStatus(); }
   server::PinnedState Pin() const override {
@@ -555,7 +554,7 @@ class FakeMember : public MemberSource {
     return std::vector(&wal[from.value() - 1], &wal[to.value() - 2] + 1);
   }
 
-  History own_history;
+  Lineage own_lineage;
   std::vector<raft::Entry> wal;
   uint64_t first_index = 1;
   Status read_error;
@@ -569,8 +568,7 @@ class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, env_, {}); }
   // Archives two WAL entries of `member_` into a backup directory of the kind that older Mainstay
-  // versions wrote. Such a directory is not named after a history ID, the ID that tells a cluster
-  // apart from its restored copies.
+  // versions wrote. Such a directory is not named after a lineage ID.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
@@ -580,7 +578,7 @@ class BackupMemberTest : public BackupArchiveTest {
   // Returns the directory on the backup target to which `member` would write its backups.
   // Placement::Find() may return no directory at first. In that case this method sets `waited_`,
   // and calls Find() again a minute later.
-  HistoryDir Placed(MemberSource& member) {
+  LineageDir Placed(MemberSource& member) {
     Placement placement(*target_, codec_, member, ClusterId(1), env_, 1s);
     std::optional<Destination> destination = *placement.Find({});
     waited_ = !destination;
@@ -593,17 +591,17 @@ class BackupMemberTest : public BackupArchiveTest {
   bool waited_ = false;
 };
 
-TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryAndMatchingWal) {
+TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedLineageAndMatchingWal) {
   member_.Append(1, 3);
   for (const uint64_t id : {0u, 7u}) {
-    member_.own_history.id = id;
+    member_.own_lineage.id = id;
     EXPECT_EQ(Placed(member_), archive_.dir());
     EXPECT_FALSE(waited_);
   }
-  const HistoryDir own{ClusterId(1), 7};
-  member_.own_history.start = HistoryStart::kForced;
+  const LineageDir own{ClusterId(1), 7};
+  member_.own_lineage.start = LineageStart::kForced;
   EXPECT_EQ(Placed(member_), own);
-  member_.own_history.start = HistoryStart::kInherited;
+  member_.own_lineage.start = LineageStart::kInherited;
   member_.first_index = 6;
   EXPECT_EQ(Placed(member_), own);
   // Placement::Find() must not have chosen the new backup directory on its first call. This member
@@ -612,7 +610,7 @@ TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedHistoryA
   EXPECT_TRUE(waited_);
 }
 
-TEST_F(BackupMemberTest, AClusterWithoutAHistoryIdDoesNotTakeOverAnotherOnesDirectory) {
+TEST_F(BackupMemberTest, AClusterWithoutALineageIdDoesNotTakeOverAnotherOnesDirectory) {
   FakeMember other;
   other.Append(2, 9);
   EXPECT_NE(Placed(other), archive_.dir());
@@ -694,8 +692,7 @@ TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchiv
 
 TEST_F(BackupArchiveTest, LeaseMovesOnlyWhenItIsOfferedOrExpires) {
   BackupLease a(archive_, env_, 4s), b(archive_, env_, 4s);
-  // The backup lease is the right to write backups, and is recorded in a file on the backup target.
-  // In the first round, member 1 only writes that file. Member 1 holds the backup lease once it has
+  // In the first round, member 1 only writes the lease file. It holds the backup lease once it has
   // read the file back in the second round.
   EXPECT_FALSE(Round(a, 1));
   for (int i = 0; i < 10; ++i) {

@@ -57,7 +57,7 @@ EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
   }
   // The probe can also fail before the member looks for a leader.
   facts.has_leader = facts.metrics.Value("etcd_server_has_leader").value_or(facts.has_leader) != 0;
-  facts.identity.history = FirstIdOrZero(facts.metrics.Ids("mainstay_history_info", "history_id"));
+  facts.identity.lineage = FirstIdOrZero(facts.metrics.Ids("mainstay_history_info", "history_id"));
   facts.identity.member = FirstIdOrZero(facts.metrics.Ids("etcd_server_id", "server_id"));
   if (facts.status.ok()) {
     facts.identity.member = facts.status->header().member_id();
@@ -106,14 +106,14 @@ std::vector<EndpointFacts> AskEndpoints(const Session& session,
   return all;
 }
 
-Status CheckSameHistory(const std::vector<MemberIdentity>& members) {
-  std::set<uint64_t> clusters, histories;
+Status CheckSameLineage(const std::vector<MemberIdentity>& members) {
+  std::set<uint64_t> clusters, lineages;
   std::map<std::string, std::vector<std::string>> places;
   for (const MemberIdentity& member : members) {
     std::vector<std::string> ids;
-    if (member.history != 0) {
-      histories.insert(member.history);
-      ids.push_back(fmt::format("history {:016x}", member.history));
+    if (member.lineage != 0) {
+      lineages.insert(member.lineage);
+      ids.push_back(fmt::format("lineage {:016x}", member.lineage));
     }
     if (member.cluster != 0) {
       clusters.insert(member.cluster);
@@ -123,7 +123,7 @@ Status CheckSameHistory(const std::vector<MemberIdentity>& members) {
       places[Join(ids, " of ")].push_back(member.place);
     }
   }
-  if (clusters.size() < 2 && histories.size() < 2) {
+  if (clusters.size() < 2 && lineages.size() < 2) {
     return absl::OkStatus();
   }
   std::vector<std::string> sides;
@@ -131,7 +131,7 @@ Status CheckSameHistory(const std::vector<MemberIdentity>& members) {
     sides.push_back(ids + " at " + Join(where, ", "));
   }
   return FailedPrecondition(fmt::format("the members belong to different {}: {}",
-                                        clusters.size() > 1 ? "clusters" : "histories",
+                                        clusters.size() > 1 ? "clusters" : "lineages",
                                         Join(sides, "; ")));
 }
 
@@ -143,7 +143,7 @@ Status CheckOneCluster(const Session& session, std::set<std::string> more) {
       members.push_back(facts.identity);
     }
   }
-  return CheckSameHistory(members);
+  return CheckSameLineage(members);
 }
 
 int FailIfSplit(const Status& split) {

@@ -1,4 +1,4 @@
-// Finds out which member responds at an endpoint, and to which cluster and history it belongs. An
+// Finds out which member responds at an endpoint, and to which cluster and lineage it belongs. An
 // address does not tell: members can advertise the same client URL, and a member can restart with
 // other data.
 //
@@ -34,7 +34,7 @@ struct MetricsPage {
 // Each ID is 0 if it is unknown.
 struct MemberIdentity {
   std::string place;  // The endpoint or the data directory.
-  uint64_t member = 0, cluster = 0, history = 0;
+  uint64_t member = 0, cluster = 0, lineage = 0;
 };
 
 // What an endpoint says about itself. If identity.member is 0, the error in `status` is the reason.
@@ -51,17 +51,17 @@ struct EndpointFacts {
 std::vector<EndpointFacts> AskEndpoints(const Session& session,
                                         const std::set<std::string>& endpoints);
 
-// Returns FailedPrecondition if the members have different cluster IDs or history IDs. The message
+// Returns FailedPrecondition if the members have different cluster IDs or lineage IDs. The message
 // names the IDs of each member.
-Status CheckSameHistory(const std::vector<MemberIdentity>& members);
+Status CheckSameLineage(const std::vector<MemberIdentity>& members);
 
-// Returns the result of CheckSameHistory() for the members that respond at --endpoints and at
+// Returns the result of CheckSameLineage() for the members that respond at --endpoints and at
 // `more`. Sends no request if there is only one endpoint.
 Status CheckOneCluster(const Session& session, std::set<std::string> more = {});
 
 inline constexpr char kSplitAdvice[] =
     "If they should be one cluster, stop the members whose data you do not want to keep. See "
-    "docs/backups/histories.md.";
+    "docs/backups/lineages.md.";
 // Returns kExitOk if `split` is OK. Otherwise prints it with kSplitAdvice, and returns kExitError.
 int FailIfSplit(const Status& split);
 

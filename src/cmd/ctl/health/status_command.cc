@@ -155,7 +155,7 @@ Command ClusterStatusCommand() {
               "Shows every member's role, version, lag and space, how many more failures the\n"
               "cluster can survive, the last backup, the certificates' expiry, and why the\n"
               "leader changed. One endpoint is enough, and no quorum is needed. The exit code is\n"
-              "1 if the cluster has no quorum, or if members belong to different histories.",
+              "1 if the cluster has no quorum, or if members belong to different lineages.",
           .group = kInspectionGroup,
           .flags = {{"can-stop", 0, FlagType::kString, "",
                      "Exit with 0 only if the cluster keeps its quorum without this member"}},

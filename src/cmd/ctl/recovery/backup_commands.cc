@@ -268,7 +268,7 @@ int PrintBackupListing(const Session& session, const StatusOr<BackupListing>& li
   MS_RETURN_IF_FAILED(ExitWith(listing.status()));
   MS_RETURN_IF_FAILED(
       PrintAdminResponse(session, *listing, RenderBackupListing(session, *listing)));
-  const bool complete = std::ranges::all_of(listing->histories(), [](const BackupHistory& one) {
+  const bool complete = std::ranges::all_of(listing->histories(), [](const BackupLineage& one) {
     return one.problem().empty() || !one.backups().empty();
   });
   return complete ? kExitOk : kExitError;
@@ -476,7 +476,7 @@ Command BackupCommand() {
       .name = "list",
       .summary = "Lists the full backups on the target",
       .description =
-          "Lists the full backups of every history on the target. A member reads the\n"
+          "Lists the full backups of every lineage on the target. A member reads the\n"
           "target with its own credentials and key."};
   const Command check{
       .name = "check",

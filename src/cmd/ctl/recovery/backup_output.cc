@@ -110,33 +110,33 @@ void JudgeArchiveLag(const MemberBackups& holder, BackupStatusReport& report) {
 void JudgeListing(const BackupListing& listing,
                   const MemberBackups& reader,
                   BackupStatusReport& report) {
-  const auto current = std::ranges::find(listing.histories(), true, &BackupHistory::current);
-  const BackupHistory& history =
-      current == listing.histories().end() ? BackupHistory::default_instance() : *current;
-  if (!history.problem().empty()) {
-    if (history.backups().empty()) {
-      return report.add_problems("the backups cannot be listed: " + history.problem());
+  const auto current = std::ranges::find(listing.histories(), true, &BackupLineage::current);
+  const BackupLineage& lineage =
+      current == listing.histories().end() ? BackupLineage::default_instance() : *current;
+  if (!lineage.problem().empty()) {
+    if (lineage.backups().empty()) {
+      return report.add_problems("the backups cannot be listed: " + lineage.problem());
     }
-    report.add_problems(history.problem());
+    report.add_problems(lineage.problem());
   }
-  *report.mutable_spans() = history.spans();
+  *report.mutable_spans() = lineage.spans();
   report.clear_last_backup();
-  for (const BackupInfo& backup : history.backups()) {
+  for (const BackupInfo& backup : lineage.backups()) {
     if (backup.problem().empty()) {
       *report.mutable_last_backup() = backup;
     }
   }
-  if (history.backups().empty()) {
+  if (lineage.backups().empty()) {
     return report.add_problems("the target has no backup of this cluster");
   }
-  const BackupInfo& newest = *history.backups().rbegin();
+  const BackupInfo& newest = *lineage.backups().rbegin();
   if (!newest.problem().empty()) {
     return report.add_problems("the newest backup is unreadable: " + newest.problem());
   }
   if (const auto unreadable = std::ranges::count_if(
-          history.backups(), [](const BackupInfo& one) { return !one.problem().empty(); })) {
+          lineage.backups(), [](const BackupInfo& one) { return !one.problem().empty(); })) {
     report.add_warnings(fmt::format("older backups are unreadable ({} of {}); see `backup list`",
-                                    unreadable, history.backups_size()));
+                                    unreadable, lineage.backups_size()));
   }
   if ((listing.time_ms() - newest.time_ms()) / 1000 >
       BackupOverdueSeconds(reader.interval_ms() / 1000)) {
@@ -332,13 +332,13 @@ std::string RenderNewBackup(const BackupInfo& backup, const MemberBackups& membe
 std::string RenderBackupListing(const Session& session, const BackupListing& listing) {
   const std::vector<std::string> head = {"name", "age", "revision", "keys", "size", "note"};
   std::string text = TargetHeading("Read", listing.member(), listing.target());
-  for (const BackupHistory& history : listing.histories()) {
+  for (const BackupLineage& lineage : listing.histories()) {
     TableRows rows;
     SummaryLines problems;
-    if (!history.problem().empty()) {
-      problems.emplace_back("Problem", history.problem());
+    if (!lineage.problem().empty()) {
+      problems.emplace_back("Problem", lineage.problem());
     }
-    for (const BackupInfo& backup : history.backups()) {
+    for (const BackupInfo& backup : lineage.backups()) {
       const bool readable = backup.problem().empty();
       rows.push_back({backup.name(),
                       SpanText(std::max<int64_t>(listing.time_ms() - backup.time_ms(), 0) / 1000),
@@ -352,8 +352,8 @@ std::string RenderBackupListing(const Session& session, const BackupListing& lis
         problems.emplace_back("Problem", backup.problem());
       }
     }
-    text += "\n" + RenderWrappedSummary({{history.current() ? "Current history" : "History",
-                                          history.description()}});
+    text += "\n" + RenderWrappedSummary({{lineage.current() ? "Current lineage" : "Lineage",
+                                          lineage.description()}});
     // A name must never be shortened, because the operator copies it.
     text += rows.empty() || session.printer().format() == Format::kTable
                 ? RenderRows(session, head, rows)

@@ -14,10 +14,10 @@
 namespace mainstay::cli {
 namespace {
 
-// The end of the survivors' history on the backup target.
+// The end of the survivors' lineage on the backup target.
 struct ArchiveEnd {
   std::string url;
-  uint64_t history = 0, index = 0;
+  uint64_t lineage = 0, index = 0;
   int64_t revision = 0, highest_revision = 0;
   WallTime last_written{0};
   std::string doubt{};  // See backup::Rebuilt.
@@ -30,30 +30,30 @@ StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
                                     const std::string& scratch) {
   MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
   MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, url));
-  MS_ASSIGN_OR_RETURN(backup::HistoryFilter filter, ReadHistoryFilter(flags));
+  MS_ASSIGN_OR_RETURN(backup::LineageFilter filter, ReadLineageFilter(flags));
   MemberIdentity own{.place = "the survivors"};
   for (const Survivor& survivor : survivors.found) {
     own.cluster = std::max(own.cluster, survivor.identity.cluster);
-    own.history = std::max(own.history, survivor.identity.history);
+    own.lineage = std::max(own.lineage, survivor.identity.lineage);
   }
-  if (!filter.history && own.history != 0) {
-    filter.history = own.history;
+  if (!filter.lineage && own.lineage != 0) {
+    filter.lineage = own.lineage;
   } else if (!filter.cluster && own.cluster != 0) {
     filter.cluster = ClusterId(own.cluster);
   }
   const backup::Moment latest{.confirmed = true};
-  MS_ASSIGN_OR_RETURN(const backup::HistoryChoice choice,
-                      backup::ChooseHistory(backups.catalog, filter, latest));
-  const backup::StoredHistory& stored = *choice.history;
+  MS_ASSIGN_OR_RETURN(const backup::LineageChoice choice,
+                      backup::ChooseLineage(backups.catalog, filter, latest));
+  const backup::StoredLineage& stored = *choice.lineage;
   MS_RETURN_IF_ERROR(stored.error);
-  MS_RETURN_IF_ERROR(CheckSameHistory(
-      {own, {"the backup target", 0, stored.dir.cluster.value(), stored.history_id()}}));
+  MS_RETURN_IF_ERROR(CheckSameLineage(
+      {own, {"the backup target", 0, stored.dir.cluster.value(), stored.lineage_id()}}));
   if (const auto* const successor = backup::NewestSuccessor(backups.catalog, stored);
-      successor != nullptr && !flags.Changed("history")) {
+      successor != nullptr && !flags.Changed("lineage")) {
     return FailedPrecondition(
-        fmt::format("the cluster was already recovered, as history {}. To give that history up, "
-                    "add --history {}",
-                    backup::HistoryName(successor->id), backup::HistoryName(stored.id)));
+        fmt::format("the cluster was already recovered, as lineage {}. To give that lineage up, "
+                    "add --lineage {}",
+                    backup::LineageName(successor->id), backup::LineageName(stored.id)));
   }
   ArchiveEnd end{url,
                  stored.id,
@@ -188,8 +188,8 @@ class RecoveryPlan {
     std::string line =
         R"(mainstayutl snapshot restore "${DATA_DIR:?}" --bump-revision 1000000000 --mark-compacted)";
     if (from_archive_) {
-      line = fmt::format("mainstayutl restore --at latest --history {} --from {}",
-                         backup::HistoryName(archive_->history), ShellWord(archive_->url));
+      line = fmt::format("mainstayutl restore --at latest --lineage {} --from {}",
+                         backup::LineageName(archive_->lineage), ShellWord(archive_->url));
       for (const char* flag : {"env-file", "backup-key-file", "backup-credentials-file"}) {
         if (const std::string value = FlagOrServerVariable(flags_, flag); !value.empty()) {
           line += fmt::format(" \\\n        --{} {}", flag, ShellWord(value));
@@ -318,7 +318,7 @@ Command RecoverQuorumCommand() {
            "recover the cluster. It changes nothing, and needs no login.\n\n"
            "Give running members in --endpoints, and stopped members by their data\n"
            "directories. The command fails if the cluster has a quorum or can regain one, or\n"
-           "if the survivors belong to different histories.",
+           "if the survivors belong to different lineages.",
        .group = "Cluster maintenance commands",
        .flags = WithBackupFlags({kBackupUrlFlag,
                                  {"without-backups", 0, FlagType::kBool, "false",

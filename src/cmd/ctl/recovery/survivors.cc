@@ -61,7 +61,7 @@ Status Survivors::AddDirectory(const std::string& data_dir,
   }
   MS_ASSIGN_OR_RETURN(const StoppedMemberState state,
                       InspectStoppedMember(*directory, wal_dir, work_dir));
-  found.push_back({.identity = {data_dir, state.member, state.cluster, state.history},
+  found.push_back({.identity = {data_dir, state.member, state.cluster, state.lineage},
                    .runs_etcd = directory->of_etcd,
                    .commit_index = state.commit_index,
                    .last_entry = std::pair(state.last_term, state.last_index),
@@ -81,7 +81,7 @@ void Survivors::AddRunning(const Session& session) {
       const MemberIdentity& who = facts.identity;
       const auto is_same = [&who](const Survivor& known) {
         return known.running && known.identity.member == who.member &&
-               known.identity.history == who.history;
+               known.identity.lineage == who.lineage;
       };
       if (facts.has_leader) {
         led.push_back(who.place);
@@ -110,7 +110,7 @@ Status Survivors::CheckQuorumIsLost() const {
   for (const Survivor& survivor : found) {
     identities.push_back(survivor.identity);
   }
-  if (const Status split = CheckSameHistory(identities); !split.ok()) {
+  if (const Status split = CheckSameLineage(identities); !split.ok()) {
     return FailedPrecondition(fmt::format("{}. {}", Message(split), kSplitAdvice));
   }
   if (!led.empty()) {

@@ -173,9 +173,9 @@ int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) 
     return Fail(kExitBadArguments, Message(source.status()));
   }
   options.source = source.value_or("");
-  if (source.ok() && !HoldsBackups(*source) && (options.time_ms || flags.Changed("history"))) {
+  if (source.ok() && !HoldsBackups(*source) && (options.time_ms || flags.Changed("lineage"))) {
     return Fail(kExitBadArguments,
-                *source + " holds no backups, so --at and --history do not apply");
+                *source + " holds no backups, so --at and --lineage do not apply");
   }
   if (!flags.Bool("yes") && !flags.Bool("dry-run") && ::isatty(STDIN_FILENO) == 0) {
     return Fail(

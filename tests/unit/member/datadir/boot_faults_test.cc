@@ -4,10 +4,10 @@
 
 #include "base/common/coding.h"
 #include "member/datadir/conf_state_json.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"
-#include "member/repair/history_claim.h"
+#include "member/repair/lineage_claim.h"
 #include "store/membership/buckets.h"
 #include "store/wal/record.h"
 #include "store/wal/wal.h"
@@ -27,7 +27,7 @@ class BootFaultTest : public DiskClusterTest {
   static constexpr int64_t kSavedRevision = 4;
   static constexpr char kMember[] = "/data/member";
   static constexpr char kRows[] = "/data/member/store/rows";
-  static constexpr char kHistory[] = "/data/member/history";
+  static constexpr char kLineage[] = "/data/member/history";
   static constexpr char kIncomplete[] = "/data/member/log.incomplete";
 
   // Runs a cluster of `size` members, writes three keys, and saves the files for Rewind(). The last
@@ -234,9 +234,9 @@ TEST_F(BootFaultTest, AMisplacedOrSharedDirectoryIsRejected) {
 
 TEST_F(BootFaultTest, ASingleMemberRejectsDamageThatOnlyAPeerCouldRepair) {
   Prepare(1);
-  MakeUnreadable(kHistory);
+  MakeUnreadable(kLineage);
   ExpectNoStart("Make /data/member/history readable");
-  disk().SetContent(kHistory, LineWithChecksum(R"({"history":{"id":"?"}})"));
+  disk().SetContent(kLineage, LineWithChecksum(R"({"history":{"id":"?"}})"));
   ExpectNoStart("/data/member/history has an unknown format");
   DeleteFromStore(kMetaBucket, kConfStateKey);
   ExpectNoStart("holds no configuration");
@@ -273,18 +273,18 @@ TEST_F(BootFaultTest, AMemberThatItsPeersCannotRepairDoesNotStart) {
   ExpectNoStart("removed from the cluster");
 }
 
-TEST_F(BootFaultTest, APeerSuppliesALostHistoryId) {
+TEST_F(BootFaultTest, APeerSuppliesALostLineageId) {
   Prepare(3);
-  const uint64_t id = ReadHistory(disk(), kMember).value().value().history.id;
+  const uint64_t id = ReadLineage(disk(), kMember).value().value().lineage.id;
   ASSERT_NE(id, 0u);
   for (const bool readable : {true, false}) {
     Rewind();
-    disk().FlipBit(kHistory, 20, 0);
-    MakeUnreadable(readable ? "" : kHistory);
+    disk().FlipBit(kLineage, 20, 0);
+    MakeUnreadable(readable ? "" : kLineage);
     StartFrom(0);
     disk().FailReadsWhile(nullptr);
     EXPECT_TRUE(At(0).ready());
-    EXPECT_EQ(ReadHistory(disk(), kMember).value().value().history.id, id);
+    EXPECT_EQ(ReadLineage(disk(), kMember).value().value().lineage.id, id);
   }
 }
 
@@ -314,11 +314,11 @@ TEST_F(BootFaultTest, AnEmptiedMemberDoesNotVoteUntilItHasCaughtUp) {
   ExpectServesAfterRestart(kSavedRevision);
 }
 
-TEST_F(BootFaultTest, AMemberThatNeverJoinedCanBeginAClusterAndInheritsNoHistory) {
-  ASSERT_EQ(WriteHistory(disk(), kMember, {{.id = 7, .origin = "an earlier member"}}), Status());
+TEST_F(BootFaultTest, AMemberThatNeverJoinedCanBeginAClusterAndInheritsNoLineage) {
+  ASSERT_EQ(WriteLineage(disk(), kMember, {{.id = 7, .origin = "an earlier member"}}), Status());
   options_.join = JoinedCluster{ClusterId(0xC1), MemberId(3), {}};
   Start(0);
-  EXPECT_EQ(ReadHistory(disk(), kMember).value().value().history.id, 0u);
+  EXPECT_EQ(ReadLineage(disk(), kMember).value().value().lineage.id, 0u);
   options_.join.reset();
   options_.force_new_cluster = true;
   ASSERT_NO_FATAL_FAILURE(ExpectServesAfterRestart(1));
@@ -330,31 +330,31 @@ TEST_F(BootFaultTest, MalformedClaimsAreRejectedAndStrangersDoNotDisplaceAVerdic
   Prepare(3);
   StartFrom(0);
   transport::Host& host = nodes_[0]->links->host();
-  const std::string own = nodes_[1]->links->host().HistoryClaimFor(Id(0));
-  ASSERT_EQ(host.AdmitHistory(Id(1), own), Status());
+  const std::string own = nodes_[1]->links->host().LineageClaimFor(Id(0));
+  ASSERT_EQ(host.AdmitLineage(Id(1), own), Status());
   for (const std::string& claim : {std::string("{"), own + std::string(4096, ' ')}) {
-    EXPECT_THAT(host.AdmitHistory(Id(1), claim).ToString(), HasSubstr("is malformed"));
+    EXPECT_THAT(host.AdmitLineage(Id(1), claim).ToString(), HasSubstr("is malformed"));
   }
-  const std::string foreign = EncodeClaim({.history = {.id = 7}});
-  EXPECT_THAT(host.AdmitHistory(Id(1), foreign).ToString(), HasSubstr("history IDs differ"));
+  const std::string foreign = EncodeClaim({.lineage = {.id = 7}});
+  EXPECT_THAT(host.AdmitLineage(Id(1), foreign).ToString(), HasSubstr("lineage IDs differ"));
   EXPECT_FALSE(host.Refuses(Id(1))) << "the real member is still connected";
   net_.Cut(Id(1));
-  EXPECT_NE(host.AdmitHistory(Id(1), foreign), Status());
+  EXPECT_NE(host.AdmitLineage(Id(1), foreign), Status());
   for (uint64_t stranger = 1; stranger <= 300; ++stranger) {
-    EXPECT_NE(host.AdmitHistory(MemberId(stranger), foreign), Status());
+    EXPECT_NE(host.AdmitLineage(MemberId(stranger), foreign), Status());
   }
   EXPECT_TRUE(host.Refuses(Id(1)));
   EXPECT_FALSE(host.Refuses(Id(2)));
 }
 
-TEST(HistoryConflictTest, AMemberThatWasNotRestoredIsRecognizedWithoutHistoryIds) {
-  const History restored{.start = HistoryStart::kRestored, .first_revision = 100};
-  const HistoryClaim fresh{.history = restored, .unused = true};
-  const HistoryClaim remembers{.history = {}, .receiver = Service::kServed};
-  const HistoryClaim behind{.history = {}, .served = true, .revision = 99};
-  EXPECT_THAT(std::string(HistoryConflict(fresh, remembers)), HasSubstr("has seen it serve"));
-  EXPECT_THAT(std::string(HistoryConflict(behind, fresh)), HasSubstr("at a lower revision"));
-  EXPECT_EQ(HistoryConflict(fresh, {.history = {}, .served = true, .revision = 100}), "");
+TEST(LineageConflictTest, AMemberThatWasNotRestoredIsRecognizedWithoutLineageIds) {
+  const Lineage restored{.start = LineageStart::kRestored, .first_revision = 100};
+  const LineageClaim fresh{.lineage = restored, .unused = true};
+  const LineageClaim remembers{.lineage = {}, .receiver = Service::kServed};
+  const LineageClaim behind{.lineage = {}, .served = true, .revision = 99};
+  EXPECT_THAT(std::string(LineageConflict(fresh, remembers)), HasSubstr("has seen it serve"));
+  EXPECT_THAT(std::string(LineageConflict(behind, fresh)), HasSubstr("at a lower revision"));
+  EXPECT_EQ(LineageConflict(fresh, {.lineage = {}, .served = true, .revision = 100}), "");
 }
 
 TEST(CheckLogFitsStoreTest, ADifferentTermOrAMissingCommittedEntryIsDamage) {

@@ -8,7 +8,7 @@
 
 #include "base/common/coding.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/server/server.h"
 #include "store/membership/member.h"
 #include "store/snapshot/bolt_writer.h"
@@ -180,15 +180,15 @@ TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   Stop();
 }
 
-// etcdutl and Mainstay 0.1.0 write no history file.
-TEST_F(RestoreTest, ARestoreIsRecognizedWithoutTheHistoryFile) {
+// etcdutl and Mainstay 0.1.0 write no lineage file.
+TEST_F(RestoreTest, ARestoreIsRecognizedWithoutTheLineageFile) {
   ASSERT_EQ(RestoreError(), "");
-  ASSERT_EQ(files_.Remove(root_ + "/m1/member" + kHistoryFile), Status());
+  ASSERT_EQ(files_.Remove(root_ + "/m1/member" + kLineageFile), Status());
   Start();
   Stop();
-  const History history = ReadHistory(files_, root_ + "/m1/member").value().value().history;
-  EXPECT_EQ(history.start, HistoryStart::kRestored);
-  EXPECT_EQ(history.first_revision, 4);
+  const Lineage lineage = ReadLineage(files_, root_ + "/m1/member").value().value().lineage;
+  EXPECT_EQ(lineage.start, LineageStart::kRestored);
+  EXPECT_EQ(lineage.first_revision, 4);
 }
 
 TEST_F(RestoreTest, ARestoreThatHitsADiskErrorLeavesNoFilesAndCanBeRunAgain) {

@@ -39,8 +39,8 @@ class RecordingHost : public Host {
  public:
   explicit RecordingHost(std::string spool_dir = {}) : spool_dir_(std::move(spool_dir)) {}
 
-  std::string HistoryClaimFor(MemberId) const override { return "a claim"; }
-  Status AdmitHistory(MemberId, std::string_view) override { return absl::OkStatus(); }
+  std::string LineageClaimFor(MemberId) const override { return "a claim"; }
+  Status AdmitLineage(MemberId, std::string_view) override { return absl::OkStatus(); }
   bool Refuses(MemberId) const override { return false; }
   bool OnMessage(raft::Message message) override {
     return Update([&] {
@@ -68,7 +68,7 @@ class RecordingHost : public Host {
   void OnConnected(MemberId peer) override { Event(peer, "connected"); }
   void OnDisconnected(MemberId peer) override { Event(peer, "disconnected"); }
   void OnRemoved(MemberId) override { Event({}, "removed"); }
-  void OnHistoryRefused(MemberId) override {}
+  void OnLineageRefused(MemberId) override {}
   void OnUnknownCaller(const std::vector<std::string>&, bool) override {}
   void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) override {
     Event(from, call.method + " " + call.path + " " + call.body);

@@ -1,13 +1,12 @@
-// Defines HistoryClaim, the message in which a member tells a peer which cluster history it belongs
-// to, and the rules that decide whether two such messages conflict. A cluster history is one
-// unbroken sequence of committed writes. A restore or --force-new-cluster starts a new history.
+// Defines LineageClaim, the message in which a member tells a peer which lineage it belongs to, and
+// the rules that decide whether two such messages conflict.
 //
-// If both members know their history ID, the rules compare only the IDs. If a member has no ID yet,
+// If both members know their lineage ID, the rules compare only the IDs. If a member has no ID yet,
 // the rules compare the data that the members started from, and which members have published their
 // client URLs.
 //
 // Threads     All functions are pure and thread-safe.
-// Sources     "Histories" in docs/internals/peer-protocol.md, and decision D100.
+// Sources     "Lineages" in docs/internals/peer-protocol.md, and decision D100.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +14,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/common/history.h"
+#include "base/common/lineage.h"
 
 namespace mainstay::server {
 
@@ -30,15 +29,16 @@ enum class Service : uint8_t {
   kNever,
 };
 
-// The message with which two members check that their data comes from the same cluster. The cluster
-// ID cannot show that, because it usually stays the same when a cluster is restored from a
-// snapshot. The message describes the sender, and what the sender knows about the receiver.
-struct HistoryClaim {
-  History history;
+// The message with which two members check that they belong to the same lineage. The cluster ID
+// cannot show that, because it usually stays the same when a cluster is restored from a snapshot.
+// The message describes the sender, and what the sender knows about the receiver.
+struct LineageClaim {
+  // The peer protocol sends this under the key "history".
+  Lineage lineage;
   // True if the sender was just restored from a snapshot and cannot have served clients yet. A
   // receiver that remembers the sender serving clients must then hold data from before the restore.
   bool unused = false;
-  // True if the sender has no `history.id` yet, but will compute it from an upcoming Raft entry.
+  // True if the sender has no `lineage.id` yet, but will compute it from an upcoming Raft entry.
   // The receiver must then not generate a random ID for the cluster.
   bool awaits_id = false;
   // True if the sender's own member list shows that the sender has published its client URLs.
@@ -52,19 +52,19 @@ struct HistoryClaim {
 };
 
 // Encodes `claim` as one line of JSON.
-std::string EncodeClaim(const HistoryClaim& claim);
+std::string EncodeClaim(const LineageClaim& claim);
 // Parses the result of EncodeClaim(). Returns nullopt if `text` is malformed.
-std::optional<HistoryClaim> DecodeClaim(std::string_view text);
+std::optional<LineageClaim> DecodeClaim(std::string_view text);
 
-// Checks whether two members hold data of the same cluster, given the HistoryClaim messages that
+// Checks whether two members hold data of the same cluster, given the LineageClaim messages that
 // they sent to each other. Returns an empty string if no conflict is found, and otherwise a
 // description of the conflict. A typical conflict arises when the operator restores the cluster
 // from a snapshot, but one member keeps its old data directory. The order of the arguments does not
 // matter.
-std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b);
+std::string_view LineageConflict(const LineageClaim& a, const LineageClaim& b);
 
 // Returns a description for operators, such as
-// "history 00c0ffee00c0ffee, restored from a snapshot of revision 102 with checksum 5f3a9c01".
-std::string DescribeHistory(const History& history);
+// "lineage 00c0ffee00c0ffee, restored from a snapshot of revision 102 with checksum 5f3a9c01".
+std::string DescribeLineage(const Lineage& lineage);
 
 }  // namespace mainstay::server

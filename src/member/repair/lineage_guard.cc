@@ -1,4 +1,4 @@
-#include "member/repair/history_guard.h"
+#include "member/repair/lineage_guard.h"
 
 #include <algorithm>
 #include <chrono>
@@ -16,12 +16,12 @@
 namespace mainstay::server {
 namespace {
 
-constexpr std::chrono::seconds kHistoryRound{1};
-constexpr std::chrono::seconds kHistoryRequestTimeout{1};
+constexpr std::chrono::seconds kLineageRound{1};
+constexpr std::chrono::seconds kLineageRequestTimeout{1};
 constexpr std::chrono::seconds kRefusalWarningInterval{30};
 // A peer that is not in the member list is forgotten after it has sent nothing for this long.
 constexpr std::chrono::seconds kStrangerSilenceMax{60};
-constexpr char kBeingChecked[] = "the history of the member is being checked";
+constexpr char kBeingChecked[] = "the lineage of the member is being checked";
 constexpr char kOlderStore[] =
     "the second sent a snapshot with a lower revision than the first has";
 
@@ -44,16 +44,16 @@ std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
       .value_or(std::vector<membership::Member>());
 }
 
-// Builds a HistoryClaim (a description of where a member's data came from) for a peer that does not
-// send one, such as an etcd member. `members` is the member list that the peer reported. The result
-// lets this member detect that the peer still has data from before the cluster was restored.
-HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
+// Builds a LineageClaim for a peer that does not send one, such as an etcd member. `members` is the
+// member list that the peer reported. The result lets this member detect that the peer still has
+// data from before the cluster was restored.
+LineageClaim ClaimFromMembers(const std::vector<membership::Member>& members,
                               MemberId peer,
                               MemberId self) {
   // `receiver` says whether the peer has seen this member serve clients. The loop below looks for
   // this member in the peer's list. If this member is missing, the peer must have removed it. A
   // removed member counts as having served, so the default is kServed.
-  HistoryClaim out{.history = {}, .receiver = Service::kServed};
+  LineageClaim out{.lineage = {}, .receiver = Service::kServed};
   for (const membership::Member& member : members) {
     if (member.id == peer) {
       out.served = HasServed(member);
@@ -66,119 +66,119 @@ HistoryClaim ClaimFromMembers(const std::vector<membership::Member>& members,
 
 }  // namespace
 
-HistoryGuard::HistoryGuard(Params params)
+LineageGuard::LineageGuard(Params params)
     : p_(std::move(params)),
       generated_id_(p_.random.Next64() | 1),
       refused_gauge_(p_.metrics.AddGauge(
           "mainstay_history_refused_peers",
-          "Number of peers that this member rejects because they belong to another history, for "
+          "Number of peers that this member rejects because they belong to another lineage, for "
           "example because they were left out of a restore.")),
       stored_(p_.stored),
       saved_(p_.stored) {
   MutexLock lock(mu_);
   began_here_ = AwaitsId(*p_.cluster.view());
-  if (stored_.history.id != 0) {
-    ShowHistory();
+  if (stored_.lineage.id != 0) {
+    ShowLineage();
   }
 }
 
-History HistoryGuard::history() const {
+Lineage LineageGuard::lineage() const {
   MutexLock lock(mu_);
-  return stored_.history;
+  return stored_.lineage;
 }
 
-bool HistoryGuard::IsFounding() const {
+bool LineageGuard::IsFounding() const {
   MutexLock lock(mu_);
   return IsFoundingLocked();
 }
 
-bool HistoryGuard::IsFoundingLocked() const {
-  return p_.is_only_initial_member && stored_.history.id == 0 &&
-         stored_.history.start == HistoryStart::kBootstrapped;
+bool LineageGuard::IsFoundingLocked() const {
+  return p_.is_only_initial_member && stored_.lineage.id == 0 &&
+         stored_.lineage.start == LineageStart::kBootstrapped;
 }
 
-// ---- Determining the history ID
+// ---- Determining the lineage ID
 
-bool HistoryGuard::AwaitsId(const membership::View& view) const {
-  return stored_.history.id == 0 && stored_.history.start != HistoryStart::kInherited &&
+bool LineageGuard::AwaitsId(const membership::View& view) const {
+  return stored_.lineage.id == 0 && stored_.lineage.start != LineageStart::kInherited &&
          view.removed.empty() &&
          std::ranges::none_of(view.members, [](const auto& m) { return HasServed(m.second); });
 }
 
-void HistoryGuard::BeforePublishEntry(std::string_view entry) {
+void LineageGuard::BeforePublishEntry(std::string_view entry) {
   {
     MutexLock lock(mu_);
     if (!AwaitsId(*p_.cluster.view())) {
       return;
     }
-    // Compute the history ID (a cluster identifier that changes with each restore) from the Raft
-    // entry, as every member of a new or restored cluster does. A cluster that began under etcd
-    // (kInherited) has a random ID instead, which cannot be computed. If a peer reports such an ID,
-    // copy it. A member that starts late also copies its peer's history, to learn when that began.
-    const uint64_t id = HistoryIdOfEntry(entry);
-    if (const History* offered = OfferedHistory();
-        offered != nullptr && (offered->start == HistoryStart::kInherited || offered->id == id)) {
-      SetHistory(*offered);
+    // Compute the lineage ID from the Raft entry, as every member of a new or restored cluster
+    // does. A cluster that began under etcd (kInherited) has a random ID instead, which cannot be
+    // computed. If a peer reports such an ID, copy it. A member that starts late also copies its
+    // peer's lineage, to learn when that began.
+    const uint64_t id = LineageIdOfEntry(entry);
+    if (const Lineage* offered = OfferedLineage();
+        offered != nullptr && (offered->start == LineageStart::kInherited || offered->id == id)) {
+      SetLineage(*offered);
     } else {
-      History history = stored_.history;
-      history.id = id;
-      history.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
-      SetHistory(std::move(history));
+      Lineage lineage = stored_.lineage;
+      lineage.id = id;
+      lineage.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
+      SetLineage(std::move(lineage));
     }
   }
   Save();
 }
 
-const History* HistoryGuard::OfferedHistory() const {
-  const History* out = nullptr;
+const Lineage* LineageGuard::OfferedLineage() const {
+  const Lineage* out = nullptr;
   for (const auto& [id, peer] : peers_) {
     if (!peer.sends_claims || !peer.verdict.ok()) {
       continue;
     }
-    // If the peers report different cluster histories (for example, from before and after a
-    // restore), choose the leader's. This member will get its data from the leader.
+    // If the peers report different lineages, choose the leader's. This member will get its data
+    // from the leader.
     if (id == p_.shared.leadership.leader()) {
-      return peer.claim->history.id != 0 ? &peer.claim->history : nullptr;
+      return peer.claim->lineage.id != 0 ? &peer.claim->lineage : nullptr;
     }
-    if (peer.claim->history.id != 0) {
-      out = &peer.claim->history;
+    if (peer.claim->lineage.id != 0) {
+      out = &peer.claim->lineage;
     }
   }
   return out;
 }
 
-void HistoryGuard::SetHistory(History history) {
-  if (history.parent == 0) {
-    history.parent = stored_.history.parent;
+void LineageGuard::SetLineage(Lineage lineage) {
+  if (lineage.parent == 0) {
+    lineage.parent = stored_.lineage.parent;
   }
-  stored_ = {std::move(history)};
-  ShowHistory();
-  // This member has just learned its history ID (a cluster identifier that changes with each
-  // restore), so it can now compare that ID with each peer's. Check the peers again. A peer with a
-  // different ID belongs to another cluster and must be rejected, even if it was accepted earlier.
+  stored_ = {std::move(lineage)};
+  ShowLineage();
+  // This member has just learned its lineage ID, so it can now compare that ID with each peer's.
+  // Check the peers again. A peer with a different ID belongs to another cluster and must be
+  // rejected, even if it was accepted earlier.
   for (auto& [id, peer] : peers_) {
-    if (peer.sends_claims && peer.claim->history.id != 0) {
+    if (peer.sends_claims && peer.claim->lineage.id != 0) {
       SetVerdict(id, peer, Judge(id, peer));
     }
   }
 }
 
-void HistoryGuard::ShowHistory() {
-  const History& history = stored_.history;
-  const std::string id = fmt::format("{:016x}", history.id);
-  MS_LOG(kInfo, "this member belongs to a history")
-      .Str("history-id", id)
-      .Str("history-start", NameOf(history.start))
-      .Str("history-origin", history.origin);
+void LineageGuard::ShowLineage() {
+  const Lineage& lineage = stored_.lineage;
+  const std::string id = fmt::format("{:016x}", lineage.id);
+  MS_LOG(kInfo, "this member belongs to a lineage")
+      .Str("lineage-id", id)
+      .Str("lineage-start", NameOf(lineage.start))
+      .Str("lineage-origin", lineage.origin);
   p_.metrics
       .AddGauge("mainstay_history_info",
-                "Always 1. The labels give the ID of the history (the sequence of committed "
-                "writes) that this member belongs to, and how that history started.",
-                {{"history_id", id}, {"start", std::string(NameOf(history.start))}})
+                "Always 1. The labels give the ID of the lineage that this member belongs to, "
+                "and how that lineage started.",
+                {{"history_id", id}, {"start", std::string(NameOf(lineage.start))}})
       .Set(1);
 }
 
-bool HistoryGuard::MayPublish() {
+bool LineageGuard::MayPublish() {
   {
     MutexLock lock(mu_);
     publishing_ = true;
@@ -194,24 +194,24 @@ bool HistoryGuard::MayPublish() {
   return false;
 }
 
-void HistoryGuard::Tick(MonoTime now, bool ready) {
+void LineageGuard::Tick(MonoTime now, bool ready) {
   std::vector<MemberId> peers;
   bool save = false, query_claims = false, query_members = false, may_generate = false;
   {
     MutexLock lock(mu_);
-    const bool needs_id = stored_.history.id == 0 && !AwaitsId(*p_.cluster.view());
-    if (needs_id && p_.shared.leadership.has_leader() && OfferedHistory() != nullptr) {
-      SetHistory(*OfferedHistory());
+    const bool needs_id = stored_.lineage.id == 0 && !AwaitsId(*p_.cluster.view());
+    if (needs_id && p_.shared.leadership.has_leader() && OfferedLineage() != nullptr) {
+      SetLineage(*OfferedLineage());
       next_round_ = now;
     }
     if (std::exchange(was_ready_, ready) == ready && now < next_round_) {
       return;
     }
     peers = ReviewPeers(now, ready);
-    next_round_ = now + kHistoryRound;
+    next_round_ = now + kLineageRound;
     const bool doubts = refused_count_.load() > 0;
     save = stored_ != saved_;
-    may_generate = ready && needs_id && stored_.history.id == 0 && p_.shared.repair.store_ok();
+    may_generate = ready && needs_id && stored_.lineage.id == 0 && p_.shared.repair.store_ok();
     query_claims = (may_generate || doubts) && !std::exchange(querying_claims_, true);
     query_members = doubts && !std::exchange(querying_members_, true);
     outranked_ = outranked_ && !query_claims;
@@ -220,7 +220,7 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
     SaveLater();
   }
   if (query_claims) {
-    Query(peers, transport::kHistoryPath,
+    Query(peers, transport::kLineagePath,
           [this, may_generate](std::vector<MemberResponse> responses) {
             OnClaims(responses, may_generate);
           });
@@ -231,7 +231,7 @@ void HistoryGuard::Tick(MonoTime now, bool ready) {
   }
 }
 
-std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
+std::vector<MemberId> LineageGuard::ReviewPeers(MonoTime now, bool ready) {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   std::erase_if(peers_, [&](const auto& entry) {
     return view->Find(entry.first) == nullptr && now - entry.second.heard_at > kStrangerSilenceMax;
@@ -257,24 +257,24 @@ std::vector<MemberId> HistoryGuard::ReviewPeers(MonoTime now, bool ready) {
   return out;
 }
 
-void HistoryGuard::Query(const std::vector<MemberId>& peers,
+void LineageGuard::Query(const std::vector<MemberId>& peers,
                          const char* path,
                          absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
   if (p_.peers == nullptr) {
     return then({});
   }
-  QueryMembers(*p_.peers, peers, {.path = path}, kHistoryRequestTimeout, std::move(then));
+  QueryMembers(*p_.peers, peers, {.path = path}, kLineageRequestTimeout, std::move(then));
 }
 
-// Decides whether this member generates a random history ID (a cluster identifier that changes with
-// each restore). A cluster needs one after a takeover from etcd. `responses` holds each peer's
-// report of its own history ID. Members with different IDs reject each other, so only one member
-// may generate the ID. This member does so if both conditions hold:
-//   - No peer has a history ID or is about to compute one from the Raft log.
+// Decides whether this member generates a random lineage ID. A cluster needs one after a takeover
+// from etcd. `responses` holds each peer's report of its own lineage ID. Members with different IDs
+// reject each other, so only one member may generate the ID. This member does so if both conditions
+// hold:
+//   - No peer has a lineage ID or is about to compute one from the Raft log.
 //   - This member has the lowest member ID of all members that run Mainstay.
 // An etcd peer with a lower member ID may be switched to Mainstay right after responding. Respond()
 // handles that race by setting `outranked_`.
-void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
+void LineageGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
   std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
@@ -284,9 +284,9 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
         may_generate = AdmitLocked(id, "").ok() && may_generate;
         without_claim.push_back(id);
       } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
-        const std::optional<HistoryClaim>& claim = Remember(id).claim;
+        const std::optional<LineageClaim>& claim = Remember(id).claim;
         may_generate =
-            may_generate && claim && claim->history.id == 0 && !claim->awaits_id && p_.self < id;
+            may_generate && claim && claim->lineage.id == 0 && !claim->awaits_id && p_.self < id;
       } else {
         may_generate = false;
       }
@@ -294,15 +294,14 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
     querying_claims_ = may_generate;
   }
   if (!may_generate) {
-    // Wake the timer thread. If this member has no history ID (a cluster identifier that changes
-    // with each restore) and a peer has just reported one, Tick() copies the peer's ID.
+    // Wake the timer thread. If this member has no lineage ID and a peer has just reported one,
+    // Tick() copies the peer's ID.
     return p_.shared.timer.Wake();
   }
-  // The peers in `without_claim` responded with 404 when asked for their history ID (a cluster
-  // identifier that changes with each restore). Such a peer runs either etcd or an older Mainstay.
-  // An older Mainstay may have an ID on disk, and a newly generated ID would conflict with it. So
-  // generate an ID only if all these peers run etcd. Test that by requesting kStateHashPath, which
-  // only Mainstay serves.
+  // The peers in `without_claim` responded with 404 when asked for their lineage ID. Such a peer
+  // runs either etcd or an older Mainstay. An older Mainstay may have an ID on disk, and a newly
+  // generated ID would conflict with it. So generate an ID only if all these peers run etcd. Test
+  // that by requesting kStateHashPath, which only Mainstay serves.
   Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
     GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
       return one.result.ok() && one.result->status == kHttpNotFound;
@@ -310,34 +309,33 @@ void HistoryGuard::OnClaims(const std::vector<MemberResponse>& responses, bool m
   });
 }
 
-void HistoryGuard::GenerateIdIf(bool nobody_has_one) {
+void LineageGuard::GenerateIdIf(bool nobody_has_one) {
   MutexLock lock(mu_);
   querying_claims_ = false;
-  if (nobody_has_one && !outranked_ && stored_.history.id == 0) {
-    History history = stored_.history;
-    history.id = generated_id_;
-    history.start = HistoryStart::kInherited;
-    history.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
-    SetHistory(std::move(history));
+  if (nobody_has_one && !outranked_ && stored_.lineage.id == 0) {
+    Lineage lineage = stored_.lineage;
+    lineage.id = generated_id_;
+    lineage.start = LineageStart::kInherited;
+    lineage.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
+    SetLineage(std::move(lineage));
     next_round_ = MonoTime{0};
     p_.shared.timer.Wake();
   }
 }
 
-std::string HistoryGuard::Respond(MemberId peer) {
+std::string LineageGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
   if (peer != raft::kNoMember && peer != p_.self) {
     // Add the peer to `peers_`, because a newly added peer may be missing from this member's member
-    // list. Before this member generates a history ID (a cluster identifier that changes with each
-    // restore), it asks everyone in `peers_` for an existing ID. If it missed this peer, the two
-    // could generate different IDs and reject each other.
+    // list. Before this member generates a lineage ID, it asks everyone in `peers_` for an existing
+    // ID. If it missed this peer, the two could generate different IDs and reject each other.
     Remember(peer);
     outranked_ = outranked_ || peer < p_.self;
   }
   return EncodeClaim(OwnClaim(peer));
 }
 
-void HistoryGuard::SaveLater() {
+void LineageGuard::SaveLater() {
   if (saving_.exchange(true)) {
     return;
   }
@@ -351,15 +349,15 @@ void HistoryGuard::SaveLater() {
   }
 }
 
-void HistoryGuard::Save() {
+void LineageGuard::Save() {
   MutexLock file_lock(file_mu_);
-  StoredHistory stored;
+  StoredLineage stored;
   {
     MutexLock lock(mu_);
     stored = stored_;
   }
-  if (const Status status = WriteHistory(p_.files, p_.member_dir, stored); !status.ok()) {
-    MS_LOG(kWarn, "failed to write the history file; trying again in a second")
+  if (const Status status = WriteLineage(p_.files, p_.member_dir, stored); !status.ok()) {
+    MS_LOG(kWarn, "failed to write the lineage file; trying again in a second")
         .Error(Message(status));
     return;
   }
@@ -369,7 +367,7 @@ void HistoryGuard::Save() {
 
 // ---- Admitting peers
 
-Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) const {
+Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view) const {
   const membership::Member* const member = view.Find(peer);
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
@@ -381,7 +379,7 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   //     IsStarted() identifies initial members, because only they have a name before publishing.
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
-      member != nullptr ? member->IsStarted() : stored_.history.start != HistoryStart::kInherited;
+      member != nullptr ? member->IsStarted() : stored_.lineage.start != LineageStart::kInherited;
   const bool well_informed =
       ServedVoters(view) > view.Voters().size() / 2 || (began_here_ && publishing_);
   const auto known = peers_.find(peer);
@@ -390,11 +388,11 @@ Service HistoryGuard::ServiceOf(MemberId peer, const membership::View& view) con
   return suspect && well_informed && !vouched ? Service::kNever : Service::kUnknown;
 }
 
-HistoryClaim HistoryGuard::OwnClaim(MemberId peer) const {
+LineageClaim LineageGuard::OwnClaim(MemberId peer) const {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const membership::Member* const self = view->Find(p_.self);
   return {
-      .history = stored_.history,
+      .lineage = stored_.lineage,
       .unused = stored_.unused,
       .awaits_id = AwaitsId(*view),
       .served = self != nullptr && HasServed(*self),
@@ -403,12 +401,12 @@ HistoryClaim HistoryGuard::OwnClaim(MemberId peer) const {
       .recovering = !p_.shared.repair.store_ok() || p_.shared.repair.log() == LogPhase::kMissing};
 }
 
-std::string HistoryGuard::ClaimFor(MemberId peer) const {
+std::string LineageGuard::ClaimFor(MemberId peer) const {
   MutexLock lock(mu_);
   return EncodeClaim(OwnClaim(peer));
 }
 
-HistoryGuard::Peer& HistoryGuard::Remember(MemberId id) {
+LineageGuard::Peer& LineageGuard::Remember(MemberId id) {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   if (!peers_.contains(id) && peers_.size() >= view->members.size() + kPeersMax) {
     const auto stranger = std::ranges::find_if(
@@ -421,7 +419,7 @@ HistoryGuard::Peer& HistoryGuard::Remember(MemberId id) {
   return peer;
 }
 
-void HistoryGuard::CountRefusals() {
+void LineageGuard::CountRefusals() {
   size_t refused = 0, foreign = 0;
   for (const auto& [id, peer] : peers_) {
     refused += peer.verdict.ok() ? 0 : 1;
@@ -431,7 +429,7 @@ void HistoryGuard::CountRefusals() {
   refused_gauge_.Set(static_cast<double>(foreign));
 }
 
-Status HistoryGuard::Admit(MemberId peer, std::string_view claim) {
+Status LineageGuard::Admit(MemberId peer, std::string_view claim) {
   const bool connected = p_.peers != nullptr && p_.peers->ActiveSince(peer) != kNever;
   MutexLock lock(mu_);
   // Anybody can use a member's ID, for example a restored copy of the cluster on other hosts. While
@@ -446,12 +444,12 @@ Status HistoryGuard::Admit(MemberId peer, std::string_view claim) {
   return AdmitLocked(peer, claim);
 }
 
-void HistoryGuard::OnOtherHistory(MemberId id, const History& history) {
+void LineageGuard::OnOtherLineage(MemberId id, const Lineage& lineage) {
   MutexLock lock(mu_);
-  if (history.id != 0 && stored_.history.id != 0 && history.id != stored_.history.id) {
+  if (lineage.id != 0 && stored_.lineage.id != 0 && lineage.id != stored_.lineage.id) {
     Peer& peer = Remember(id);
     peer.sends_claims = true;
-    peer.claim = HistoryClaim{.history = history, .served = true};
+    peer.claim = LineageClaim{.lineage = lineage, .served = true};
     SetVerdict(id, peer, Judge(id, peer));
   }
 }
@@ -459,18 +457,18 @@ void HistoryGuard::OnOtherHistory(MemberId id, const History& history) {
 // A server that is missing from the member list has usually just been added. But the only voter
 // makes all membership changes itself, so it knows every member. If it is called by others, it runs
 // on an emptied or outdated directory, and their Raft log must not mix with its own.
-bool HistoryGuard::CannotBeMember(MemberId id, const Peer& peer) const {
+bool LineageGuard::CannotBeMember(MemberId id, const Peer& peer) const {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   return view->Find(id) == nullptr && !view->removed.contains(id) &&
          ((IsFoundingLocked() && view->members.size() <= 1) ||
           (peer.sends_claims && p_.shared.leadership.leads() && view->IsOnlyVoter(p_.self)));
 }
 
-Status HistoryGuard::AdmitLocked(MemberId id, std::string_view claim) {
-  std::optional<HistoryClaim> decoded = claim.empty() ? std::nullopt : DecodeClaim(claim);
+Status LineageGuard::AdmitLocked(MemberId id, std::string_view claim) {
+  std::optional<LineageClaim> decoded = claim.empty() ? std::nullopt : DecodeClaim(claim);
   if (!claim.empty() && !decoded) {
     return FailedPrecondition(fmt::format("{}: the claim of member {:x} is malformed",
-                                          transport::kHistoryMismatch, id.value()));
+                                          transport::kLineageMismatch, id.value()));
   }
   Peer& peer = Remember(id);
   if (decoded || peer.sends_claims) {
@@ -481,17 +479,16 @@ Status HistoryGuard::AdmitLocked(MemberId id, std::string_view claim) {
   return peer.verdict;
 }
 
-Status HistoryGuard::Judge(MemberId id, Peer& peer) {
-  if (MS_FAULT(kAdmitAnyHistory)) {
+Status LineageGuard::Judge(MemberId id, Peer& peer) {
+  if (MS_FAULT(kAdmitAnyLineage)) {
     return absl::OkStatus();
   }
-  const HistoryClaim own = OwnClaim(id);
-  const uint64_t their_id = peer.claim ? peer.claim->history.id : 0;
+  const LineageClaim own = OwnClaim(id);
+  const uint64_t their_id = peer.claim ? peer.claim->lineage.id : 0;
   // A peer that once sent a snapshot with a lower revision than this member's probably has data
   // from before a restore. Keep rejecting that peer until one of two things clears it. Either the
-  // peer has emptied its data directory, or it reports this member's history ID (a cluster
-  // identifier that changes with each restore).
-  if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.history.id))) {
+  // peer has emptied its data directory, or it reports this member's lineage ID.
+  if (peer.claim && (!peer.claim->served || (their_id != 0 && their_id == own.lineage.id))) {
     peer.sent_older_store = false;
   }
   if (peer.sent_older_store) {
@@ -502,17 +499,17 @@ Status HistoryGuard::Judge(MemberId id, Peer& peer) {
                ? Unavailable(kBeingChecked)
                : absl::OkStatus();
   }
-  if (const std::string_view conflict = HistoryConflict(own, *peer.claim); !conflict.empty()) {
+  if (const std::string_view conflict = LineageConflict(own, *peer.claim); !conflict.empty()) {
     peer.foreign_id = own.unused ? their_id : peer.foreign_id;
     return Refusal(id, peer, conflict);
   }
-  if (own.history.id == 0 && their_id != 0 && their_id == peer.foreign_id) {
+  if (own.lineage.id == 0 && their_id != 0 && their_id == peer.foreign_id) {
     return Refusal(id, peer, "the second has seen the first serve before the first was restored");
   }
   return CannotBeMember(id, peer) ? Unavailable(kBeingChecked) : absl::OkStatus();
 }
 
-Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {
+Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const auto name = [&view](MemberId member_id) {
     const membership::Member* const member = view->Find(member_id);
@@ -521,34 +518,34 @@ Status HistoryGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
                : fmt::format("{:x}", member_id.value());
   };
   // Members that were restored differently may have no majority from which to copy the data.
-  const auto never_served = [](const History& history) {
-    return history.start == HistoryStart::kRestored && history.id == 0;
+  const auto never_served = [](const Lineage& lineage) {
+    return lineage.start == LineageStart::kRestored && lineage.id == 0;
   };
   const bool both_new =
-      never_served(stored_.history) && peer.claim && never_served(peer.claim->history);
+      never_served(stored_.lineage) && peer.claim && never_served(peer.claim->lineage);
   return FailedPrecondition(fmt::format(
-      "{}: members {} and {} belong to different histories, because {}. The first has {}. The "
+      "{}: members {} and {} belong to different lineages, because {}. The first has {}. The "
       "second has {}. If the cluster was restored or forced, stop the member that was left out, "
       "move its data directory away, and start it with --initial-cluster-state existing and the "
       "current members in --initial-cluster (or with --join, if it is no longer a member){}",
-      transport::kHistoryMismatch, name(p_.self), name(id), reason,
-      DescribeHistory(stored_.history),
-      peer.sends_claims ? DescribeHistory(peer.claim->history)
-                        : "no history ID, because it runs etcd or an older Mainstay",
+      transport::kLineageMismatch, name(p_.self), name(id), reason,
+      DescribeLineage(stored_.lineage),
+      peer.sends_claims ? DescribeLineage(peer.claim->lineage)
+                        : "no lineage ID, because it runs etcd or an older Mainstay",
       both_new
           ? ". If the cluster has no quorum, restore all members again, from one snapshot file "
             "or with one `mainstayutl restore --plan`"
           : ""));
 }
 
-void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
+void LineageGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
   const MonoTime now = p_.clock.Now();
   const std::shared_ptr<const membership::View> view = p_.cluster.view();
   const membership::Member* const member = view->Find(id);
   MonoTime& next_warning = member != nullptr ? peer.next_warning : next_stranger_warning_;
   if (absl::IsFailedPrecondition(verdict) && now >= next_warning) {
     next_warning = now + kRefusalWarningInterval;
-    MS_LOG(kError, "refusing a member of another history")
+    MS_LOG(kError, "refusing a member of another lineage")
         .Hex("local-member-id", p_.self.value())
         .Hex("remote-peer-id", id.value())
         .Error(Message(verdict));
@@ -567,7 +564,7 @@ void HistoryGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
   CountRefusals();
 }
 
-bool HistoryGuard::Refuses(MemberId peer) const {
+bool LineageGuard::Refuses(MemberId peer) const {
   if (refused_count_.load(std::memory_order_acquire) == 0) {
     return false;
   }
@@ -580,7 +577,7 @@ bool HistoryGuard::Refuses(MemberId peer) const {
 // this cluster. If a trusted peer lists client URLs for another peer, that other peer belongs to
 // the cluster too. This rule matters for a peer that joined while this member was down. That peer
 // is missing from this member's own list, so it would otherwise be rejected as a stranger.
-void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
+void LineageGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   MutexLock lock(mu_);
   querying_members_ = false;
   for (const MemberResponse& response : responses) {
@@ -607,7 +604,7 @@ void HistoryGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
   }
 }
 
-Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revision) {
+Status LineageGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revision) {
   // Revisions never decrease within one cluster, so a snapshot with a lower revision suggests that
   // the sender has data from before a restore. Accept any other snapshot. Also accept it if this
   // member's store is faulty, or if Raft will ignore the snapshot because its index is already
@@ -618,12 +615,11 @@ Status HistoryGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   }
   MutexLock lock(mu_);
   Peer& peer = Remember(sender);
-  if (peer.sends_claims && peer.claim->history.id != 0 &&
-      peer.claim->history.id == stored_.history.id) {
-    // Accept the snapshot despite its lower revision. Both members have the same history ID (a
-    // cluster identifier that changes with each restore), so the sender's data does not predate a
-    // restore. The sender is also further ahead in the Raft log, so this member's own store must be
-    // wrong.
+  if (peer.sends_claims && peer.claim->lineage.id != 0 &&
+      peer.claim->lineage.id == stored_.lineage.id) {
+    // Accept the snapshot despite its lower revision. Both members have the same lineage ID, so the
+    // sender's data does not predate a restore. The sender is also further ahead in the Raft log,
+    // so this member's own store must be wrong.
     return absl::OkStatus();
   }
   peer.sent_older_store = true;

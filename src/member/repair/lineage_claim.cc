@@ -1,9 +1,9 @@
-#include "member/repair/history_claim.h"
+#include "member/repair/lineage_claim.h"
 
 #include "fmt/format.h"
 
 #include "base/common/json.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 
 namespace mainstay::server {
 namespace {
@@ -20,7 +20,7 @@ bool KnownAndDifferent(const T& a, const T& b) {
 // from before a restore. `suspect` is what the first member says about itself. `witness` is what
 // the second member knows about the first. Returns a description of the contradiction, or an empty
 // string if there is none.
-std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& suspect) {
+std::string_view Contradiction(const LineageClaim& witness, const LineageClaim& suspect) {
   if (suspect.unused && witness.receiver == Service::kServed) {
     return "one was restored and has not served yet, but the other has seen it serve";
   }
@@ -28,36 +28,36 @@ std::string_view Contradiction(const HistoryClaim& witness, const HistoryClaim& 
   // served but `witness` never saw the URLs, the two members have different Raft logs. Skip this
   // check if both started from the same data (`same_origin`), because `witness` may just be slow to
   // apply the entry with the URLs.
-  const bool same_origin = !witness.history.origin.empty() &&
-                           witness.history.origin == suspect.history.origin &&
-                           witness.history.start == suspect.history.start &&
-                           witness.history.start != HistoryStart::kInherited;
+  const bool same_origin = !witness.lineage.origin.empty() &&
+                           witness.lineage.origin == suspect.lineage.origin &&
+                           witness.lineage.start == suspect.lineage.start &&
+                           witness.lineage.start != LineageStart::kInherited;
   if (suspect.served && witness.receiver == Service::kNever && !same_origin) {
-    return "one has served clients, but never in the history of the other";
+    return "one has served clients, but never in the lineage of the other";
   }
   if (suspect.served && suspect.revision != 0 &&
-      suspect.revision < witness.history.first_revision) {
-    return "one is at a lower revision than the history of the other began with";
+      suspect.revision < witness.lineage.first_revision) {
+    return "one is at a lower revision than the lineage of the other began with";
   }
   return {};
 }
 
 }  // namespace
 
-std::string EncodeClaim(const HistoryClaim& claim) {
+std::string EncodeClaim(const LineageClaim& claim) {
   return fmt::format(
       R"({{"history":{},"unused":{},"awaits_id":{},"served":{},"receiver":"{}","revision":{},)"
       R"("recovering":{}}})",
-      HistoryToJson(claim.history), claim.unused, claim.awaits_id, claim.served,
+      LineageToJson(claim.lineage), claim.unused, claim.awaits_id, claim.served,
       kServiceNames[static_cast<size_t>(claim.receiver)], claim.revision, claim.recovering);
 }
 
-std::optional<HistoryClaim> DecodeClaim(std::string_view text) {
+std::optional<LineageClaim> DecodeClaim(std::string_view text) {
   if (text.size() > kClaimBytesMax) {
     return std::nullopt;
   }
   const Json json(text);
-  HistoryClaim out{.history = {},
+  LineageClaim out{.lineage = {},
                    .unused = json["unused"].Bool(),
                    .awaits_id = json["awaits_id"].Bool(),
                    .served = json["served"].Bool(),
@@ -68,34 +68,34 @@ std::optional<HistoryClaim> DecodeClaim(std::string_view text) {
       out.receiver = service;
     }
   }
-  const std::optional<History> history = HistoryFromJson(json["history"]);
-  if (!history) {
+  const std::optional<Lineage> lineage = LineageFromJson(json["history"]);
+  if (!lineage) {
     return std::nullopt;
   }
-  out.history = *history;
+  out.lineage = *lineage;
   return out;
 }
 
-std::string_view HistoryConflict(const HistoryClaim& a, const HistoryClaim& b) {
-  if (a.history.id != 0 && b.history.id != 0) {
-    return a.history.id == b.history.id ? "" : "their history IDs differ";
+std::string_view LineageConflict(const LineageClaim& a, const LineageClaim& b) {
+  if (a.lineage.id != 0 && b.lineage.id != 0) {
+    return a.lineage.id == b.lineage.id ? "" : "their lineage IDs differ";
   }
-  if (KnownAndDifferent(a.history.origin, b.history.origin) ||
-      KnownAndDifferent(a.history.first_revision, b.history.first_revision)) {
+  if (KnownAndDifferent(a.lineage.origin, b.lineage.origin) ||
+      KnownAndDifferent(a.lineage.first_revision, b.lineage.first_revision)) {
     return "they began with different data";
   }
   const std::string_view found = Contradiction(a, b);
   return found.empty() ? Contradiction(b, a) : found;
 }
 
-std::string DescribeHistory(const History& history) {
+std::string DescribeLineage(const Lineage& lineage) {
   const std::string id =
-      history.id == 0 ? "no history ID yet" : fmt::format("history {:016x}", history.id);
-  if (history.start == HistoryStart::kInherited) {
+      lineage.id == 0 ? "no lineage ID yet" : fmt::format("lineage {:016x}", lineage.id);
+  if (lineage.start == LineageStart::kInherited) {
     return id + ", and its cluster began under etcd or an older Mainstay";
   }
-  return fmt::format("{}, {} from {}", id, NameOf(history.start),
-                     history.origin.empty() ? "a snapshot" : history.origin);
+  return fmt::format("{}, {} from {}", id, NameOf(lineage.start),
+                     lineage.origin.empty() ? "a snapshot" : lineage.origin);
 }
 
 }  // namespace mainstay::server

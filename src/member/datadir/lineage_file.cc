@@ -1,4 +1,4 @@
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 
 #include <algorithm>
 
@@ -14,12 +14,12 @@
 namespace mainstay::server {
 namespace {
 
-constexpr uint64_t kHistoryFileBytesMax = 4096;
+constexpr uint64_t kLineageFileBytesMax = 4096;
 constexpr size_t kOriginBytesMax = 256;
 
 // Returns the file's line without its checksum, or nullopt if the file is absent or damaged.
 StatusOr<std::optional<std::string>> ReadCheckedLine(FileSystem& files, const std::string& path) {
-  const StatusOr<std::string> line = ReadWholeFile(files, path, kHistoryFileBytesMax);
+  const StatusOr<std::string> line = ReadWholeFile(files, path, kLineageFileBytesMax);
   if (absl::IsNotFound(line.status())) {
     return std::nullopt;
   }
@@ -28,38 +28,38 @@ StatusOr<std::optional<std::string>> ReadCheckedLine(FileSystem& files, const st
   if (*line == LineWithChecksum(text)) {
     return text;
   }
-  MS_LOG(kWarn, "ignoring a damaged history file").Str("path", path).Error("checksum mismatch");
+  MS_LOG(kWarn, "ignoring a damaged lineage file").Str("path", path).Error("checksum mismatch");
   return std::nullopt;
 }
 
 }  // namespace
 
-History BootstrappedHistory() {
-  return {.start = HistoryStart::kBootstrapped, .first_revision = 1, .origin = "an empty store"};
+Lineage BootstrappedLineage() {
+  return {.start = LineageStart::kBootstrapped, .first_revision = 1, .origin = "an empty store"};
 }
 
-uint64_t HistoryIdOfEntry(std::string_view entry) {
+uint64_t LineageIdOfEntry(std::string_view entry) {
   return std::max<uint64_t>(LoadBE64(Sha256Of(entry).data()), 1);
 }
 
-std::string HistoryToJson(const History& history) {
+std::string LineageToJson(const Lineage& lineage) {
   std::string out = fmt::format(
       R"({{"id":"{:016x}","parent":"{:016x}","start":"{}","first_revision":{},"origin":)",
-      history.id, history.parent, NameOf(history.start), history.first_revision);
-  AppendJsonString(&out, history.origin);
-  return out + fmt::format(R"(,"began_ms":{}}})", history.began_ms);
+      lineage.id, lineage.parent, NameOf(lineage.start), lineage.first_revision);
+  AppendJsonString(&out, lineage.origin);
+  return out + fmt::format(R"(,"began_ms":{}}})", lineage.began_ms);
 }
 
-std::optional<History> HistoryFromJson(const Json& json) {
+std::optional<Lineage> LineageFromJson(const Json& json) {
   const auto id = ToInteger<uint64_t>(json["id"].String(), 16);
   const auto parent = ToInteger<uint64_t>(json["parent"].String(), 16);
-  History out{.id = id.value_or(0),
+  Lineage out{.id = id.value_or(0),
               .parent = parent.value_or(0),
               .first_revision = json["first_revision"].Signed(),
               .origin = json["origin"].String(),
               .began_ms = json["began_ms"].Signed()};
-  using enum HistoryStart;
-  for (const HistoryStart start : {kBootstrapped, kRestored, kForced}) {
+  using enum LineageStart;
+  for (const LineageStart start : {kBootstrapped, kRestored, kForced}) {
     if (json["start"].String() == NameOf(start)) {
       out.start = start;
     }
@@ -70,32 +70,32 @@ std::optional<History> HistoryFromJson(const Json& json) {
   return out;
 }
 
-StatusOr<std::optional<StoredHistory>> ReadHistory(FileSystem& files,
+StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
                                                    const std::string& member_dir) {
   MS_ASSIGN_OR_RETURN(const std::optional<std::string> text,
-                      ReadCheckedLine(files, member_dir + kHistoryFile));
+                      ReadCheckedLine(files, member_dir + kLineageFile));
   if (!text) {
     return std::nullopt;
   }
   const Json json(*text);
   const bool unused = json["unused"].Bool();
-  const std::optional<History> history = HistoryFromJson(json["history"]);
-  if (!history) {
-    return FailedPrecondition(member_dir + kHistoryFile + " has an unknown format");
+  const std::optional<Lineage> lineage = LineageFromJson(json["history"]);
+  if (!lineage) {
+    return FailedPrecondition(member_dir + kLineageFile + " has an unknown format");
   }
-  return StoredHistory{*history, unused};
+  return StoredLineage{*lineage, unused};
 }
 
-Status WriteHistory(FileSystem& files, const std::string& member_dir, const StoredHistory& stored) {
+Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {
   const std::string text =
-      fmt::format(R"({{"history":{},"unused":{}}})", HistoryToJson(stored.history), stored.unused);
-  return WriteFileAtomically(files, member_dir + kHistoryFile, LineWithChecksum(text));
+      fmt::format(R"({{"history":{},"unused":{}}})", LineageToJson(stored.lineage), stored.unused);
+  return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(text));
 }
 
 std::string ReadOrigin(FileSystem& files, const std::string& member_dir) {
   const auto text = ReadCheckedLine(files, member_dir + kOriginFile);
   if (!text.ok()) {
-    MS_LOG(kWarn, "ignoring an unreadable history file").Error(Message(text.status()));
+    MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(text.status()));
   }
   return text.value_or(std::nullopt).value_or("");
 }

@@ -1,25 +1,24 @@
-// HistoryGuard determines this member's history ID and rejects peers that belong to a different
-// history. A history is one unbroken sequence of committed writes, and a restore starts a new one.
-// Without the guard, a member that the operator forgot to restore could rejoin with its old Raft
-// log, win an election, and so undo the restore.
+// LineageGuard determines this member's lineage ID and rejects peers that belong to a different
+// lineage. Without the guard, a member that the operator forgot to restore could rejoin with its
+// old Raft log, win an election, and so undo the restore.
 //
-// A member gets its history ID in one of these ways:
+// A member gets its lineage ID in one of these ways:
 //   - An initial member of a bootstrapped or restored cluster derives it from the first Raft entry
 //     in which any member publishes its client URLs. This requires only a quorum.
 //   - With --force-new-cluster, the member generates a random ID (member/datadir/boot.cc).
-//   - Any other member adopts the history ID of a peer once it follows a leader.
-//   - If all peers respond that they have no history ID, the member with the lowest member ID
+//   - Any other member adopts the lineage ID of a peer once it follows a leader.
+//   - If all peers respond that they have no lineage ID, the member with the lowest member ID
 //     generates one. This happens after a takeover from etcd and after an upgrade from 0.1.0.
 //
-// Whenever a member opens a stream or sends a request to a peer, it describes its history in a
-// HistoryClaim (history_claim.h). An etcd peer sends no HistoryClaim, so the guard builds one from
+// Whenever a member opens a stream or sends a request to a peer, it describes its lineage in a
+// LineageClaim (lineage_claim.h). An etcd peer sends no LineageClaim, so the guard builds one from
 // that peer's member list when needed.
 //
 // Threads     Tick() and MayPublish() run on the timer thread, and BeforePublishEntry() runs on the
 //             apply thread. The other methods are thread-safe.
 // Limits      The guard remembers at most kPeersMax peers that are not members. It has at most one
 //             request of each type in flight to each peer.
-// Sources     docs/backups/histories.md and decision D100.
+// Sources     docs/backups/lineages.md and decision D100.
 #pragma once
 
 #include <atomic>
@@ -34,8 +33,8 @@
 #include "base/common/status.h"
 #include "base/env/file_system.h"
 #include "base/env/random.h"
-#include "member/datadir/history_file.h"
-#include "member/repair/history_claim.h"
+#include "member/datadir/lineage_file.h"
+#include "member/repair/lineage_claim.h"
 #include "member/repair/query_members.h"
 #include "member/state/shared_state.h"
 #include "member/transport/peers.h"
@@ -43,7 +42,7 @@
 
 namespace mainstay::server {
 
-class HistoryGuard {
+class LineageGuard {
  public:
   struct Params {
     Clock& clock;
@@ -57,26 +56,24 @@ class HistoryGuard {
     transport::Peers* peers;  // Null if the member runs without a peer transport.
     MemberId self;
     std::string member_dir;
-    // The history ID (a cluster identifier that changes with each restore) and related data, as
-    // read from the data directory at startup.
-    StoredHistory stored;
+    // The lineage ID and related data, as read from the data directory at startup.
+    StoredLineage stored;
     bool is_only_initial_member = false;
   };
-  explicit HistoryGuard(Params params);
+  explicit LineageGuard(Params params);
 
-  // Returns this member's cluster history, which identifies the sequence of writes since the
-  // cluster was created or last restored. The history ID is 0 until the member has learned it, and
-  // never changes afterward.
-  History history() const;
+  // Returns this member's lineage. The lineage ID is 0 until the member has learned it, and never
+  // changes afterward.
+  Lineage lineage() const;
   // Returns true if this member has created a cluster of one and has never served clients.
   bool IsFounding() const;
 
-  // ---- Determining the history ID
+  // ---- Determining the lineage ID
 
-  // Does the periodic work, without blocking. If this member has no history ID (a cluster
-  // identifier that changes with each restore) yet, obtains one and saves it to disk. If any peer
-  // is rejected as belonging to another cluster, queries the peers again to see whether that is
-  // still true. `ready` is true once this member has published its client URLs since startup.
+  // Does the periodic work, without blocking. If this member has no lineage ID yet, obtains one and
+  // saves it to disk. If any peer is rejected as belonging to another cluster, queries the peers
+  // again to see whether that is still true. `ready` is true once this member has published its
+  // client URLs since startup.
   void Tick(MonoTime now, bool ready);
   // Returns true if this member may publish its client URLs through Raft. A member that was just
   // restored from a snapshot has a "never served clients" flag on disk, which it reports to its
@@ -84,25 +81,24 @@ class HistoryGuard {
   // call starts that disk write, and the method returns false until the write has finished.
   bool MayPublish();
   // Must be called before applying a Raft entry that publishes a member's client URLs. The first
-  // such entry after a bootstrap or restore determines the history ID (a cluster identifier that
-  // changes with each restore). All members apply the same entry, so they all compute the same ID.
-  // For that entry, the method blocks until the ID is saved on disk.
+  // such entry after a bootstrap or restore determines the lineage ID. All members apply the same
+  // entry, so they all compute the same ID. For that entry, the method blocks until the ID is saved
+  // on disk.
   void BeforePublishEntry(std::string_view entry);
 
   // ---- Admitting peers
 
-  // Returns the encoded HistoryClaim to send to `peer`. The message says where this member's data
-  // came from. The peer uses it to detect that one of the two members still has data from before
-  // the cluster was restored from a snapshot.
+  // Returns the encoded LineageClaim to send to `peer`. The peer uses it to detect that one of the
+  // two members still has data from before the cluster was restored from a snapshot.
   std::string ClaimFor(MemberId peer) const;
-  // Decides whether this member may communicate with `peer`. `claim` is the encoded HistoryClaim
+  // Decides whether this member may communicate with `peer`. `claim` is the encoded LineageClaim
   // that the peer sent, or empty if it sent none. Returns FailedPrecondition with a message for the
-  // operator if the peer's data comes from another cluster, such as the cluster before a restore.
-  // Returns Unavailable if the peer's member list must be fetched first.
+  // operator if the peer belongs to another lineage. Returns Unavailable if the peer's member list
+  // must be fetched first.
   Status Admit(MemberId peer, std::string_view claim);
-  // Rejects the peer `id` if `history`, which the server at its address has reported, has another
-  // ID than this member's history.
-  void OnOtherHistory(MemberId id, const History& history);
+  // Rejects the peer `id` if `lineage`, which the server at its address has reported, has another
+  // ID than this member's lineage.
+  void OnOtherLineage(MemberId id, const Lineage& lineage);
   // Returns true if the last check rejected `peer`, because its data may come from another cluster.
   // This method takes no lock while no peer is rejected.
   bool Refuses(MemberId peer) const;
@@ -110,26 +106,25 @@ class HistoryGuard {
   // store. A snapshot that would lower the revision of a healthy store suggests that `sender` has
   // data from before a restore. The method then returns FailedPrecondition, and rejects `sender`
   // until it empties its data directory. The snapshot is accepted anyway if both members have the
-  // same history ID (a cluster identifier that changes with each restore).
+  // same lineage ID.
   Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
-  // Handles a GET request from `peer` for kHistoryPath. Returns the response body, an encoded
-  // HistoryClaim that describes where this member's data came from.
+  // Handles a GET request from `peer` for kLineagePath. Returns the response body, an encoded
+  // LineageClaim.
   std::string Respond(MemberId peer);
 
  private:
   static constexpr size_t kPeersMax = 64;
   struct Peer {
-    // The peer's latest description of where its data came from, such as a bootstrap or a restore.
-    // An etcd peer sends no description, so HistoryGuard builds one from the peer's member list.
-    std::optional<HistoryClaim> claim;
+    // The peer's latest claim. An etcd peer sends no claim, so LineageGuard builds one from
+    // the peer's member list.
+    std::optional<LineageClaim> claim;
     bool sends_claims = false;
     // True once the peer is known to belong to this cluster, and not to a cluster from before a
     // restore.
     bool vouched = false;
-    // The history ID (a cluster identifier that changes with each restore) that the peer reported
-    // when it was found to predate this member's restore, or 0. The peer stays rejected while it
-    // reports this ID. The finding must be remembered, because it can be made only until this
-    // member first serves clients (see StoredHistory::unused).
+    // The lineage ID that the peer reported when it was found to predate this member's restore, or
+    // 0. The peer stays rejected while it reports this ID. The finding must be remembered, because
+    // it can be made only until this member first serves clients (see StoredLineage::unused).
     uint64_t foreign_id = 0;
     bool sent_older_store = false;
     Status verdict;
@@ -142,11 +137,11 @@ class HistoryGuard {
   bool CannotBeMember(MemberId id, const Peer& peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Service ServiceOf(MemberId peer, const membership::View& view) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  HistoryClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  LineageClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the peers that Tick() should ask where their data came from. As a side effect, drops
-  // non-members from `peers_` once they have been silent for a minute. Also rechecks the peers that
-  // were accepted without proof that they belong to this cluster.
+  // Returns the peers that Tick() should ask for their claims. As a side effect, drops non-members
+  // from `peers_` once they have been silent for a minute. Also rechecks the peers that were
+  // accepted without proof that they belong to this cluster.
   std::vector<MemberId> ReviewPeers(MonoTime now, bool ready) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void CountRefusals() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Status AdmitLocked(MemberId id, std::string_view claim) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -154,12 +149,11 @@ class HistoryGuard {
   Status Refusal(MemberId id, const Peer& peer, std::string_view reason) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetVerdict(MemberId id, Peer& peer, Status verdict) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns the History that a peer has reported, preferably the leader's. A member without a
-  // history ID (a cluster identifier that changes with each restore) copies the ID from the result.
-  // Returns null if no suitable peer has reported an ID.
-  const History* OfferedHistory() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void SetHistory(History history) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void ShowHistory() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns the Lineage that a peer has reported, preferably the leader's. A member without a
+  // lineage ID copies the ID from the result. Returns null if no suitable peer has reported an ID.
+  const Lineage* OfferedLineage() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void SetLineage(Lineage lineage) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void ShowLineage() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   void Query(const std::vector<MemberId>& peers,
              const char* path,
@@ -171,9 +165,8 @@ class HistoryGuard {
   void Save();
 
   const Params p_;
-  // A random number that may become the history ID (a cluster identifier that changes with each
-  // restore). It is used only if no member has an ID, as after a takeover from etcd, and this
-  // member has the lowest member ID.
+  // A random number that may become the lineage ID. It is used only if no member has an ID, as
+  // after a takeover from etcd, and this member has the lowest member ID.
   const uint64_t generated_id_;
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
@@ -181,8 +174,8 @@ class HistoryGuard {
   Mutex file_mu_;  // Held while Save() writes its file. Must be acquired before `mu_`.
 
   mutable Mutex mu_;
-  StoredHistory stored_ ABSL_GUARDED_BY(mu_);
-  StoredHistory saved_ ABSL_GUARDED_BY(mu_);  // The value of `stored_` that was last saved to disk.
+  StoredLineage stored_ ABSL_GUARDED_BY(mu_);
+  StoredLineage saved_ ABSL_GUARDED_BY(mu_);  // The value of `stored_` that was last saved to disk.
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);
   // True if no member had published its client URLs when this process started. The cluster was then
   // new or just restored, so this process sees its membership from the beginning.
@@ -191,8 +184,8 @@ class HistoryGuard {
   bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
   bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
   // True if a peer with a lower member ID has contacted this member since Tick() last queried the
-  // peers. This member must then not generate a history ID (a cluster identifier that changes with
-  // each restore). Only the lowest member may generate it, so that the cluster never gets two IDs.
+  // peers. This member must then not generate a lineage ID. Only the lowest member may generate it,
+  // so that the cluster never gets two IDs.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};

@@ -1,4 +1,4 @@
-// The simulated cluster on which the tests of history IDs and of split clusters run.
+// The simulated cluster on which the tests of lineage IDs and of split clusters run.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -6,7 +6,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/log.h"
-#include "member/datadir/history_file.h"
+#include "member/datadir/lineage_file.h"
 #include "member/datadir/restore.h"
 #include "member/replication/snapshot_file.h"
 #include "tests/sim/cluster.h"
@@ -15,15 +15,15 @@
 namespace mainstay::sim {
 
 // A cluster of three members that a test can snapshot, restore and restart.
-class HistoryRig {
+class LineageRig {
  public:
-  explicit HistoryRig(uint64_t seed) : cluster(seed, Settings()) {}
+  explicit LineageRig(uint64_t seed) : cluster(seed, Settings()) {}
 
   Node& node(int i) { return *cluster.nodes[static_cast<size_t>(i)]; }
   bool Chance(double percent) { return cluster.world.Chance(percent); }
   void Run(Span span) { cluster.world.RunFor(span); }
   void RunUpTo(Span span) { Run(cluster.world.Between(Span(0), span)); }
-  uint64_t IdOf(int i) { return node(i).server().history().id; }
+  uint64_t IdOf(int i) { return node(i).server().lineage().id; }
   int64_t RevisionOf(int i) { return node(i).server().View().revision(); }
 
   void Start(int i) { ASSERT_EQ(node(i).Start(), Status()); }
@@ -105,10 +105,10 @@ class HistoryRig {
                                      .bump_revision = bump_revision}),
               Status());
   }
-  // Removes member i's history ID, which tells a cluster apart from its restored copies. The
-  // member's data directory then looks as if etcd or an older Mainstay had written it.
-  void RemoveHistoryFile(int i) {
-    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kHistoryFile), Status());
+  // Removes member i's lineage ID. The member's data directory then looks as if etcd or an older
+  // Mainstay had written it.
+  void RemoveLineageFile(int i) {
+    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kLineageFile), Status());
   }
   void EmptyAndRejoin(int i, bool served_before) {
     server::JoinedCluster joined{node(i).cluster_id(), node(i).id(), {}, served_before};
@@ -157,7 +157,7 @@ class HistoryRig {
   static ClusterOptions Settings() {
     SetLogLevel(LogLevel::kFatal);
     ClusterOptions out;
-    out.one_history = false;
+    out.one_lineage = false;
     out.server.wal_segment_bytes = 16 << 10;
     out.server.snapshot_count = 20;
     out.server.snapshot_catchup_entries = 5;

@@ -1,4 +1,4 @@
-// Tests history IDs on a simulated cluster. A history ID tells a cluster apart from its restored
+// Tests lineage IDs on a simulated cluster. A lineage ID tells a cluster apart from its restored
 // copies. Each bootstrap, restore and --force-new-cluster must create a new ID. A member with a
 // different ID must never disrupt the cluster. Each scenario runs with many seeds, which vary the
 // timing.
@@ -7,22 +7,22 @@
 
 #include <set>
 
-#include "tests/sim/history_rig.h"
+#include "tests/sim/lineage_rig.h"
 #include "tests/sim/seed_count.h"
 
 namespace mainstay::sim {
 namespace {
 
-void ForEachHistorySeed(const std::function<void(HistoryRig&)>& scenario) {
+void ForEachLineageSeed(const std::function<void(LineageRig&)>& scenario) {
   for (uint64_t seed = 1; seed <= SeedCount(20) && !::testing::Test::HasFailure(); ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
-    HistoryRig rig(seed);
+    LineageRig rig(seed);
     scenario(rig);
   }
 }
 
 // Takes a snapshot, lets the cluster continue, and then restores only members 0 and 1.
-void RestoreTwoOfThree(HistoryRig& rig) {
+void RestoreTwoOfThree(LineageRig& rig) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
   const uint64_t bump_revision = rig.Chance(50) ? 1'000'000'000 : 0;
@@ -30,9 +30,9 @@ void RestoreTwoOfThree(HistoryRig& rig) {
   rig.Restore(1, bump_revision);
 }
 
-TEST(HistoryIdTest, ClustersWithEqualFlagsGetDifferentIdsThatSurviveRestarts) {
+TEST(LineageIdTest, ClustersWithEqualFlagsGetDifferentIdsThatSurviveRestarts) {
   std::set<uint64_t> ids;
-  ForEachHistorySeed([&](HistoryRig& rig) {
+  ForEachLineageSeed([&](LineageRig& rig) {
     ASSERT_TRUE(rig.Serve({0, 1}));
     const uint64_t id = rig.IdOf(0);
     EXPECT_TRUE(id != 0 && ids.insert(id).second);
@@ -44,48 +44,48 @@ TEST(HistoryIdTest, ClustersWithEqualFlagsGetDifferentIdsThatSurviveRestarts) {
   });
 }
 
-TEST(HistoryIdTest, AnOldMemberDoesNotUndoARestoreAndCanRejoinEmpty) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAndCanRejoinEmpty) {
+  ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
     rig.ExpectOldMemberIsRefused();
     rig.EmptyAndRejoin(2, /*served_before=*/false);
     ASSERT_TRUE(rig.Serve({2}));
-    EXPECT_THAT(rig.node(2).server().history(),
-                ::testing::AnyOf(rig.node(0).server().history(), rig.node(1).server().history()));
+    EXPECT_THAT(rig.node(2).server().lineage(),
+                ::testing::AnyOf(rig.node(0).server().lineage(), rig.node(1).server().lineage()));
     EXPECT_EQ(rig.RevisionOf(2), rig.RevisionOf(0));
   });
 }
 
-TEST(HistoryIdTest, AnOldMemberWithoutAnIdDoesNotUndoARestore) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AnOldMemberWithoutAnIdDoesNotUndoARestore) {
+  ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
-    rig.RemoveHistoryFile(2);
+    rig.RemoveLineageFile(2);
     rig.ExpectOldMemberIsRefused();
   });
 }
 
-TEST(HistoryIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
+  ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     rig.ExpectOldMemberIsRefused();
   });
 }
 
-TEST(HistoryIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
+  ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
-    rig.RemoveHistoryFile(0);
-    rig.RemoveHistoryFile(1);
+    rig.RemoveLineageFile(0);
+    rig.RemoveLineageFile(1);
     if (rig.Chance(50)) {
-      rig.RemoveHistoryFile(2);
+      rig.RemoveLineageFile(2);
     }
     rig.ExpectOldMemberIsRefused();
   });
 }
 
-TEST(HistoryIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
+  ForEachLineageSeed([](LineageRig& rig) {
     rig.BootstrapAndSave();
     for (const int i : {0, 1, 2}) {
       rig.Restore(i, 0);
@@ -99,12 +99,12 @@ TEST(HistoryIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
 
 // Restores all three members from a snapshot, and then gives member 2 its old data directory back.
 // Checks that the restored cluster keeps its writes. Member 2 imitates etcd or an older Mainstay,
-// so it sends no history ID that would reveal that its data predates the restore.
-void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
+// so it sends no lineage ID that would reveal that its data predates the restore.
+void PutOldDirectoryBack(LineageRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
   rig.AdvanceTermAndLog();
   if (!as_etcd) {
-    rig.RemoveHistoryFile(2);
+    rig.RemoveLineageFile(2);
   }
   const auto old_files = rig.node(2).CopyDataDir();
   for (const int i : {0, 1, 2}) {
@@ -126,16 +126,16 @@ void PutOldDirectoryBack(HistoryRig& rig, bool as_etcd) {
   EXPECT_EQ(rig.Write(1), acknowledged + 1);
 }
 
-TEST(HistoryIdTest, AnOldDirectoryBelowTheBumpedRevisionIsRefused) {
-  ForEachHistorySeed([](HistoryRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/false); });
+TEST(LineageIdTest, AnOldDirectoryBelowTheBumpedRevisionIsRefused) {
+  ForEachLineageSeed([](LineageRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/false); });
 }
 
-TEST(HistoryIdTest, ASnapshotWithALowerRevisionDoesNotReplaceAHealthyStore) {
-  ForEachHistorySeed([](HistoryRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/true); });
+TEST(LineageIdTest, ASnapshotWithALowerRevisionDoesNotReplaceAHealthyStore) {
+  ForEachLineageSeed([](LineageRig& rig) { PutOldDirectoryBack(rig, /*as_etcd=*/true); });
 }
 
-TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
+  ForEachLineageSeed([](LineageRig& rig) {
     rig.BootstrapAndSave();
     for (const int i : {0, 1, 2}) {
       rig.Restore(i, 1000);
@@ -143,7 +143,7 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
     // Stop member 1 while member 2 joins and becomes the leader. Member 2 imitates etcd, so it
-    // sends no history ID to prove that it comes from the same restore. After restarting, member 1
+    // sends no lineage ID to prove that it comes from the same restore. After restarting, member 1
     // must still follow member 2, although the two have never been connected.
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
@@ -156,8 +156,8 @@ TEST(HistoryIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
   });
 }
 
-TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, ARollingUpgradeGivesAllMembersOneId) {
+  ForEachLineageSeed([](LineageRig& rig) {
     const auto before =
         rig.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
     for (const int i : {0, 1, 2}) {
@@ -169,7 +169,7 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
     for (const int step : {0, 1, 2}) {
       const int i = (first + step) % 3;
       rig.node(i).Stop();
-      rig.RemoveHistoryFile(i);
+      rig.RemoveLineageFile(i);
       rig.cluster.network.ActAs(i, Network::Implementation::kCurrent);
       rig.Start(i);
       rig.RunUpTo(std::chrono::milliseconds(rig.Chance(50) ? 20 : 4000));
@@ -178,18 +178,18 @@ TEST(HistoryIdTest, ARollingUpgradeGivesAllMembersOneId) {
     rig.Run(std::chrono::seconds(5));
     EXPECT_NE(rig.IdOf(0), 0u);
     EXPECT_THAT((std::vector{rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(rig.IdOf(0)));
-    EXPECT_EQ(rig.node(0).server().history().start, HistoryStart::kInherited);
+    EXPECT_EQ(rig.node(0).server().lineage().start, LineageStart::kInherited);
     EXPECT_GT(rig.Write(1), 0);
   });
 }
 
-TEST(HistoryIdTest, NoIdIsGeneratedWhileAnOlderMainstayMayHoldOne) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, NoIdIsGeneratedWhileAnOlderMainstayMayHoldOne) {
+  ForEachLineageSeed([](LineageRig& rig) {
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     const uint64_t id = rig.IdOf(2);
     rig.StopAll();
-    rig.RemoveHistoryFile(0);
-    rig.RemoveHistoryFile(1);
+    rig.RemoveLineageFile(0);
+    rig.RemoveLineageFile(1);
     rig.cluster.network.ActAs(2, Network::Implementation::kOlderMainstay);
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     rig.Run(std::chrono::seconds(5));
@@ -201,8 +201,8 @@ TEST(HistoryIdTest, NoIdIsGeneratedWhileAnOlderMainstayMayHoldOne) {
   });
 }
 
-TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
+  ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     rig.Start(2);
@@ -226,8 +226,8 @@ TEST(HistoryIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
   });
 }
 
-TEST(HistoryIdTest, ForceNewClusterBeginsANewHistory) {
-  ForEachHistorySeed([](HistoryRig& rig) {
+TEST(LineageIdTest, ForceNewClusterBeginsANewLineage) {
+  ForEachLineageSeed([](LineageRig& rig) {
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     const uint64_t old_id = rig.IdOf(0);
     rig.node(0).Kill();
@@ -235,10 +235,10 @@ TEST(HistoryIdTest, ForceNewClusterBeginsANewHistory) {
     rig.node(2).may_exit = true;
     rig.node(0).options().force_new_cluster = true;
     ASSERT_TRUE(rig.Serve({0}));
-    const mainstay::History history = rig.node(0).server().history();
-    EXPECT_TRUE(history.id != 0 && history.id != old_id);
-    EXPECT_EQ(history.parent, old_id);
-    EXPECT_EQ(history.start, HistoryStart::kForced);
+    const mainstay::Lineage lineage = rig.node(0).server().lineage();
+    EXPECT_TRUE(lineage.id != 0 && lineage.id != old_id);
+    EXPECT_EQ(lineage.parent, old_id);
+    EXPECT_EQ(lineage.start, LineageStart::kForced);
   });
 }
 

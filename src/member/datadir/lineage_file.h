@@ -1,0 +1,65 @@
+// Reads and writes the lineage file, which records the lineage that a data directory belongs to.
+// See member/repair/lineage_guard.h.
+//
+// Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O.
+// Sources     "Lineage" in docs/internals/on-disk-format.md.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "base/common/json.h"
+#include "base/common/lineage.h"
+#include "base/common/status.h"
+#include "base/env/file_system.h"
+
+namespace mainstay::server {
+
+// The name of the file and its JSON key "history" are fixed by the on-disk format.
+inline constexpr char kLineageFile[] = "/history";
+// A file that describes where the member's data came from (Lineage::origin). Only version 0.1.0
+// wrote this file, but later versions still read it.
+inline constexpr char kOriginFile[] = "/origin";
+
+struct StoredLineage {
+  Lineage lineage;
+  // True if this member was restored from a snapshot and has not served clients since. The flag
+  // helps to detect a peer that the operator forgot to restore. That peer's old membership data
+  // says that this member has served clients, whereas a restored peer's data would not.
+  bool unused = false;
+
+  friend bool operator==(const StoredLineage&, const StoredLineage&) = default;
+};
+
+// Returns the Lineage for an initial member of a new, empty cluster. Its `id` is still 0, and is
+// assigned later from LineageIdOfEntry().
+Lineage BootstrappedLineage();
+
+// Returns the nonzero ID that identifies the data of a new or restored cluster (Lineage::id). The
+// ID is a hash of `entry`, the payload of the first Raft entry in which any member publishes its
+// client URLs. All members apply that same entry, so they derive the same ID. Different clusters
+// get different IDs, because the entry contains a member ID and a wall-clock time.
+uint64_t LineageIdOfEntry(std::string_view entry);
+
+// Encodes `lineage` as one line of JSON. The line is stored in the lineage file and is sent to
+// peers.
+std::string LineageToJson(const Lineage& lineage);
+// Parses the result of LineageToJson(), ignoring unknown fields. Returns nullopt if `json` is
+// malformed.
+std::optional<Lineage> LineageFromJson(const Json& json);
+
+// Reads the lineage file. Returns nullopt if the file is absent, and an error if it cannot be read.
+// A file with a wrong checksum is logged and treated as absent, because peers can supply its
+// contents again.
+StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
+                                                   const std::string& member_dir);
+// Atomically replaces the lineage file. The file is durable when this returns OK.
+Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored);
+
+// Returns the text of the file member/origin, in which Mainstay 0.1.0 described where the member's
+// data came from. Returns an empty string if the file is absent or unusable.
+std::string ReadOrigin(FileSystem& files, const std::string& member_dir);
+
+}  // namespace mainstay::server
