@@ -1,6 +1,7 @@
 # Registers the static checks of the source tree as tests, and adds the directory of each test suite.
 add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
 add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)
+add_test(NAME python_imports COMMAND ${CMAKE_SOURCE_DIR}/tools/check_imports)
 
 # Checks that each header compiles alone. This takes minutes, so it is a target and not a test.
 add_custom_target(check_headers

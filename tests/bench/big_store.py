@@ -10,15 +10,12 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import threading
 import time
 
-from servers import ROOT, Server, finish, say
-
-sys.path.insert(0, str(ROOT / 'tests/conformance/kube'))
-import kube  # noqa: E402
-from harness import Process, encode, wait_until  # noqa: E402
+from harness import Process, encode, wait_until
+from harness.apiserver import Api, config_map
+from servers import Server, finish, say
 
 PREFIX = '/bulk/of/a/test/'
 KEY_BYTES = len(PREFIX) + 12
@@ -237,10 +234,10 @@ def api_server(binary, store):
     def ready():
         assert server.is_running(), server.log_tail()
         with contextlib.suppress(OSError):
-            return all(kube.Api(work, port).call('GET', path)[0] == 200 for path in ('/readyz', '/api/v1/namespaces/default'))
+            return all(Api(work, port).call('GET', path)[0] == 200 for path in ('/readyz', '/api/v1/namespaces/default'))
     with contextlib.closing(server):
         wait_until(ready, server.log_tail, timeout=120, interval=0.2)
-        yield kube.Api(work, port)
+        yield Api(work, port)
 
 
 def api_p99_ms(api, seconds):
@@ -248,7 +245,7 @@ def api_p99_ms(api, seconds):
     path, took, end = '/api/v1/namespaces/default/configmaps', [], time.monotonic() + seconds
     while time.monotonic() < end:
         name = os.urandom(8).hex()
-        old, new, own = kube.config_map(name, 'a' * VALUE_BYTES), kube.config_map(name, 'b' * VALUE_BYTES), f'{path}/{name}'
+        old, new, own = config_map(name, 'a' * VALUE_BYTES), config_map(name, 'b' * VALUE_BYTES), f'{path}/{name}'
         for request in ('POST', path, old), ('GET', own), ('PUT', own, new), ('GET', path), ('DELETE', own):
             begin = time.monotonic()
             status, response = api.call(*request)

@@ -13,9 +13,8 @@ import tempfile
 import zlib
 from xml.etree import ElementTree
 
-sys.dont_write_bytecode = True
-import report  # noqa: E402
-from servers import ROOT, Bench, harness  # noqa: E402
+import report
+from servers import ROOT, Bench, harness
 
 SCRIPT = ROOT / 'tests/bench/kubernetes'
 

@@ -17,9 +17,8 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-import harness  # noqa: E402
-from harness import ROOT, Cluster, http_get, tls_context, wait_until  # noqa: E402
+import harness
+from harness import ROOT, Cluster, http_get, tls_context, wait_until
 
 QUOTA = 16 << 30
 SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.

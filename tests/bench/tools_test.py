@@ -8,8 +8,7 @@ import subprocess
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
-from servers import ROOT, Bench  # noqa: E402
+from servers import ROOT, Bench
 
 ONE = {'connections': 1, 'streams': 1}
 WORKLOADS = {

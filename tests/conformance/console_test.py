@@ -8,13 +8,11 @@ import json
 import os
 import pathlib
 import re
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import FastTestCase, encode, main, wait_until  # noqa: E402
-from harness.console import Browser, Console, Tab  # noqa: E402
+from harness import FastTestCase, encode, main, wait_until
+from harness.console import Browser, Console, Tab
 
 MARKUP = '<img src=x onerror=alert(1)>"\'&amp;'
 # Keys, and how the page must show them.

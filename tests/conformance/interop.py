@@ -7,10 +7,9 @@ import argparse
 import pathlib
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, golang  # noqa: E402
-from harness.prepare import build_preset, prepare  # noqa: E402
-from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps  # noqa: E402
+from harness import ROOT, golang
+from harness.prepare import build_preset, prepare
+from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps
 
 CONFORMANCE = ROOT / 'tests/conformance'
 LOGS = ROOT / 'build/interop/logs'

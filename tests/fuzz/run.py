@@ -13,9 +13,8 @@ import sys
 import tempfile
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT  # noqa: E402
-from harness.prepare import build_preset, prepare  # noqa: E402
+from harness import ROOT
+from harness.prepare import build_preset, prepare
 
 SOURCES = ROOT / 'tests/fuzz'
 CORPUS_BYTES_MAX = 100_000

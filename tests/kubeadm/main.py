@@ -13,14 +13,12 @@ import sys
 import time
 import traceback
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, conda, golang, releases  # noqa: E402
-from harness.prepare import cannot_run, prepare, run_or_exit  # noqa: E402
-
-import stages  # noqa: E402
-from checks import Checks, Split  # noqa: E402
-from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software  # noqa: E402
-from nodes import stop_nodes  # noqa: E402
+import stages
+from checks import Checks, Split
+from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
+from harness import ROOT, conda, golang, releases
+from harness.prepare import cannot_run, prepare, run_or_exit
+from nodes import stop_nodes
 
 OUT = ROOT / 'build/kubeadm'
 WORK = OUT / 'nodes'

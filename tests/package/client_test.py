@@ -2,12 +2,9 @@
 
 Installs the client library, builds the documented example against that installation, and runs the example.
 """
-import pathlib
 import shutil
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, TestCase, binary, check_output, main  # noqa: E402
+from harness import ROOT, TestCase, binary, check_output, main
 
 
 class ClientPackageTest(TestCase):

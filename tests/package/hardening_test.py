@@ -4,16 +4,13 @@ Checks that the shipped programs have the protections that docs/SECURITY.md list
 """
 import json
 import mmap
-import pathlib
 import re
 import shlex
 import struct
 import subprocess
-import sys
 import tempfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, TestCase, binary, main  # noqa: E402
+from harness import ROOT, TestCase, binary, main
 
 PROGRAMS = re.search(r'set\(programs (.*)\)', (ROOT / 'deploy/CMakeLists.txt').read_text())[1].split()
 # The instructions that can be the target of an indirect call: endbr64, bti c and paciasp.

@@ -3,14 +3,11 @@
 Tests what the deployment files and the documentation expect of a member.
 """
 import os
-import pathlib
 import re
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate, wait_until  # noqa: E402
+from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate, wait_until
 
 
 class RecipesTest(TestCase):

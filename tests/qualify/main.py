@@ -4,13 +4,11 @@ The steps run one after another. Their results and logs are kept in build/qualif
 this commit does not run again. The exit status is 0 only if all selected steps have passed.
 """
 import argparse
-import pathlib
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from harness import ROOT  # noqa: E402
-from harness.steps import exit_on_sigterm, select_steps  # noqa: E402
-from qualification import Qualification, ReleaseStep  # noqa: E402
+from harness import ROOT
+from harness.steps import exit_on_sigterm, select_steps
+from qualification import Qualification, ReleaseStep
 
 SUITE = 'python3 tests/qualify/suites.py'
 # The quick steps come first, so that most faults show early.

@@ -4,13 +4,10 @@ import contextlib
 import io
 import pathlib
 import subprocess
-import sys
 import tempfile
 import unittest
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-from qualification import Qualification, ReleaseStep  # noqa: E402
+from qualification import Qualification, ReleaseStep
 
 COMMIT = 'git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q --allow-empty -m change'
 

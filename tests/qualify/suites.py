@@ -9,11 +9,10 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'harness/python'))
-import debian  # noqa: E402
-from harness import ROOT, Cluster, conda, golang, set_bin_dir  # noqa: E402
-from harness.prepare import build_preset, cannot_run, prepare, run_or_exit  # noqa: E402
-from harness.steps import exit_on_sigterm, seed_of_commit  # noqa: E402
+import debian
+from harness import ROOT, Cluster, conda, golang, set_bin_dir
+from harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from harness.steps import exit_on_sigterm, seed_of_commit
 
 
 def run(*command, **env):

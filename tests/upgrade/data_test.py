@@ -7,13 +7,10 @@ and that the command-line client of each works with the members of the other. to
 import os
 import pathlib
 import signal
-import sys
 
-sys.dont_write_bytecode = True
-sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ('harness/python', 'integration/backup')]
-from backups import BackupCluster, now, state  # noqa: E402
-from harness import TestCase, binary, check_output, encode, main, run, wait_until  # noqa: E402
-from harness.member_state import describe, disarm, write_history  # noqa: E402
+from harness import TestCase, binary, check_output, encode, main, run, wait_until
+from harness.backups import BackupCluster, now, state
+from harness.member_state import describe, disarm, write_history
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve()
 # This value is large enough to be compressed in the WAL, the value log and on peer links.

@@ -6,12 +6,11 @@ import argparse
 import pathlib
 import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / 'harness/python'))
-from harness import ROOT, golang, releases  # noqa: E402
-from harness.prepare import build_preset, prepare  # noqa: E402
-from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps  # noqa: E402
+from harness import ROOT, golang, releases
+from harness.prepare import build_preset, prepare
+from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps
 
+HERE = pathlib.Path(__file__).resolve().parent
 CRASH = golang.TOOLS / 'crash'
 
 

@@ -14,17 +14,15 @@ nftables and Go. The Go tool in ../crash runs the members and injects the faults
 import argparse
 import json
 import os
-import pathlib
 import signal
 import subprocess
 import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import wait_until  # noqa: E402
-from kube import RUN_APISERVER, Api, Checks, config_map, eventually  # noqa: E402
+from harness import wait_until
+from harness.apiserver import RUN_APISERVER, Api, config_map
+from kube import Checks, eventually
 
 
 class Writer(threading.Thread):

@@ -11,7 +11,6 @@ import argparse
 import http.client
 import json
 import os
-import pathlib
 import signal
 import ssl
 import subprocess
@@ -20,63 +19,14 @@ import threading
 import time
 import urllib.parse
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import wait_until  # noqa: E402
-
-RUN_APISERVER = pathlib.Path(__file__).resolve().with_name("run-apiserver.sh")
+from harness import wait_until
+from harness.apiserver import RUN_APISERVER, Api, config_map
 
 
 def eventually(condition, seconds):
     """Polls the condition for at most this long. A timeout is not an error here, because a later check reports it."""
     deadline = time.monotonic() + seconds
     wait_until(lambda: condition() or time.monotonic() > deadline, timeout=float("inf"), interval=0.2)
-
-
-class Api:
-    """A client that talks JSON over HTTPS to one API server, with the admin token."""
-
-    def __init__(self, work, port, timeout=120):
-        self.port, self.timeout = port, timeout
-        self.token = open(os.path.join(work, "tokens.csv")).read().split(",")[0]
-        self.context = ssl.create_default_context(cafile=os.path.join(work, "certs/apiserver.crt"))
-        self.local = threading.local()
-
-    def connect(self):
-        return http.client.HTTPSConnection("127.0.0.1", self.port, context=self.context, timeout=self.timeout)
-
-    def call(self, method, path, body=None, query=None, content="application/json"):
-        if query:
-            path += "?" + urllib.parse.urlencode(query)
-        headers = {"Authorization": "Bearer " + self.token, "Content-Type": content, "Accept": "application/json"}
-        data = json.dumps(body) if body is not None else None
-        for attempt in (0, 1):
-            if getattr(self.local, "connection", None) is None:
-                self.local.connection = self.connect()
-            try:
-                self.local.connection.request(method, path, data, headers)
-                reply = self.local.connection.getresponse()
-                text = reply.read()
-                return reply.status, json.loads(text) if text[:1] == b"{" else text.decode()
-            except (http.client.HTTPException, OSError):
-                self.local.connection = None
-                if attempt or method != "GET":
-                    raise
-
-    def watch(self, path, query):
-        """Yields events until the server ends the watch."""
-        connection = self.connect()
-        connection.request("GET", path + "?" + urllib.parse.urlencode(dict(query, watch="1")),
-                           headers={"Authorization": "Bearer " + self.token, "Accept": "application/json"})
-        reply = connection.getresponse()
-        if reply.status != 200:
-            yield {"type": "ERROR", "object": json.loads(reply.read())}
-            return
-        while True:
-            line = reply.readline()
-            if not line:
-                return
-            yield json.loads(line)
 
 
 class Checks:
@@ -115,10 +65,6 @@ def parallel(count, workers, work):
     for t in threads:
         t.join()
     return results
-
-
-def config_map(name, value):
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"value": value}}
 
 
 def create_objects(api, c, namespaces, maps):

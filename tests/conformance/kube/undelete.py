@@ -17,11 +17,10 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'integration/backup'))
-from backups import BackupCluster, state  # noqa: E402
-from harness import Process, encode, run, set_bin_dir, wait_until  # noqa: E402
-from kube import RUN_APISERVER, Api, Checks, config_map  # noqa: E402
+from harness import Process, encode, run, set_bin_dir, wait_until
+from harness.apiserver import RUN_APISERVER, Api, config_map
+from harness.backups import BackupCluster, state
+from kube import Checks
 
 WAIT_S = 300
 RBAC = '/apis/rbac.authorization.k8s.io/v1'

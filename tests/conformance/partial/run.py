@@ -15,11 +15,10 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import ROOT, golang  # noqa: E402
-from harness.prepare import build_preset, cannot_run, prepare, run_or_exit  # noqa: E402
-from harness.steps import Step, exit_on_sigterm, run_step  # noqa: E402
-import report  # noqa: E402
+import report
+from harness import ROOT, golang
+from harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from harness.steps import Step, exit_on_sigterm, run_step
 
 # The short form has one fault of each mechanism. None of them depends on chance or on the speed of the machine.
 QUICK_SCENARIOS = ['cut-link', 'hang-sync-leader', 'isolate-leader', 'kill-leader']

@@ -2,14 +2,11 @@
 import concurrent.futures
 import contextlib
 import http.client
-import pathlib
 import re
 import shutil
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, wait_until  # noqa: E402
+from harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, wait_until
 
 SECRET = 'confidential'
 STUCK = 'serving only status and health requests'

@@ -1,13 +1,10 @@
 """Tests that the programs do not write through planted links, and that a revocation locks out a renewed key."""
 import gzip
-import pathlib
 import shutil
 import ssl
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, http_get, main, wait_until  # noqa: E402
+from harness import FastTestCase, check_output, http_get, main, wait_until
 
 
 class FilesTest(FastTestCase):

@@ -1,13 +1,10 @@
 """Tests locks, comparisons, leases and logins while members are paused, cut off, handing over or overloaded."""
 import json
-import pathlib
 import re
 import socket
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
 
 NAME = {'name': encode('q')}
 

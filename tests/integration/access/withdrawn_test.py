@@ -1,11 +1,8 @@
 """Tests that rights end when they are withdrawn, also for calls that are already running."""
 import json
-import pathlib
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
 
 PREFIX = {'key': encode('app'), 'range_end': encode('apq')}
 KEY = {'key': encode('app/x')}

@@ -5,19 +5,15 @@ Tests backups under the conditions of a cloud account: roles instead of keys, pr
 """
 import contextlib
 import os
-import pathlib
 import random
 import socket
 import ssl
-import sys
 import unittest.mock
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, metric  # noqa: E402
-from cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy  # noqa: E402
-from harness import Cluster, TestCase, main, self_signed_certificate, wait_until  # noqa: E402
-from s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
+from cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
+from harness import Cluster, TestCase, main, self_signed_certificate, wait_until
+from harness.backups import BackupCluster, metric
+from s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error
 
 KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
 SSE = 'x-amz-server-side-encryption'

@@ -6,19 +6,15 @@ Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and 
 import contextlib
 import json
 import os
-import pathlib
 import re
 import signal
-import sys
 import threading
 import urllib.parse
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, state  # noqa: E402
-from harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until  # noqa: E402
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
-from write_once import NO_REASON, WriteOnceLink  # noqa: E402
+from harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until
+from harness.backups import BackupCluster, state
+from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
+from write_once import NO_REASON, WriteOnceLink
 
 TESTS = ['list', 'put', 'get', 'overwrite', 'delete', 'multipart', 'list uploads', 'abort uploads', 'key']
 

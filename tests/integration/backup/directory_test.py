@@ -7,17 +7,13 @@ import contextlib
 import hashlib
 import json
 import os
-import pathlib
 import shutil
 import subprocess
-import sys
 import unittest
 import unittest.mock
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, enable_auth, everything_on, metric, now, state  # noqa: E402
-from harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until  # noqa: E402
+from harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until
+from harness.backups import BackupCluster, enable_auth, everything_on, metric, now, state
 
 
 @contextlib.contextmanager

@@ -9,12 +9,9 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, enable_auth, everything_on, now, state  # noqa: E402
-from harness import TestCase, check_output, encode, main, run, wait_until  # noqa: E402
+from harness import TestCase, check_output, encode, main, run, wait_until
+from harness.backups import BackupCluster, enable_auth, everything_on, now, state
 
 ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
 

@@ -5,17 +5,13 @@ Tests backups to a bucket whose objects can be neither replaced nor deleted.
 """
 import contextlib
 import os
-import pathlib
 import random
-import sys
 import unittest.mock
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, metric, state  # noqa: E402
-from harness import Cluster, TestCase, main, wait_until  # noqa: E402
-from s3_servers import KEY_ID, SECRET, S3Server, error  # noqa: E402
-from write_once import ALIBABA, CLOUDFLARE, NO_REASON, WriteOnceLink  # noqa: E402
+from harness import Cluster, TestCase, main, wait_until
+from harness.backups import BackupCluster, metric, state
+from s3_servers import KEY_ID, SECRET, S3Server, error
+from write_once import ALIBABA, CLOUDFLARE, NO_REASON, WriteOnceLink
 
 STEPS = 'backup', 'log', 'prune'
 

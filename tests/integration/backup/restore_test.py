@@ -6,17 +6,13 @@ mainstayutl takes its settings from the server's variables, and restores all mem
 import datetime
 import json
 import os
-import pathlib
 import re
 import shlex
 import shutil
 import subprocess
-import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, now, state  # noqa: E402
-from harness import TestCase, encode, main, run, wait_until  # noqa: E402
+from harness import TestCase, encode, main, run, wait_until
+from harness.backups import BackupCluster, now, state
 
 BUMP = 1_000_000_000
 

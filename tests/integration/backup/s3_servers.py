@@ -21,9 +21,7 @@ import time
 import urllib.parse
 import uuid
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, Process, wait_until  # noqa: E402
+from harness import TIMEOUT_S, Process, wait_until
 
 KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
 

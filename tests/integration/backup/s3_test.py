@@ -10,15 +10,12 @@ import pathlib
 import random
 import re
 import ssl
-import sys
 import threading
 import unittest.mock
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from backups import BackupCluster, metric, state  # noqa: E402
-from harness import Cluster, TestCase, main, self_signed_certificate, wait_until  # noqa: E402
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error  # noqa: E402
+from harness import Cluster, TestCase, main, self_signed_certificate, wait_until
+from harness.backups import BackupCluster, metric, state
+from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
 
 
 class S3Test(TestCase):

@@ -9,11 +9,9 @@ import os
 import pty
 import re
 import subprocess
-import sys
 
-sys.dont_write_bytecode = True
-from backups import BackupCluster, enable_auth, now, state  # noqa: E402
-from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until  # noqa: E402
+from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until
+from harness.backups import BackupCluster, enable_auth, now, state
 
 NAMESPACE = '/registry/namespaces/shop'
 ACCOUNT = '/registry/serviceaccounts/shop/default'

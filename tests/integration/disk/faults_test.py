@@ -11,12 +11,10 @@ import random
 import re
 import shutil
 import socket
-import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, TestCase, check_output, encode, http2, main, run, wait_until  # noqa: E402
-from harness.member_state import crc32c_update, files  # noqa: E402
+from harness import TIMEOUT_S, TestCase, check_output, encode, http2, main, run, wait_until
+from harness.member_state import crc32c_update, files
 
 
 def pairs(prefix, count, size=100):

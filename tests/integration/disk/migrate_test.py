@@ -8,20 +8,17 @@ import http.client
 import itertools
 import json
 import os
-import pathlib
 import pty
 import re
 import select
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2, http_get, main, run, wait_until  # noqa: E402
-from harness.member_state import crc32c_update, disarm, revision  # noqa: E402
+from harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2, http_get, main, run, wait_until
+from harness.member_state import crc32c_update, disarm, revision
 
 WAITING_FOR_MIGRATION = 'serving no client until'
 # These flags keep `mainstayctl migrate` from timing out on a busy test machine.

@@ -4,12 +4,10 @@ Tests temporary read errors, and files that come from a diverged copy of the dat
 library that is built from read_faults.cc.
 """
 import json
-import pathlib
 import shutil
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TestCase, encode, main, wait_until  # noqa: E402
+from harness import TestCase, encode, main, wait_until
 
 LIBRARY = sys.argv.pop(2)
 RETRIES = 'a disk operation failed'

@@ -7,13 +7,10 @@ import contextlib
 import http.client
 import json
 import os
-import pathlib
 import shutil
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TestCase, check_output, main, wait_until  # noqa: E402
-from harness.cluster import READY  # noqa: E402
+from harness import TestCase, check_output, main, wait_until
+from harness.cluster import READY
 
 FORCE = '--force-new-cluster'
 REJOINING = 'rejoining the cluster instead of creating a new one'

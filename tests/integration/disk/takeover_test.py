@@ -6,15 +6,12 @@ contains such a directory and the last state that etcd reported. `tests/conforma
 archives.
 """
 import fcntl
-import pathlib
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TestCase, check_output, main, wait_until  # noqa: E402
-from harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member  # noqa: E402
+from harness import TestCase, check_output, main, wait_until
+from harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
 
 
 class TakeoverTest(TestCase):

@@ -3,13 +3,10 @@
 import bz2
 import http.client
 import lzma
-import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TestCase, encode, main, run  # noqa: E402
+from harness import TestCase, encode, main, run
 
 WARNING = 'this directory seems to be a copy of a running member; later writes are missing'
 

@@ -1,11 +1,8 @@
 #!/usr/bin/env python3
 """Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import READY, FastTestCase, check_output, main, wait_until  # noqa: E402
+from harness import READY, FastTestCase, check_output, main, wait_until
 
 IGNORED = 'ignoring a variable that does not seem to be meant for Mainstay'
 BACKED_UP = 'made and verified a backup'

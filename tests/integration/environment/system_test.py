@@ -16,8 +16,7 @@ import subprocess
 import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
 
 PTR, SRV = 12, 33
 

@@ -3,13 +3,10 @@
 
 Tests that a server that was built without MAINSTAY_FAILPOINTS has no failpoints.
 """
-import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, binary, main  # noqa: E402
-from harness.failpoints import Failpoints  # noqa: E402
+from harness import FastTestCase, binary, main
+from harness.failpoints import Failpoints
 
 
 class AbsentTest(FastTestCase):

@@ -12,15 +12,13 @@ MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints ma
 import contextlib
 import http.client
 import os
-import pathlib
 import re
 import socket
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until  # noqa: E402
-from harness.failpoints import DAMAGE, Failpoints  # noqa: E402
-from harness.member_state import describe, files, revision, unpack_etcd_member  # noqa: E402
+from harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until
+from harness.failpoints import DAMAGE, Failpoints
+from harness.member_state import describe, files, revision, unpack_etcd_member
 
 SELECTED = os.environ.get('MAINSTAY_FAILPOINT', '.*')
 HITS = int(os.environ.get('MAINSTAY_FAILPOINT_HITS', 1))

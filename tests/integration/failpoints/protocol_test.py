@@ -3,14 +3,11 @@
 
 Tests that a server with failpoints speaks the protocol of gofail, etcd's failpoint library.
 """
-import pathlib
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, binary, encode, main, wait_until  # noqa: E402
-from harness.failpoints import Failpoints  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, binary, encode, main, wait_until
+from harness.failpoints import Failpoints
 
 DEFRAG = 'defragBeforeCopy'  # Each Defragment request reaches this failpoint exactly once.
 

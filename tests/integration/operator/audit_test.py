@@ -1,12 +1,9 @@
 """Tests what the audit log records, and what it must never contain."""
 import base64
 import json
-import pathlib
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until  # noqa: E402
+from harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until
 
 DENIED = 'etcdserver: permission denied'
 

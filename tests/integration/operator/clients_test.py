@@ -1,14 +1,11 @@
 #!/usr/bin/env python3
 """Plants a heavy client, a stalled watcher, a lease leak, a contended lock and a slow write, and finds them with mainstayctl."""
 import json
-import pathlib
 import re
 import socket
 import ssl
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,  # noqa: E402
+from harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,
                      tls_context, wait_until)
 
 COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'

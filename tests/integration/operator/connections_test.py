@@ -4,15 +4,12 @@ import concurrent.futures
 import contextlib
 import json
 import os
-import pathlib
 import select
 import socket
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until
 
 FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 

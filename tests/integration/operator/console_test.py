@@ -3,14 +3,11 @@
 import contextlib
 import http.client
 import json
-import pathlib
 import re
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import ROOT, TIMEOUT_S, FastTestCase, main, run  # noqa: E402
-from harness.console import Console  # noqa: E402
+from harness import ROOT, TIMEOUT_S, FastTestCase, main, run
+from harness.console import Console
 
 READ_ONLY_METHODS = {'ClusterStatus', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'KeyHistory'}
 

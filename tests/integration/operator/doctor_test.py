@@ -2,13 +2,10 @@
 """Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and secrets."""
 import base64
 import json
-import pathlib
 import re
-import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until  # noqa: E402
+from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until
 
 EXIT_CODES = {'ok': 0, 'unknown': 0, 'warning': 8, 'failure': 9}
 

@@ -2,12 +2,9 @@
 """Tests `mainstayctl history` and `mainstayctl get --at`."""
 import datetime
 import json
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
 
 
 def revisions(member, key, *arguments):

@@ -1,10 +1,7 @@
 """Tests that mainstayctl checks which member, and which lineage, responds at each address."""
-import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, main, run, wait_until  # noqa: E402
+from harness import FastTestCase, check_output, main, run, wait_until
 
 
 def ctl(members, command):

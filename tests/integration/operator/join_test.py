@@ -5,13 +5,10 @@ Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. Wit
 cluster runs etcd. tools/interop sets that variable.
 """
 import os
-import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, main, run, tls_context, wait_until  # noqa: E402
+from harness import FastTestCase, check_output, main, run, tls_context, wait_until
 
 VOTER = 'this member is now a voter'
 

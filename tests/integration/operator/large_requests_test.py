@@ -14,9 +14,8 @@ import socket
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until  # noqa: E402
-from harness.member_state import crc32c_update, revision  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until
+from harness.member_state import crc32c_update, revision
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--no-rss', action='store_true')

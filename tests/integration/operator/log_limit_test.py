@@ -1,11 +1,8 @@
 """Tests that a stranger cannot fill the server log."""
 import contextlib
-import pathlib
 import socket
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, encode, main, self_signed_certificate, tls_context, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, encode, main, self_signed_certificate, tls_context, wait_until
 
 ATTEMPTS = 400
 

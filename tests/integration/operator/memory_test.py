@@ -11,8 +11,7 @@ import re
 import socket
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, wait_until
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--puts', type=int, default=12000)

@@ -1,12 +1,9 @@
 """Tests `mainstayctl recover-quorum`, by following the steps that it prints."""
 import os
-import pathlib
 import re
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
 
 WRITES = {f'k{i}': 'v' for i in range(20)}
 

@@ -1,11 +1,8 @@
 #!/usr/bin/env python3
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, encode, main, run, wait_until  # noqa: E402
+from harness import FastTestCase, check_output, encode, main, run, wait_until
 
 
 def error_of(member, *arguments, **options):

@@ -1,11 +1,8 @@
 """Tests that the server log alone identifies the clients and requests that make a member slow."""
 import json
-import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until  # noqa: E402
+from harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until
 
 COSTS, STATS, SLOW_APPLY = 'clients that cost most', 'request stats', 'apply request took too long'
 ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'

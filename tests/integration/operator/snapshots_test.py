@@ -8,13 +8,11 @@ import os
 import pathlib
 import shutil
 import struct
-import sys
 import unittest.mock
 import zipfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, check_output, main, run  # noqa: E402
-from harness.member_state import describe, files, revision  # noqa: E402
+from harness import FastTestCase, check_output, main, run
+from harness.member_state import describe, files, revision
 
 
 def utl(*arguments):

@@ -6,10 +6,8 @@ import pathlib
 import socket
 import ssl
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, http_get, main, self_signed_certificate, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, http_get, main, self_signed_certificate, wait_until
 
 IGNORED = 'a flag contradicts the data directory and is ignored'
 CLOSED = 'closed a connection whose certificate is no longer trusted'

@@ -1,12 +1,9 @@
 #!/usr/bin/env python3
 """Tests `mainstayctl status` and the HTTP path /can-stop."""
 import json
-import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import FastTestCase, main, run, self_signed_certificate, wait_until
 
 
 def status(member, *arguments):

@@ -6,11 +6,9 @@ import pathlib
 import pty
 import re
 import select
-import sys
 import unittest.mock
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
 
 
 def put_in_one_txn(member, keys, value='v'):

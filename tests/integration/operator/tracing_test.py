@@ -1,13 +1,10 @@
 """Tests the spans that a member exports, with a collector that speaks just enough gRPC and OTLP."""
 import collections
-import pathlib
 import re
 import socketserver
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import FastTestCase, encode, http2, main, wait_until  # noqa: E402
+from harness import FastTestCase, encode, http2, main, wait_until
 
 TRACE, PARENT = '0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'
 TRACE_ALL = '--distributed-tracing-sampling-rate=1000000'

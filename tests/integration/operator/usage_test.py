@@ -3,14 +3,11 @@
 import fcntl
 import json
 import os
-import pathlib
 import pty
 import signal
-import sys
 import termios
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, main, run, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, main, run, wait_until
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
 HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})

@@ -1,9 +1,5 @@
 """Tests, through mainstayctl, that the waits of the client library end."""
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, FastTestCase, main, wait_until  # noqa: E402
+from harness import TIMEOUT_S, FastTestCase, main, wait_until
 
 
 class WaitsTest(FastTestCase):

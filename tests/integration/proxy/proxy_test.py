@@ -4,15 +4,12 @@ Tests `mainstay gateway` and `mainstay grpc-proxy` between mainstayctl and real 
 """
 import base64
 import json
-import pathlib
 import re
 import socket
 import struct
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import (TIMEOUT_S, TestCase, check_output, encode, http2, http_get, main, run, self_signed_certificate,  # noqa: E402
+from harness import (TIMEOUT_S, TestCase, check_output, encode, http2, http_get, main, run, self_signed_certificate,
                      wait_until)
 
 WATCHERS = 'etcd_debugging_mvcc_watcher_total'

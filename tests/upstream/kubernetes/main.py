@@ -10,12 +10,11 @@ import re
 import sys
 import threading
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / 'harness/python'))
-from harness import ROOT, golang  # noqa: E402
-from harness.prepare import build_preset, prepare  # noqa: E402
-from harness.steps import Step, exit_on_sigterm, run_step, select_steps  # noqa: E402
+from harness import ROOT, golang
+from harness.prepare import build_preset, prepare
+from harness.steps import Step, exit_on_sigterm, run_step, select_steps
 
+HERE = pathlib.Path(__file__).resolve().parent
 OUT = ROOT / 'build/storage_tests'
 LIMIT_S = 1800  # The time limit of one test binary.
 PACKAGES = {path.split('/')[-1]: f'k8s.io/apiserver/pkg/{path}' for path in (

@@ -12,13 +12,12 @@ import sys
 import tempfile
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / 'harness/python'))
-from harness import golang  # noqa: E402
-from harness.prepare import build_preset, cannot_run, prepare, run_or_exit  # noqa: E402
-from harness.process import ROOT  # noqa: E402
-from verdict import Verdict, judge  # noqa: E402
+from harness import golang
+from harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from harness.process import ROOT
+from verdict import Verdict, judge
 
+HERE = pathlib.Path(__file__).resolve().parent
 WORK = ROOT / 'build/robustness'
 RESULTS = WORK / 'results'
 ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its traffic.

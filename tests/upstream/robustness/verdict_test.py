@@ -1,11 +1,8 @@
 #!/usr/bin/env python3
 """Tests that a run of the robustness suite passes only if every check has succeeded."""
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from verdict import CHECKS, Verdict, judge  # noqa: E402
+from verdict import CHECKS, Verdict, judge
 
 
 def logged(message, fields='{}'):

@@ -3,13 +3,10 @@ import contextlib
 import ctypes
 import datetime
 import json
-import pathlib
 import subprocess
-import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'harness/python'))
-from harness import TIMEOUT_S, Cluster, binary, encode, wait_until  # noqa: E402
+from .cluster import Cluster, encode
+from .process import TIMEOUT_S, binary, wait_until
 
 
 def now():

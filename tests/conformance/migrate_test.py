@@ -1,0 +1,1 @@
+../integration/disk/migrate_test.py
