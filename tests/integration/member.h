@@ -4,9 +4,6 @@
 // A test connects to address(). It can restart the member on the same data with Stop() and Start().
 #pragma once
 
-#include <stdlib.h>
-
-#include <filesystem>
 #include <future>
 #include <memory>
 #include <string>
@@ -27,28 +24,9 @@
 #include "net/grpc/grpc.h"
 #include "net/server/server.h"
 #include "store/backend/backend.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::testing {
-
-// A temporary directory that is removed with its content on destruction.
-class TestDir {
- public:
-  TestDir() {
-    std::string pattern = std::filesystem::temp_directory_path() / "mainstay-test-XXXXXX";
-    MS_CHECK(mkdtemp(pattern.data()) != nullptr);
-    path_ = pattern;
-  }
-  TestDir(const TestDir&) = delete;
-  TestDir& operator=(const TestDir&) = delete;
-  ~TestDir() {
-    std::error_code ignored;
-    std::filesystem::remove_all(path_, ignored);
-  }
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-};
 
 // A ByteStream over a string, which tests use as a fake snapshot.
 class TextStream : public ByteStream {

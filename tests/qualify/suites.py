@@ -78,6 +78,7 @@ def apiserver():
 
 def seaweedfs():
     binaries = build_programs()
+    prepare('building the contract tests', lambda: build_preset('release', 'objstore_test'))
     weed = conda.install('seaweedfs-4.18', ['seaweedfs=4.18'], ['weed']) / 'weed'
     for test in 's3_test.py', 'cloud_test.py':
         run(sys.executable, f'tests/integration/backup/{test}', binaries, MAINSTAY_WEED=weed)

@@ -4,12 +4,17 @@ add_library(ms_sim_disk STATIC disk.cc ../support/file_backend.cc)
 target_link_libraries(ms_sim_disk PUBLIC mainstay_flags ms_backend ms_common ms_env)
 target_include_directories(ms_sim_disk PUBLIC ${CMAKE_SOURCE_DIR})
 
+# The object store in memory, which unit tests also use.
+add_library(ms_sim_bucket STATIC ../support/bucket.cc)
+target_link_libraries(ms_sim_bucket PUBLIC mainstay_flags ms_objstore)
+target_include_directories(ms_sim_bucket PUBLIC ${CMAKE_SOURCE_DIR})
+
 # The deterministic cluster simulator. See docs/internals/simulator.md.
 add_library(ms_sim STATIC
   cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
   old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
-  archive_checker.cc backup_bucket.cc backups.cc blocking_task.cc restorer.cc)
-target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_backup ms_server ms_transport ms_proto fmt::fmt)
+  archive_checker.cc backups.cc blocking_task.cc restorer.cc)
+target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)

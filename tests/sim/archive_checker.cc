@@ -27,7 +27,7 @@ Label LabelInName(std::string_view name) {
 }  // namespace
 
 ArchiveChecker::ArchiveChecker(
-    Cluster& cluster, Bucket& bucket, Span log_every, Span keep_log, BackupCounts& counts)
+    Cluster& cluster, testing::Bucket& bucket, Span log_every, Span keep_log, BackupCounts& counts)
     : cluster_(cluster),
       world_(cluster.world),
       bucket_(bucket),
@@ -36,8 +36,8 @@ ArchiveChecker::ArchiveChecker(
       counts_(counts),
       participants_(cluster.nodes.size()) {}
 
-void ArchiveChecker::OnExecuted(Node& node, const Bucket::Request& request) {
-  using enum Bucket::Request::Kind;
+void ArchiveChecker::OnExecuted(Node& node, const testing::Bucket::Request& request) {
+  using enum testing::Bucket::Request::Kind;
   if (request.kind == kPut && directory_.empty()) {
     directory_ = request.name.substr(0, request.name.find('/') + 1);
   }

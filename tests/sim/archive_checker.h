@@ -18,20 +18,23 @@
 #include <vector>
 
 #include "backup/format/archive.h"
-#include "tests/sim/backup_bucket.h"
 #include "tests/sim/backup_counts.h"
 #include "tests/sim/cluster.h"
+#include "tests/support/bucket.h"
 
 namespace mainstay::sim {
 
 class ArchiveChecker {
  public:
   // `log_every` and `keep_log` are the members' --backup-log-every and --backup-keep-log.
-  ArchiveChecker(
-      Cluster& cluster, Bucket& bucket, Span log_every, Span keep_log, BackupCounts& counts);
+  ArchiveChecker(Cluster& cluster,
+                 testing::Bucket& bucket,
+                 Span log_every,
+                 Span keep_log,
+                 BackupCounts& counts);
 
   // Records that the bucket has executed a request of the member on `node`.
-  void OnExecuted(Node& node, const Bucket::Request& request);
+  void OnExecuted(Node& node, const testing::Bucket::Request& request);
   // Records that a fault has delayed or failed a request of the member on `node`.
   void OnDisturbed(const Node& node);
 
@@ -77,7 +80,7 @@ class ArchiveChecker {
 
   Cluster& cluster_;
   World& world_;
-  Bucket& bucket_;
+  testing::Bucket& bucket_;
   const Span log_every_;
   const Span keep_log_;
   BackupCounts& counts_;

@@ -78,7 +78,7 @@ std::shared_ptr<void> Backups::OpenScheduler(Node& node, MetricRegistry& metrics
       .open_target =
           [this, &node](const std::string&, const std::string&, const WorkControl& control) {
             return bucket_.Connect(
-                [this, &node, control](const Bucket::Request& request,
+                [this, &node, control](const testing::Bucket::Request& request,
                                        absl::FunctionRef<Status()> execute) -> Status {
                   MS_RETURN_IF_ERROR(control.Check());
                   return Carry(node, request, execute);
@@ -98,9 +98,9 @@ std::shared_ptr<void> Backups::OpenScheduler(Node& node, MetricRegistry& metrics
 }
 
 Status Backups::Carry(Node& node,
-                      const Bucket::Request& request,
+                      const testing::Bucket::Request& request,
                       absl::FunctionRef<Status()> execute) {
-  using enum Bucket::Request::Kind;
+  using enum testing::Bucket::Request::Kind;
   MS_RETURN_IF_ERROR(Travel(node));
   if (FaultOf(node) == TargetFault::Kind::kFull &&
       (request.kind == kPut || request.kind == kUpload)) {

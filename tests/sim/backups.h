@@ -10,9 +10,9 @@
 
 #include "backup/settings.h"
 #include "tests/sim/archive_checker.h"
-#include "tests/sim/backup_bucket.h"
 #include "tests/sim/backup_counts.h"
 #include "tests/sim/restorer.h"
+#include "tests/support/bucket.h"
 
 namespace mainstay::sim {
 
@@ -44,8 +44,10 @@ class Backups {
 
   // Creates the scheduler of the member that has just been opened on `node`.
   std::shared_ptr<void> OpenScheduler(Node& node, MetricRegistry& metrics);
-  // Implements Bucket::Link for the member on `node`.
-  Status Carry(Node& node, const Bucket::Request& request, absl::FunctionRef<Status()> execute);
+  // Implements testing::Bucket::Link for the member on `node`.
+  Status Carry(Node& node,
+               const testing::Bucket::Request& request,
+               absl::FunctionRef<Status()> execute);
   // Sleeps for the network delay of one request or response. Returns an error if it is lost.
   Status Travel(Node& node);
   TargetFault::Kind FaultOf(const Node& node) const;
@@ -60,7 +62,7 @@ class Backups {
   const backup::Settings settings_;
   const Span latency_max_;  // The longest one-way delay of a healthy target.
   BackupCounts counts_;
-  Bucket bucket_{[this] { return world_.now(); }};
+  testing::Bucket bucket_{[this] { return world_.now(); }};
   ArchiveChecker checker_;
   Restorer restorer_;
   std::vector<TargetFault> faults_;  // Indexed by the number of the node.

@@ -11,7 +11,10 @@ namespace mainstay::sim {
 
 class Restorer {
  public:
-  Restorer(Cluster& cluster, Bucket& bucket, const ArchiveChecker& archive, BackupCounts& counts)
+  Restorer(Cluster& cluster,
+           testing::Bucket& bucket,
+           const ArchiveChecker& archive,
+           BackupCounts& counts)
       : cluster_(cluster),
         world_(cluster.world),
         bucket_(bucket),
@@ -34,7 +37,7 @@ class Restorer {
 
   Cluster& cluster_;
   World& world_;
-  Bucket& bucket_;
+  testing::Bucket& bucket_;
   const ArchiveChecker& archive_;
   BackupCounts& counts_;
 };

@@ -13,7 +13,7 @@ import ssl
 import threading
 import unittest.mock
 
-from harness import Cluster, TestCase, main, self_signed_certificate, wait_until
+from harness import Cluster, TestCase, main, run, self_signed_certificate, wait_until
 from harness.backups import BackupCluster, metric, state
 from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
 
@@ -41,6 +41,13 @@ class S3Test(TestCase):
         for i in range(mebibytes):
             self.m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
         self.m.stop()
+
+    def test_the_contract_of_all_targets(self):
+        env = {'MAINSTAY_TEST_S3_URL': self.link.url, 'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
+        with unittest.mock.patch.dict(os.environ, env):
+            done = run('objstore_test', '--gtest_filter=*TargetContractTest*')
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        self.assertRegex(done.stdout, r'OK \] .*/S3')
 
     def test_wrong_credentials_are_reported_never_printed_and_can_be_replaced(self):
         self.write_credentials('WRONG' + SECRET)

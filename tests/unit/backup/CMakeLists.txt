@@ -1,4 +1,5 @@
-mainstay_test(backup_test SRCS backup_test.cc backup_errors_test.cc DEPS backup proto)
-mainstay_test(backup_immutable_test SRCS backup_immutable_test.cc ../../sim/backup_bucket.cc DEPS backup)
-# Tests of the member's side of `mainstayctl backup`.
-mainstay_test(backup_admin_test SRCS admin_test.cc DEPS backup)
+mainstay_test(backup_test
+  SRCS format/backup_lease_test.cc format/frame_codec_test.cc format/redact_test.cc format/retention_test.cc
+       restore/catalog_test.cc restore/rebuild_test.cc scheduler/admin_test.cc scheduler/placement_test.cc
+       immutable_target_test.cc settings_test.cc target_errors_test.cc
+  DEPS backup proto sim_bucket)

@@ -13,7 +13,7 @@
 #include "backup/format/backup_lease.h"
 #include "backup/format/retention.h"
 #include "backup/scheduler/full_backup.h"
-#include "tests/sim/backup_bucket.h"
+#include "tests/support/bucket.h"
 
 namespace mainstay::backup {
 namespace {
@@ -22,7 +22,7 @@ using namespace std::chrono_literals;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
-using Request = sim::Bucket::Request;
+using Request = testing::Bucket::Request;
 
 // The parameter is the code with which the target refuses to change an object.
 class ImmutableTargetTest : public ::testing::TestWithParam<absl::StatusCode>, public Clock {
@@ -95,7 +95,7 @@ class ImmutableTargetTest : public ::testing::TestWithParam<absl::StatusCode>, p
   std::string held_;  // An object that can never be deleted.
   std::map<Request::Kind, int> requests_;
   uint64_t index_ = 0, hours_ = 0;
-  sim::Bucket bucket_{[this] { return now_; }};
+  testing::Bucket bucket_{[this] { return now_; }};
   const std::unique_ptr<objstore::Target> target_ =
       bucket_.Connect([this](const Request& request, absl::FunctionRef<Status()> execute) {
         return Carry(request, execute);

@@ -1,11 +1,11 @@
-#include "tests/sim/backup_bucket.h"
+#include "tests/support/bucket.h"
 
 #include <algorithm>
 #include <set>
 #include <utility>
 #include <vector>
 
-namespace mainstay::sim {
+namespace mainstay::testing {
 
 class Bucket::ClientUpload : public objstore::Upload {
  public:
@@ -46,11 +46,13 @@ class Bucket::Client : public objstore::Target {
   Client(Bucket& bucket, Link link) : bucket_(bucket), link_(std::move(link)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
+    MS_RETURN_IF_ERROR(objstore::CheckObjectName(name));
     return link_({Request::Kind::kPut, name},
                  [&] { return bucket_.Store(name, std::move(bytes)); });
   }
   StatusOr<std::unique_ptr<objstore::Upload>> BeginUpload(const std::string& name,
                                                           uint64_t) override {
+    MS_RETURN_IF_ERROR(objstore::CheckObjectName(name));
     return std::make_unique<ClientUpload>(bucket_, link_, name);
   }
   StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
@@ -80,6 +82,7 @@ class Bucket::Client : public objstore::Target {
     return std::vector<std::string>(names.upper_bound(after), names.end());
   }
   Status Remove(const std::string& name) override {
+    MS_RETURN_IF_ERROR(objstore::CheckObjectName(name));
     return link_({Request::Kind::kRemove, name}, [&] {
       MS_RETURN_IF_ERROR(bucket_.CheckMutable(name));
       bucket_.objects_.erase(name);
@@ -87,6 +90,7 @@ class Bucket::Client : public objstore::Target {
     });
   }
   Status AbortUploads(const std::string& directory) override {
+    MS_RETURN_IF_ERROR(objstore::CheckTopDirectory(directory));
     return link_({Request::Kind::kAbortUploads, directory}, [&] {
       std::erase_if(bucket_.uploads_,
                     [&](const auto& upload) { return upload.second.name.starts_with(directory); });
@@ -104,6 +108,14 @@ Status Bucket::CheckMutable(const std::string& name) const {
   return lock_ && found != objects_.end() ? lock_(found->second.stored_at) : absl::OkStatus();
 }
 
+std::map<std::string, std::string> Bucket::Contents() const {
+  std::map<std::string, std::string> contents;
+  for (const auto& [name, object] : objects_) {
+    contents[name] = object.bytes;
+  }
+  return contents;
+}
+
 Status Bucket::Store(const std::string& name, std::string bytes) {
   MS_RETURN_IF_ERROR(CheckMutable(name));
   objects_[name] = {std::move(bytes), now_()};
@@ -118,4 +130,4 @@ std::unique_ptr<objstore::Target> Bucket::Connect() {
   return Connect([](const Request&, absl::FunctionRef<Status()> execute) { return execute(); });
 }
 
-}  // namespace mainstay::sim
+}  // namespace mainstay::testing

@@ -1,7 +1,6 @@
 // Tests how backups and restores handle a backup target that fails, or that holds damaged objects.
 #include <chrono>
-#include <cstdlib>
-#include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -12,7 +11,7 @@
 #include "backup/format/retention.h"
 #include "backup/restore/catalog.h"
 #include "backup/restore/rebuild.h"
-#include "base/env/file_system.h"
+#include "tests/support/bucket.h"
 
 namespace mainstay::backup {
 namespace {
@@ -20,59 +19,11 @@ namespace {
 using namespace std::chrono_literals;
 using ::testing::HasSubstr;
 
-// A backup target in memory. It can corrupt what is written, and can fail to read a directory.
-class FaultyTarget : public objstore::Target {
- public:
-  Status Put(const std::string& name, std::string bytes) override {
-    objects[name] = corrupts ? bytes + "?" : bytes;
-    return Status();
-  }
-  StatusOr<std::unique_ptr<objstore::Upload>> BeginUpload(const std::string&, uint64_t) override {
-    return Unavailable("this target takes no uploads");
-  }
-  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
-    MS_RETURN_IF_ERROR(Reach(name));
-    if (!objects.contains(name)) {
-      return NotFound(name);
-    }
-    return objects[name].substr(offset, length);
-  }
-  StatusOr<std::vector<std::string>> List(const std::string& directory,
-                                          const std::string& after) override {
-    MS_RETURN_IF_ERROR(Reach(directory));
-    std::vector<std::string> names;
-    for (const auto& [path, bytes] : objects) {
-      if (path.starts_with(directory)) {
-        const std::string rest = path.substr(directory.size());
-        const std::string name = rest.substr(0, rest.find('/'));
-        if (name > after && (names.empty() || names.back() != name)) {
-          names.push_back(name);
-        }
-      }
-    }
-    return names;
-  }
-  Status Remove(const std::string& name) override {
-    objects.erase(name);
-    return Status();
-  }
-  Status AbortUploads(const std::string&) override { return Status(); }
-
-  std::map<std::string, std::string> objects;
-  bool corrupts = false;
-  std::string unreachable = "nothing";  // Reads of paths with this prefix fail.
-
- private:
-  Status Reach(const std::string& path) const {
-    return path.starts_with(unreachable) ? Unavailable("the server is down") : Status();
-  }
-};
-
 class BackupErrorTest : public ::testing::Test {
  protected:
   // Adds a full backup whose manifest is valid, but whose snapshot is not.
   Label Add(const Label& label) {
-    target_.objects[archive_.SnapshotName(label)] = "x";
+    EXPECT_EQ(direct_->Put(archive_.SnapshotName(label), "x"), Status());
     EXPECT_EQ(archive_.WriteManifest({.label = label, .packed_size = 1}), Status());
     return label;
   }
@@ -83,16 +34,27 @@ class BackupErrorTest : public ::testing::Test {
         .ToString();
   }
 
-  FaultyTarget target_;
+  bool corrupts_ = false;                // If true, each written object gets an extra byte.
+  std::string unreachable_ = "nothing";  // Requests for names with this prefix fail.
+  testing::Bucket bucket_;
+  const std::unique_ptr<objstore::Target> direct_ = bucket_.Connect();  // It has no faults.
+  const std::unique_ptr<objstore::Target> target_ = bucket_.Connect(
+      [this](const testing::Bucket::Request& request, absl::FunctionRef<Status()> execute) {
+        MS_RETURN_IF_ERROR(
+            request.name.starts_with(unreachable_) ? Unavailable("the server is down") : execute());
+        return corrupts_ && request.kind == testing::Bucket::Request::Kind::kPut
+                   ? direct_->Put(request.name, bucket_.Contents().at(request.name) + "?")
+                   : Status();
+      });
   const FrameCodec codec_{};
-  Archive archive_{target_, codec_, {ClusterId(1)}};
+  Archive archive_{*target_, codec_, {ClusterId(1)}};
 };
 
 TEST_F(BackupErrorTest, AnObjectThatReadsBackDifferentlyIsDeleted) {
-  target_.corrupts = true;
+  corrupts_ = true;
   EXPECT_THAT(archive_.WriteManifest({.label = {1, 1}}).ToString(),
               HasSubstr("differs from what was written"));
-  EXPECT_TRUE(target_.objects.empty());
+  EXPECT_TRUE(bucket_.Contents().empty());
 }
 
 TEST_F(BackupErrorTest, DocumentsWithAValidChecksumButUnusableContentAreBadObjects) {
@@ -100,13 +62,13 @@ TEST_F(BackupErrorTest, DocumentsWithAValidChecksumButUnusableContentAreBadObjec
   const std::string manifest = archive_.directory() + "snapshots/" + backup.Text() + ".json";
   for (const auto& [json, cause] : {std::pair(R"({"format":99})", "a newer version of Mainstay"),
                                     std::pair(R"({"size":true})", "not a valid manifest")}) {
-    target_.objects.at(manifest) = codec_.Sign(manifest, json);
+    EXPECT_EQ(direct_->Put(manifest, codec_.Sign(manifest, json)), Status());
     const Status status = archive_.ReadManifest(backup).status();
     EXPECT_THAT(status.ToString(), HasSubstr(cause));
     EXPECT_TRUE(IsBadObject(status));
   }
   const std::string lease = archive_.directory() + "duty.json";
-  target_.objects[lease] = codec_.Sign(lease, R"({"index":true})");
+  EXPECT_EQ(direct_->Put(lease, codec_.Sign(lease, R"({"index":true})")), Status());
   EXPECT_THAT(ReadBackupLease(archive_).status().ToString(), HasSubstr(lease + " is damaged"));
 }
 
@@ -115,13 +77,13 @@ TEST_F(BackupErrorTest, ASegmentWhoseEntriesAreNotThoseOfItsNameIsRejected) {
   ASSERT_EQ(
       archive_.WriteSegment({.label = label, .before = {1}, .entries = {{Term(1), Index(2)}}}),
       Status());
-  const std::string name = target_.objects.begin()->first;
-  const std::string plain = codec_.Decode(name, 0, target_.objects[name], 1 << 20).value();
+  const std::string name = bucket_.Contents().begin()->first;
+  const std::string plain = codec_.Decode(name, 0, bucket_.Contents().at(name), 1 << 20).value();
   // The segment's last byte is the index of its entry.
   const std::string truncated = plain.substr(0, plain.size() - 1);
   ASSERT_EQ(plain.back(), 2);
   for (const std::string& forged : {truncated, truncated + "\x07"}) {
-    target_.objects[name] = codec_.Encode(name, 0, forged);
+    EXPECT_EQ(direct_->Put(name, codec_.Encode(name, 0, forged)), Status());
     EXPECT_THAT(archive_.ReadSegment(label).status().ToString(),
                 HasSubstr("its entries do not match its name"));
   }
@@ -147,34 +109,22 @@ TEST_F(BackupErrorTest, NothingExpiresOnceAnotherMemberHasStartedALaterTimeline)
     Add({1, index, static_cast<int>(index) * 24h, 1});
   }
   Add({2, 9, 200h, 1});
-  const auto before = target_.objects;
+  const auto before = bucket_.Contents();
   EXPECT_TRUE(absl::IsAborted(Prune(archive_, *ParseRetention("1h", "0"), {1, 4, 96h, 1})));
-  EXPECT_EQ(target_.objects, before);
+  EXPECT_EQ(bucket_.Contents(), before);
 }
 
 TEST_F(BackupErrorTest, AnUnreadableDirectoryStaysInTheCatalogAndBlocksAnAutomaticChoice) {
   EXPECT_THAT(ChooseLineage({}, {}, {}).status().ToString(), HasSubstr("has no backup"));
   Add({1, 1, 1h, 1});
-  target_.unreachable = LineageDir{ClusterId(1), 7}.Path();
-  target_.objects[target_.unreachable + "duty.json"] = "x";
-  const Catalog catalog = ReadCatalog(target_, codec_).value();
+  unreachable_ = LineageDir{ClusterId(1), 7}.Path();
+  EXPECT_EQ(direct_->Put(unreachable_ + "duty.json", "x"), Status());
+  const Catalog catalog = ReadCatalog(*target_, codec_).value();
   ASSERT_EQ(catalog.size(), 2u);
   EXPECT_THAT(ChooseLineage(catalog, {}, {}).status().ToString(),
               HasSubstr("unreadable (the server is down)"));
   EXPECT_THAT(FilterLineages(catalog, {.cluster = ClusterId(9)}).status().ToString(),
               HasSubstr("--cluster-id must name"));
-}
-
-TEST(BackupDirectoryTest, AFileInPlaceOfADirectoryFailsTheWriteAndIsKept) {
-  std::string dir = ::testing::TempDir() + "backup-errors-XXXXXX";
-  ASSERT_NE(::mkdtemp(dir.data()), nullptr);
-  const std::unique_ptr<objstore::Target> target = objstore::OpenDirectoryTarget(dir, {});
-  ASSERT_EQ(target->Put("a/file", "kept"), Status());
-  EXPECT_THAT(target->Put("a/file/b/c", "x").ToString(),
-              HasSubstr("create directory " + dir + "/a/file/b"));
-  EXPECT_EQ(target->Get("a/file", 0, 9).value(), "kept");
-  EXPECT_THAT(target->List("a/tmp/", "").value(), ::testing::IsEmpty());
-  EXPECT_EQ(PosixFileSystem().RemoveTree(dir), Status());
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
-// Bucket is the backup target of a simulated cluster. It is an object store in memory that all
-// members share. Each client reaches it through a Link, which adds delays and faults.
+// Bucket is an object store in memory. It is the backup target of the simulator and of unit tests.
+// Each client reaches it through a Link, which adds delays and faults.
+// tests/unit/objstore/target_contract_test.cc checks that it behaves like the real targets.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +15,7 @@
 #include "base/env/clock.h"
 #include "objstore/target.h"
 
-namespace mainstay::sim {
+namespace mainstay::testing {
 
 class Bucket {
  public:
@@ -33,6 +34,7 @@ class Bucket {
   // time, or OK if the object may change.
   using Lock = std::function<Status(MonoTime stored_at)>;
 
+  Bucket() : Bucket([] { return MonoTime(0); }) {}
   // `now` returns the current time.
   explicit Bucket(std::function<MonoTime()> now) : now_(std::move(now)) {}
   // Makes the objects immutable as `lock` decides. This applies to existing objects too.
@@ -44,6 +46,8 @@ class Bucket {
   std::unique_ptr<objstore::Target> Connect(Link link);
   // Returns a client whose requests take no time and never fail.
   std::unique_ptr<objstore::Target> Connect();
+  // Returns the content of all objects by name.
+  std::map<std::string, std::string> Contents() const;
   size_t unfinished_uploads() const { return uploads_.size(); }
 
  private:
@@ -67,4 +71,4 @@ class Bucket {
   uint64_t next_upload_ = 0;
 };
 
-}  // namespace mainstay::sim
+}  // namespace mainstay::testing

@@ -7,7 +7,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::cli {
+namespace mainstay {
 namespace {
 
 using namespace std::chrono_literals;
@@ -117,4 +117,4 @@ TEST(Base64Test, DecodesOnlyWhatGoDecodes) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay

@@ -1,0 +1,104 @@
+// Tests which backup a restore begins with, and when it warns or refuses.
+#include "backup/restore/rebuild.h"
+
+#include <chrono>
+#include <string>
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+
+#include "tests/unit/backup/archive_fixture.h"
+
+namespace mainstay::backup {
+namespace {
+
+using namespace std::chrono_literals;
+using ::testing::HasSubstr;
+
+TEST_F(BackupArchiveTest, RestoreSkipsABackupWithoutASnapshotOnlyIfNothingIsLost) {
+  const auto restore = [this](const Moment& moment, const char* file) {
+    return Rebuild(SystemEnvironment(), archive_, moment, dir_ + file);
+  };
+  const Label complete = AddBackup(1, 1h), incomplete = AddBackup(1, 2h);
+  ASSERT_EQ(target_->Remove(archive_.SnapshotName(incomplete)), Status());
+  const StatusOr<Rebuilt> rebuilt = restore({}, "/a");
+  ASSERT_EQ(rebuilt.status(), Status());
+  EXPECT_EQ(rebuilt->base.label, complete);
+  EXPECT_TRUE(absl::IsDataLoss(restore({.backup = incomplete}, "/b").status()));
+  // No archived WAL leads from the complete backup to this one.
+  ASSERT_EQ(target_->Remove(archive_.SnapshotName(AddBackup({1, 2, 3h, 2}))), Status());
+  EXPECT_THAT(Message(restore({}, "/c").status()), HasSubstr("does not reach the backup"));
+}
+
+TEST_F(BackupArchiveTest, RestoreDoesNotUseOrDeleteAnExistingPath) {
+  AddBackup(1, 1h);
+  ASSERT_EQ(PosixFileSystem().MakeDirs(dir_ + "/a.store"), Status());
+  for (const char* path : {"/a", "/key"}) {
+    EXPECT_TRUE(
+        absl::IsAlreadyExists(Rebuild(SystemEnvironment(), archive_, {}, dir_ + path).status()));
+  }
+}
+
+TEST_F(BackupArchiveTest, AnOlderVersionsLineageDoesNotEndAtItsLastBackup) {
+  const Label first = AddBackup(1, 1h);
+  ASSERT_EQ(archive_.WriteSegment(
+                {.label = {1, 2, 2h, 101, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
+            Status());
+  AddBackup({2, 5, 3h, 1});
+  EXPECT_THAT(
+      Message(Rebuild(SystemEnvironment(), archive_, {}, dir_ + "/a").status()),
+      HasSubstr("reached revision 101; add --at latest for the later lineage, or --backup " +
+                first.Text()));
+  EXPECT_THAT(Rebuild(SystemEnvironment(), archive_, {.confirmed = true}, dir_ + "/b")->doubt,
+              HasSubstr("lease"));
+}
+
+TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) {
+  AddBackup(1, 1h);
+  int files = 0;
+  const auto doubt = [&](uint64_t index, int64_t revision, std::chrono::milliseconds log_every) {
+    BackupLease backup_lease(archive_, env_, 1s);
+    EXPECT_EQ(backup_lease.Read(), Status());
+    EXPECT_EQ(backup_lease.Write({.point = {index}, .revision = revision, .log_every = log_every},
+                                 [](const LogPoint&) { return true; }),
+              Status());
+    return Rebuild(SystemEnvironment(), archive_, {}, dir_ + "/" + std::to_string(++files))->doubt;
+  };
+  EXPECT_THAT(doubt(3, 2, 5s), HasSubstr("2 Raft entries"));
+  // With log_every = 0 the cluster does not archive its WAL. The restore then expects the newest
+  // entries to be missing from the backup, and must not warn about them.
+  EXPECT_EQ(doubt(3, 2, 0s), "");
+  EXPECT_EQ(doubt(1, 1, 5s), "");
+  ASSERT_EQ(archive_.WriteSegment(
+                {.label = {2, 9, 2h, 5, 9}, .before = {8}, .entries = {{Term(1), Index(9)}}}),
+            Status());
+  EXPECT_THAT(doubt(1, 1, 5s), HasSubstr("later WAL segments"));
+}
+
+TEST_F(BackupArchiveTest, RestoreRejectsATimeThatIsAmbiguousAfterAClockJump) {
+  const auto error = [this](WallTime time, const char* file) {
+    return std::string(
+        Message(Rebuild(SystemEnvironment(), archive_, {.time = time}, dir_ + file).status()));
+  };
+  AddBackup(1, 5h);
+  ASSERT_EQ(archive_.WriteSegment(
+                {.label = {1, 2, 1h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
+            Status());
+  EXPECT_THAT(error(6h, "/a"), HasSubstr("a clock went back after revision 1"));
+  AddBackup(2, 2h);
+  EXPECT_THAT(error(3h, "/b"), HasSubstr("a clock went back, so"));
+}
+
+TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchived) {
+  AddBackup(1, 1h);
+  const raft::Entry request{.term = Term(1), .index = Index(2), .data = Buffer::Static("x")};
+  ASSERT_EQ(archive_.WriteSegment({.label = {1, 2, 3h, 2, 2}, .before = {1}, .entries = {request}}),
+            Status());
+  EXPECT_EQ(Rebuild(SystemEnvironment(), archive_, {.time = 1h + 5s}, dir_ + "/a").status(),
+            Status());
+  EXPECT_TRUE(absl::IsFailedPrecondition(
+      Rebuild(SystemEnvironment(), archive_, {.time = 2h}, dir_ + "/b").status()));
+}
+
+}  // namespace
+}  // namespace mainstay::backup
