@@ -5,7 +5,7 @@ foreach(directory
     net
     raft kube objstore
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
-    member/transport member/request member/state member/space member/datadir member/takeover member/replication member/apply
+    member/transport member/request member/state member/context member/space member/datadir member/takeover member/replication member/apply
     member/repair member/server
     backup
     api/rpc api/http

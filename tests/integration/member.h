@@ -24,6 +24,7 @@
 #include "net/grpc/grpc.h"
 #include "net/server/server.h"
 #include "store/backend/backend.h"
+#include "tests/support/silent_peers.h"
 #include "tests/support/test_dir.h"
 
 namespace mainstay::testing {
@@ -111,7 +112,7 @@ class TestMember {
     const auto open_rocks = [](const std::string& dir) { return backend::OpenRocks(dir, {}); };
     StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
         config_.server, {SystemClock(), PosixFileSystem(), SystemRandom(), *executor_, *pool_,
-                         *maintenance_pool_, *metrics_, open_rocks});
+                         *maintenance_pool_, *metrics_, open_rocks, peers_});
     MS_CHECK_MSG(opened.ok(), opened.status().ToString());
     server_ = *std::move(opened);
     StartFront();
@@ -193,6 +194,7 @@ class TestMember {
   std::unique_ptr<WorkPool> pool_;
   std::unique_ptr<WorkPool> maintenance_pool_;
   std::unique_ptr<Executor> executor_;
+  testing::SilentPeers peers_;
   std::unique_ptr<server::Server> server_;
   std::unique_ptr<rpc::Services> services_;
   std::unique_ptr<rpc::GrpcFront> grpc_front_;

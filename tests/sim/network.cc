@@ -262,7 +262,7 @@ StatusOr<server::PeerDocument> Network::Get(int from, const std::string& url, co
     return Unavailable("no response");
   }
   server::PeerDocument out{kHttpNotFound, to->cluster, ""};
-  if (KnowsLineages(to->node) || std::string_view(path) != transport::kLineagePath) {
+  if (KnowsLineages(to->node) || std::string_view(path) != transport::kLineageRoute.path) {
     MS_CHECK(transport::IsServedToAnyLineage(path));  // These paths are served at once.
     to->host->OnCall(raft::kNoMember, {.path = path}, [&out](transport::CallResponse response) {
       out.status = response.status;
@@ -336,9 +336,9 @@ void Network::Links::SendCall(MemberId to,
         if (caller != nullptr &&
             (network.implementations_[to] == Implementation::kEtcd
                  ? call.path.starts_with("/mainstay/")
-                 : !network.KnowsLineages(to) &&
-                       (call.path == transport::kLineagePath ||
-                        call.path == server::kFeaturesPath || call.path == server::kReportPath))) {
+                 : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
+                                                  call.path == transport::kFeaturesRoute.path ||
+                                                  call.path == server::kReportRoute.path))) {
           return caller->Complete(number, transport::CallResponse{kHttpNotFound});
         }
         if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&

@@ -124,13 +124,13 @@ Status Node::Start() {
   incarnation_->peers = p_.network.NewPeers(p_.number, incarnation_->process, clock_,
                                             [this] { return disk_.powered(); });
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options, {clock_, *files_, incarnation_->random, incarnation_->process,
-                   incarnation_->process, incarnation_->process, incarnation_->metrics,
-                   [this](const std::string& dir) { return OpenStore(dir); },
-                   incarnation_->peers.get(), nullptr,
-                   [this](const std::string& url, const char* path) {
-                     return p_.network.Get(p_.number, url, path);
-                   }});
+      p_.options,
+      {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process,
+       incarnation_->process, incarnation_->metrics,
+       [this](const std::string& dir) { return OpenStore(dir); }, *incarnation_->peers, nullptr,
+       [this](const std::string& url, const char* path) {
+         return p_.network.Get(p_.number, url, path);
+       }});
   if (!opened.ok()) {
     incarnation_.reset();
     return opened.status();

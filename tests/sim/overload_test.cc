@@ -409,6 +409,18 @@ TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
   }
 }
 
+TEST_F(OverloadTest, AlarmHasEtcdsTypeWhileAMemberHasNeverResponded) {
+  Start();
+  At(follower_).Kill();
+  At(leader_).Kill();
+  ASSERT_EQ(At(leader_).Start(), Status());
+  Pass(seconds(10));
+  FillWithLiveObjects(leader_);
+  Pass(seconds(1));
+  // Only etcd's alarm type also stops the writes for which there is a reserve.
+  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kNoSpace);
+}
+
 TEST_F(OverloadTest, PrefixQuotaIsExactUnderConcurrentWritesAndReachesANewStore) {
   ClusterOptions options = SmallStore();
   options.server.snapshot_count = 20;

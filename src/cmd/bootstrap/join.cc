@@ -284,7 +284,7 @@ class Joiner {
     for (const std::string& url : member.peer_urls) {
       // Skip this member's own URLs. This process has bound them, but does not respond yet.
       if (!Overlap({url}, config_.initial_advertise_peer_urls) &&
-          tools_.call_peer(url, {.path = "/version"}, kJoinProbeTimeout).ok()) {
+          tools_.call_peer(url, CallOf(transport::kVersionRoute), kJoinProbeTimeout).ok()) {
         return Liveness::kResponds;
       }
     }
@@ -310,7 +310,7 @@ class Joiner {
     }
     // One voter could be cut off from a member that the others still reach.
     const auto voters = std::ranges::count(members_, false, &membership::Member::is_learner);
-    if (2 * std::ssize(witnesses) <= voters) {
+    if (std::ssize(witnesses) < membership::QuorumOf(voters)) {
       return Unavailable(
           fmt::format("cannot tell whether {} is dead: only {} of {} voters serve /metrics at "
                       "their client URLs",

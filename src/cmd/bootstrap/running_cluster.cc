@@ -40,7 +40,7 @@ StatusOr<RunningCluster> MembersFrom(const std::string& url,
                                      const UrlCaller& call_url,
                                      std::chrono::nanoseconds timeout) {
   MS_ASSIGN_OR_RETURN(const transport::UrlResponse got,
-                      call_url(url, {.path = "/members"}, timeout));
+                      call_url(url, CallOf(transport::kMembersRoute), timeout));
   RunningCluster out{got.cluster, {}};
   MS_ASSIGN_OR_RETURN(out.members, membership::MembersFromJson(got.response.body));
   if (out.id == ClusterId(0)) {
@@ -58,7 +58,7 @@ StatusOr<RunningCluster> FetchCluster(const std::vector<std::string>& urls,
     StatusOr<RunningCluster> cluster = MembersFrom(url, call_url, timeout);
     if (!cluster.ok()) {
       MS_LOG(kWarn, "failed to get cluster response")
-          .Str("address", url + "/members")
+          .Str("address", url + transport::kMembersRoute.path)
           .Error(Message(cluster.status()));
       continue;
     }
@@ -153,7 +153,8 @@ StatusOr<std::string> GetFromMember(const membership::Member& member,
 std::optional<Version> ClusterVersionOf(const membership::Member& member,
                                         const UrlCaller& call_url,
                                         std::chrono::nanoseconds timeout) {
-  const StatusOr<std::string> json = GetFromMember(member, "/version", call_url, timeout);
+  const StatusOr<std::string> json =
+      GetFromMember(member, transport::kVersionRoute.path, call_url, timeout);
   if (!json.ok()) {
     return std::nullopt;
   }
@@ -172,7 +173,7 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
                    std::chrono::nanoseconds timeout) {
   for (const membership::Member& member : others) {
     const StatusOr<std::string> text =
-        GetFromMember(member, "/downgrade/enabled", call_url, timeout);
+        GetFromMember(member, transport::kDowngradeEnabledRoute.path, call_url, timeout);
     if (text.ok()) {
       return *text == "true";
     }

@@ -59,7 +59,7 @@ void PeerReporter::Probe(const membership::Member& peer) const {
   Status failure;
   for (const std::string& url : peer.peer_urls) {
     const StatusOr<transport::UrlResponse> got =
-        call_url_(url, {.path = "/members"}, kProbeTimeout);
+        call_url_(url, CallOf(transport::kMembersRoute), kProbeTimeout);
     failure = got.status();
     if (!got.ok()) {
       continue;

@@ -592,8 +592,8 @@ class Process {
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
         server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
-                                       *read_pool_, *maintenance_pool_, *metrics_, open,
-                                       peers_.get(), WakeMainThread, PeerGetterOf(call_peer_)}));
+                                       *read_pool_, *maintenance_pool_, *metrics_, open, *peers_,
+                                       WakeMainThread, PeerGetterOf(call_peer_)}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));

@@ -27,9 +27,11 @@ constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(
 
 }  // namespace
 
-Applier::Applier(Params params)
-    : p_(std::move(params)),
-      metrics_(p_.metrics),
+Applier::Applier(const Context& context, ApplyEvents& events, Params params)
+    : c_(context),
+      listener_(events),
+      p_(std::move(params)),
+      metrics_(c_.metrics),
       backend_(p_.stores.backend()),
       last_(p_.applied),
       written_(p_.applied),
@@ -39,10 +41,10 @@ Applier::Applier(Params params)
       pinned_applied_(p_.applied),
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
-  p_.shared.applied_index.store(last_.index.value());
-  p_.shared.applied_term.store(last_.term.value());
-  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
-  p_.shared.revision.store(p_.state.store.revision());
+  c_.shared.applied_index.store(last_.index.value());
+  c_.shared.applied_term.store(last_.term.value());
+  c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  c_.shared.revision.store(p_.state.store.revision());
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
   OnClusterChanged();
@@ -52,29 +54,29 @@ Applier::Applier(Params params)
 }
 
 MonoTime Applier::NextWake() const {
-  return compacting_ && p_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
+  return compacting_ && c_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
 }
 
 // Applies at most one batch of entries per call, so that replies go out promptly.
 bool Applier::RunOnce() {
-  if (p_.shared.fatal.raised()) {
+  if (c_.shared.fatal.raised()) {
     return false;
   }
   bool any = conf_wait_ && FinishConf();
-  if (p_.shared.apply_queue.PopAll(&popped_)) {
+  if (c_.shared.apply_queue.PopAll(&popped_)) {
     std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
     popped_.clear();
     any = true;
   }
-  if (!p_.shared.repair.may_lead_and_apply() && !conf_wait_ && !p_.shared.fatal.raised()) {
+  if (!c_.shared.repair.may_lead_and_apply() && !conf_wait_ && !c_.shared.fatal.raised()) {
     return Park() || any;
   }
   if (compacting_) {
-    if (const MonoTime now = p_.clock.Now(); now >= next_compaction_step_) {
+    if (const MonoTime now = c_.clock.Now(); now >= next_compaction_step_) {
       CompactStep(now);
     }
   }
-  while (!pending_.empty() && !conf_wait_ && !Full() && !p_.shared.fatal.raised()) {
+  while (!pending_.empty() && !conf_wait_ && !Full() && !c_.shared.fatal.raised()) {
     ApplyItem item = std::move(pending_.front());
     pending_.pop_front();
     HandleItem(std::move(item));
@@ -132,8 +134,8 @@ void Applier::HandleLeadership(bool leads, Term term) {
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
-    const lease::Time grace = saw_other_voters_ ? p_.options.deposed_leader_max() : lease::Time(0);
-    p_.state.lessor.Promote(term, grace, p_.clock.Now());
+    const lease::Time grace = saw_other_voters_ ? c_.options.deposed_leader_max() : lease::Time(0);
+    p_.state.lessor.Promote(term, grace, c_.clock.Now());
   }
 }
 
@@ -157,7 +159,7 @@ void Applier::HandleEntry(ApplyItem&& item) {
     forget_hash = ApplyRequest(item);
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
-  if (p_.shared.fatal.raised()) {
+  if (c_.shared.fatal.raised()) {
     // Applying the entry caused a fatal error, for example because the request type is unknown. Do
     // not advance the applied index, so that a newer Mainstay version can apply the entry after a
     // restart.
@@ -174,14 +176,14 @@ void Applier::HandleEntry(ApplyItem&& item) {
 // Stops the member with the fatal error `why`, because the entry in `item` cannot be applied.
 // Skipping the entry would make this member diverge from the members that do apply it.
 void Applier::StopAt(ApplyItem& item, Status why) {
-  p_.shared.fatal.Raise(std::move(why));
+  c_.shared.fatal.Raise(std::move(why));
   if (item.waiter) {
     item.waiter->responder.Send(Error::kStopped);
   }
 }
 
 bool Applier::ApplyRequest(ApplyItem& item) {
-  const MonoTime start = p_.clock.Now();
+  const MonoTime start = c_.clock.Now();
   const Index index = item.entry.index;
   DecodedEntry entry;
   const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
@@ -192,7 +194,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     return false;
   }
   if (decoded && entry.kind == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
-    p_.before_publish(item.entry.data.view());
+    listener_.BeforePublish(item.entry.data.view());
   }
   ApplyEffects effects;
   const int64_t revision_before = p_.state.store.revision();
@@ -203,10 +205,10 @@ bool Applier::ApplyRequest(ApplyItem& item) {
       p_.state.store.RecordOrigin(*origin);
     }
   }
-  const auto took = p_.clock.Now() - start;
+  const auto took = c_.clock.Now() - start;
   if (effects.over_quota) {
     // etcd also reports kNoSpace here, which hides from the client that its write was applied.
-    p_.raise_no_space();
+    listener_.OnOverQuota();
   }
   if (effects.cluster_changed) {
     OnClusterChanged();
@@ -223,7 +225,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   }
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
   metrics_.Count(p_.state.store.DrainCounts());
-  if (took > p_.options.warning_apply_duration) {
+  if (took > c_.options.warning_apply_duration) {
     WarnOfSlowApply(entry, index, took);
   }
   if (item.waiter) {
@@ -251,7 +253,7 @@ void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTim
   }
   if (effects.cluster_changed) {
     StartOfTerm(term);
-    p_.members_changed();
+    listener_.OnMembersChanged();
   }
 }
 
@@ -260,14 +262,14 @@ void Applier::WarnOfSlowApply(const DecodedEntry& entry,
                               std::chrono::nanoseconds took) {
   constexpr size_t kNameBytesMax = 64;
   metrics_.slow_applies.Add();
-  const std::optional<uint64_t> suppressed = metrics_.slow_lines.Admit(p_.clock.Now(), took);
+  const std::optional<uint64_t> suppressed = metrics_.slow_lines.Admit(c_.clock.Now(), took);
   if (!suppressed) {
     return;
   }
   const wire::Schema* const schema = EntrySchema().Child(entry.kind);
   MS_LOG(kWarn, "apply request took too long")
       .Duration("took", took)
-      .Duration("expected-duration", p_.options.warning_apply_duration)
+      .Duration("expected-duration", c_.options.warning_apply_duration)
       .Str("prefix", "")
       .Str("request", schema != nullptr ? wire::Describe(*schema, entry.request) : "")
       .Str("method", RequestTypeName(entry.kind))
@@ -306,8 +308,8 @@ void Applier::Commit() {
 bool Applier::Write(raft::EntryId at) {
   const Status status = backend_->Write(batch_, {at.index, at.term, hash_.metadata()});
   if (!status.ok()) {
-    p_.store_failed(status);
-    p_.shared.fatal.Raise(status);
+    listener_.OnStoreFailed(status);
+    c_.shared.fatal.Raise(status);
   }
   return status.ok();
 }
@@ -333,7 +335,7 @@ void Applier::Publish() {
   MS_FAILPOINT(afterWritebackBuf);
   for (CompactionBegun& begun : compactions_begun_) {
     begun.after = p_.state.store.View();
-    p_.compaction_begun(std::move(begun));
+    listener_.OnCompactionBegun(std::move(begun));
   }
   compactions_begun_.clear();
   p_.space.UpdateQuotas(p_.state.store.View());
@@ -341,17 +343,17 @@ void Applier::Publish() {
 }
 
 void Applier::PublishProgress() {
-  p_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
-  p_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
+  c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  c_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
-  if (p_.shared.applied_term.load() != last_.term.value()) {
-    p_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
+  if (c_.shared.applied_term.load() != last_.term.value()) {
+    c_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
     // Wake the timer thread, which decides the cluster version on a leader. A new leader postpones
     // that decision until it has applied an entry of its own term, as may just have happened.
-    p_.shared.timer.Wake();
+    c_.shared.timer.Wake();
   }
-  p_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
-  p_.shared.raft.Wake();
+  c_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
+  c_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
 }
@@ -366,7 +368,7 @@ void Applier::SendReplies() {
               std::back_inserter(pending_replies_));
     physical_waiting_.clear();
   }
-  const MonoTime now = p_.clock.Now();
+  const MonoTime now = c_.clock.Now();
   for (PendingReply& pending : pending_replies_) {
     metrics_.ObserveRequest(pending.waiter.kind, pending.reply.error == Error::kOk,
                             Seconds(now - pending.waiter.started));
@@ -386,7 +388,7 @@ void Applier::CompleteReads(std::vector<PendingRead>& reads) {
   if (reads.empty()) {
     return;
   }
-  p_.shared.reads_pending.fetch_sub(reads.size());
+  c_.shared.reads_pending.fetch_sub(reads.size());
   for (PendingRead& read : reads) {
     Reply reply;
     reply.revision = p_.state.store.revision();
@@ -418,7 +420,7 @@ void Applier::CompactStep(MonoTime now) {
     batch_.Clear();
     Publish();
   }
-  const MonoTime end = p_.clock.Now();
+  const MonoTime end = c_.clock.Now();
   if (done_something) {
     metrics_.compaction_pause_ms.Observe(Seconds(end - now) * 1000);
     next_compaction_step_ =
@@ -427,10 +429,10 @@ void Applier::CompactStep(MonoTime now) {
     next_compaction_step_ = end + kCompactionRetry;
   }
   compacting_ = p_.state.store.compacting();
-  if (const int64_t limit = p_.options.compaction_batch_limit;
+  if (const int64_t limit = c_.options.compaction_batch_limit;
       compacting_ && p_.state.store.entries_removed() / limit != removed_before / limit) {
     next_compaction_step_ =
-        std::max(next_compaction_step_, end + p_.options.compaction_sleep_interval);
+        std::max(next_compaction_step_, end + c_.options.compaction_sleep_interval);
   }
   if (!compacting_) {
     MS_LOG(kInfo, "finished scheduled compaction")
@@ -438,7 +440,7 @@ void Applier::CompactStep(MonoTime now) {
         .Duration("took", end - compaction_began_);
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
-        std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow()).count()));
+        std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow()).count()));
     SendReplies();
   }
 }
@@ -496,7 +498,7 @@ void Applier::OnClusterChanged() {
 }
 
 void Applier::FailAll(Error error) {
-  p_.shared.apply_queue.PopAll(&popped_);
+  c_.shared.apply_queue.PopAll(&popped_);
   std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));
   for (ApplyItem& item : pending_) {
     if (item.waiter) {
@@ -530,7 +532,7 @@ void Applier::FailWaiting(Error error) {
     for (PendingRead& read : reads) {
       replies_.Add(read.responder, error);
     }
-    p_.shared.reads_pending.fetch_sub(reads.size());
+    c_.shared.reads_pending.fetch_sub(reads.size());
   }
   reads_waiting_.clear();
   replies_.Flush();

@@ -36,6 +36,7 @@
 #include "member/apply/compaction_hashes.h"
 #include "member/apply/state_hash.h"
 #include "member/apply/state_machine.h"
+#include "member/context/context.h"
 #include "member/datadir/pinned_state.h"
 #include "member/datadir/store_registry.h"
 #include "member/replication/raft_driver.h"
@@ -45,13 +46,26 @@
 
 namespace mainstay::server {
 
+// What the applier reports to the rest of the member. All methods run on the apply thread.
+class ApplyEvents {
+ public:
+  virtual ~ApplyEvents() = default;
+  // A write has taken the store beyond its quota.
+  virtual void OnOverQuota() = 0;
+  virtual void OnCompactionBegun(CompactionBegun begun) = 0;
+  // The applier is about to apply `entry`, which publishes a member's client URLs.
+  virtual void BeforePublish(std::string_view entry) = 0;
+  virtual void OnMembersChanged() = 0;
+  // This member has been removed from the cluster.
+  virtual void OnRemoved() = 0;
+  // A write to the backend has failed, and the member is about to stop with `error`.
+  virtual void OnStoreFailed(const Status& error) = 0;
+  virtual void OnFaultyStoreReplaced() = 0;
+};
+
 class Applier : public Task {
  public:
   struct Params {
-    const Options& options;
-    Clock& clock;
-    MetricRegistry& metrics;
-    SharedState& shared;
     RaftDriver& driver;
     StoreRegistry& stores;
     StateMachine state;
@@ -59,19 +73,8 @@ class Applier : public Task {
     raft::EntryId applied;       // The last applied entry, as recorded in the store at startup.
     raft::ConfState conf_state;  // The Raft configuration as of `applied`.
     SpaceState& space;
-    std::function<void()> raise_no_space;
-    std::function<void(CompactionBegun)> compaction_begun;
-    // Called just before the applier applies a Raft entry that publishes a member's client URLs.
-    // The argument is the entry's payload. A cluster derives its lineage ID from the first such
-    // entry (see LineageIdOfEntry()).
-    std::function<void(std::string_view)> before_publish;
-    std::function<void()> members_changed;
-    std::function<void()> removed;  // Called when this member is removed from the cluster.
-    // Called when a write to the backend fails, just before the member stops with that error.
-    std::function<void(const Status&)> store_failed;
-    std::function<void()> faulty_store_replaced;
   };
-  explicit Applier(Params params);
+  Applier(const Context& context, ApplyEvents& events, Params params);
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
@@ -152,6 +155,8 @@ class Applier : public Task {
   void OnClusterChanged();
 
   // ---- Constant or thread-safe
+  const Context& c_;
+  ApplyEvents& listener_;
   Params p_;
   std::atomic<bool> is_learner_{false};
   ApplyMetrics metrics_;

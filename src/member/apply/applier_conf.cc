@@ -98,10 +98,10 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
   }
   if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode &&
       wait.change.id == p_.state.self) {
-    p_.removed();
+    listener_.OnRemoved();
   }
   OnClusterChanged();
-  p_.members_changed();
+  listener_.OnMembersChanged();
   conf_state_ = state;
   conf_state_changed_ = true;
   backend::PutBucketEntry(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));

@@ -16,20 +16,20 @@ namespace mainstay::server {
 // wait for those entries get a timeout error, because the results are not known yet. Returns true
 // if any work was done.
 bool Applier::Park() {
-  bool any = !p_.shared.repair.apply_stopped();
+  bool any = !c_.shared.repair.apply_stopped();
   if (any) {
     // Check that no applied entry is still waiting in the write batch. The applied index that other
     // threads see must already equal the index of the last applied entry.
-    MS_CHECK_EQ(last_.index.value(), p_.shared.applied_index.load());
-    p_.shared.repair.Advance(RepairEvent::kApplyStopped);
-    p_.shared.timer.Wake();
+    MS_CHECK_EQ(last_.index.value(), c_.shared.applied_index.load());
+    c_.shared.repair.Advance(RepairEvent::kApplyStopped);
+    c_.shared.timer.Wake();
     // End all watch streams, so that the clients reconnect to another member. This member will
     // deliver no events until it has copied a new store from a peer, which can take minutes.
     //
     // If this store has diverged from the other members, the watchers may have received wrong
     // events. In that case, first cancel the watches with a "compacted" error. That error makes
     // clients reread the current state instead of resuming.
-    if (p_.shared.repair.store_diverged()) {
+    if (c_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
     p_.hub.EndAllStreams(Error::kStoreFault);
@@ -71,7 +71,7 @@ void Applier::Unpark() {
   parked_.insert(parked_.end(), std::make_move_iterator(pending_.begin()),
                  std::make_move_iterator(pending_.end()));
   pending_ = std::exchange(parked_, {});
-  p_.shared.repair.Advance(RepairEvent::kStoreInstalled);
+  c_.shared.repair.Advance(RepairEvent::kStoreInstalled);
 }
 
 namespace {
@@ -94,16 +94,16 @@ void LogAppliedSnapshot(raft::EntryId last, int64_t revision) {
 }  // namespace
 
 void Applier::Install(PreparedStore& prepared) {
-  const bool was_parked = p_.shared.repair.apply_stopped();
+  const bool was_parked = c_.shared.repair.apply_stopped();
   if (!was_parked) {
     // Write the current batch to the old store and send its replies, before that store is replaced.
     Commit();
   }
-  if (p_.shared.fatal.raised()) {
+  if (c_.shared.fatal.raised()) {
     return;
   }
   MS_FAILPOINT(applyBeforeOpenSnapshot);
-  const bool was_faulty = !p_.shared.repair.store_ok();
+  const bool was_faulty = !c_.shared.repair.store_ok();
   const int64_t old_revision = p_.state.store.revision();
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
@@ -134,13 +134,13 @@ void Applier::Install(PreparedStore& prepared) {
   // may have received wrong events. The "compacted" error makes clients reread their data. A drop
   // in the revision also proves divergence, since a later snapshot of the same data cannot have a
   // lower revision.
-  if (p_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
+  if (c_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }
   p_.state.alarms.Clear();
   for (const std::string& key : prepared.alarm_keys) {
     if (const Status status = p_.state.alarms.Load(key); !status.ok()) {
-      p_.shared.fatal.Raise(status);
+      c_.shared.fatal.Raise(status);
       return;
     }
   }
@@ -150,16 +150,16 @@ void Applier::Install(PreparedStore& prepared) {
   conf_state_changed_ = false;
   compacting_ = p_.state.store.compacting();
   OnClusterChanged();
-  p_.members_changed();
+  listener_.OnMembersChanged();
   p_.space.LoadQuotas(p_.state.store.View());
   PublishProgress();
   if (was_faulty) {
-    p_.faulty_store_replaced();
+    listener_.OnFaultyStoreReplaced();
     Unpark();
   }
   SendReplies();
-  p_.shared.installs.fetch_add(1, std::memory_order_release);
-  p_.shared.timer.Wake();
+  c_.shared.installs.fetch_add(1, std::memory_order_release);
+  c_.shared.timer.Wake();
   LogAppliedSnapshot(last_, p_.state.store.revision());
 }
 

@@ -159,10 +159,6 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
 
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
-  if (boot.env.peers == nullptr && who.initial_members.size() != 1) {
-    return FailedPrecondition(
-        "the cluster has several members, but this member has no peer transport");
-  }
   if (boot.options.join && boot.options.join->served_before) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
     dir.log_incomplete = true;
@@ -217,10 +213,9 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
     return RecoverLog(boot, out);
   }
   std::vector<MemberId> others = plan.members->Voters();
-  const size_t quorum = others.size() / 2 + 1;
+  const size_t quorum = plan.members->Quorum();
   std::erase(others, plan.kept.metadata.member);
-  if (others.size() < quorum || boot.env.peers == nullptr || options.force_new_cluster ||
-      options.force_vote) {
+  if (others.size() < quorum || options.force_new_cluster || options.force_vote) {
     return DataLoss(fmt::format(
         "{}. Check that {} is the right directory (--wal-dir), mounted and readable. If it is, "
         "restore "
@@ -485,8 +480,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   if (IsTransientDiskError(Message(members))) {
     return members;
   }
-  if (env.peers == nullptr || options.force_new_cluster || !members.ok() ||
-      out.cluster->view()->members.size() < 2) {
+  if (options.force_new_cluster || !members.ok() || out.cluster->view()->members.size() < 2) {
     return DataLoss(fmt::format(
         "{}; no other member has the data: {}, or restore a snapshot into a new --data-dir",
         out.store_fault, StoreRepairAdvice(env.files, out.dir)));

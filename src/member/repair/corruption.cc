@@ -9,14 +9,24 @@
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "member/context/fan_out.h"
 #include "member/datadir/data_dir.h"
-#include "member/repair/query_members.h"
 
 namespace mainstay::server {
 namespace {
 
 bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
   return a.compact_revision == b.compact_revision;
+}
+
+// Returns the revision at which the peers' hashes are comparable with `own`, this member's hash.
+// Normally that is the revision of `own`.
+//
+// The exception is a store that was compacted at exactly that revision. Members save a hash at each
+// compaction, and a peer would respond with that saved hash. The saved hash includes the compacted
+// data, but `own` does not. The result is then 0, because the current hash is always computed anew.
+int64_t ComparableRevision(const PeerHashResponse& own) {
+  return own.hash.hash_revision != own.hash.compact_revision ? own.hash.hash_revision : 0;
 }
 
 }  // namespace
@@ -50,12 +60,14 @@ std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse&
   return json.ok() && json["header"].exists() ? std::optional(out) : std::nullopt;
 }
 
-CorruptionMonitor::CorruptionMonitor(Params params)
-    : p_(std::move(params)),
-      start_checked_(!p_.options.initial_corrupt_check || !p_.was_initialized ||
-                     p_.cluster.migrating() || p_.peers == nullptr),
-      next_periodic_(p_.clock.Now() + p_.options.corrupt_check_time),
-      next_compaction_(p_.clock.Now() + p_.options.compact_hash_check_time) {}
+CorruptionMonitor::CorruptionMonitor(const Context& context, RepairHost& host, bool was_initialized)
+    : c_(context),
+      host_(host),
+      initial_(c_.options.initial_corrupt_check && was_initialized && !c_.cluster.migrating()
+                   ? Initial::kDue
+                   : Initial::kDone),
+      next_periodic_(c_.clock.Now() + c_.options.corrupt_check_time),
+      next_compaction_(c_.clock.Now() + c_.options.compact_hash_check_time) {}
 
 bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const {
   if (every.count() <= 0 || now < *at) {
@@ -65,77 +77,71 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
   // Skip the periodic and compaction checks on followers and during a live migration from etcd. A
   // migration can spread one revision over several Raft entries, so two healthy members may have
   // different hashes at the same revision.
-  return p_.peers != nullptr && p_.shared.leadership.leads() && !p_.cluster.migrating();
+  return c_.shared.leadership.leads() && !c_.cluster.migrating();
 }
 
 void CorruptionMonitor::Tick(MonoTime now) {
-  if (!start_checked() && !start_running_.exchange(true)) {
-    CheckAtStart();
+  if (initial_ == Initial::kDue) {
+    initial_check_ = CheckAtStart();
   }
-  if (Due(&next_periodic_, p_.options.corrupt_check_time, now) &&
-      !periodic_running_.exchange(true)) {
-    CheckPeriodically();
+  if (Due(&next_periodic_, c_.options.corrupt_check_time, now) && !periodic_check_.running()) {
+    periodic_check_ = CheckPeriodically();
   }
-  const auto every = p_.options.compact_hash_check ? p_.options.compact_hash_check_time
+  const auto every = c_.options.compact_hash_check ? c_.options.compact_hash_check_time
                                                    : std::chrono::nanoseconds(0);
-  if (Due(&next_compaction_, every, now) && !compaction_running_.exchange(true)) {
-    CheckCompactions();
+  if (Due(&next_compaction_, every, now) && !compaction_check_.running()) {
+    compaction_check_ = CheckCompactions();
   }
 }
 
-// ---- Querying the peers
+// ---- The steps of a check
 
-void CorruptionMonitor::QueryPeers(int64_t revision,
-                                   std::chrono::nanoseconds own_hash_took,
-                                   absl::AnyInvocable<void(PeerResponses)> then) {
-  std::vector<MemberId> others;
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
-  for (const auto& [id, member] : view->members) {
-    if (id != p_.self) {
-      others.push_back(id);
-    }
-  }
-  transport::Call call;
-  call.path = transport::kHashKvPath;
-  call.content_type = "application/json";
-  call.body =
+Pending<Reply> CorruptionMonitor::ReadBarrier() {
+  Pending<Reply> reply(c_.mailbox);
+  host_.ReadBarrier(Responder::Calling(reply.callback()));
+  return reply;
+}
+
+Pending<PeerHashResponse> CorruptionMonitor::HashOwnStore() {
+  Pending<PeerHashResponse> own(c_.mailbox);
+  host_.HashKv(0, Responder::Calling([done = own.callback()](const Reply& reply) {
+                 PeerHashResponse response{.error = reply.error, .revision = reply.revision};
+                 if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
+                   response.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
+                 }
+                 done(response);
+               }));
+  return own;
+}
+
+Pending<MemberResponses> CorruptionMonitor::AskPeers(int64_t revision,
+                                                     std::chrono::nanoseconds own_hash_took) {
+  const std::string body =
       "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
-  QueryMembers(
-      *p_.peers, others, call, kRequestTimeout + kPeerSlowness * own_hash_took,
-      [then = std::move(then)](std::vector<MemberResponse> responses) mutable {
-        PeerResponses all;
-        for (const MemberResponse& one : responses) {
-          const PeerHashResponse none{.error = Error::kTimeout};
-          all.push_back(
-              {one.member, one.result.ok() ? ParseHashResponse(*one.result).value_or(none) : none});
-        }
-        then(std::move(all));
-      });
+  return c_.Ask(c_.Others(), CallOf(transport::kHashKvRoute, body),
+                kRequestTimeout + kPeerSlowness * own_hash_took);
 }
 
-// Requests hashes from the peers that are comparable with `own`, this member's hash. Normally that
-// means each peer's hash at the revision of `own`.
-//
-// The exception is a store that was compacted at exactly that revision. Members save a hash at each
-// compaction, and a peer would respond with that saved hash. The saved hash includes the compacted
-// data, but `own` does not. So this function instead requests each peer's current hash, which is
-// always computed anew. Peers at other revisions are ignored.
-void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
-                                              std::chrono::nanoseconds own_hash_took,
-                                              absl::AnyInvocable<void(PeerResponses)> then) {
-  const int64_t revision = own.hash.hash_revision;
-  if (revision != own.hash.compact_revision) {
-    return QueryPeers(revision, own_hash_took, std::move(then));
+CorruptionMonitor::PeerResponses CorruptionMonitor::Parse(const MemberResponses& responses) {
+  const PeerHashResponse none{.error = Error::kTimeout};
+  PeerResponses all;
+  for (const auto& [member, result] : responses) {
+    all.push_back({member, result.ok() ? ParseHashResponse(*result).value_or(none) : none});
   }
-  QueryPeers(0, own_hash_took, [revision, then = std::move(then)](PeerResponses peers) mutable {
-    for (PeerResponse& peer : peers) {
-      PeerHashResponse& theirs = peer.result;
-      if (theirs.error == Error::kOk && theirs.revision != revision) {
-        theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
-      }
+  return all;
+}
+
+CorruptionMonitor::PeerResponses CorruptionMonitor::ParseComparable(
+    const PeerHashResponse& own, const MemberResponses& responses) {
+  const int64_t revision = own.hash.hash_revision;
+  PeerResponses all = Parse(responses);
+  for (auto& [id, theirs] : all) {
+    // A peer's current hash is useless if that peer is at another revision.
+    if (ComparableRevision(own) == 0 && theirs.error == Error::kOk && theirs.revision != revision) {
+      theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
     }
-    then(std::move(peers));
-  });
+  }
+  return all;
 }
 
 // ---- The initial check
@@ -143,42 +149,43 @@ void CorruptionMonitor::QueryComparableHashes(const PeerHashResponse& own,
 // Catches up with the leader through a read barrier, and then compares this member's hash with the
 // peers' hashes. Without catching up, this member could request a hash for an old revision that the
 // peers have already compacted away.
-void CorruptionMonitor::CheckAtStart() {
-  p_.barrier([this](bool reached) {
-    if (!reached) {
-      start_running_.store(false);  // The next tick tries again.
-      return;
-    }
-    MS_LOG(kInfo, "starting initial corruption check")
-        .Hex("local-member-id", p_.self.value())
-        .Duration("timeout", kRequestTimeout);
-    p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& own) {
-      if (own.error != Error::kOk) {
-        start_running_.store(false);
-        return;
-      }
-      QueryComparableHashes(own, p_.clock.Now() - began,
-                            [this, own](const PeerResponses& peers) { JudgeStart(own, peers); });
-    });
-  });
+Round CorruptionMonitor::CheckAtStart() {
+  initial_.Move({Initial::kDue}, Initial::kRunning);
+  Pending barrier = ReadBarrier();
+  const Reply caught_up = co_await barrier;
+  if (caught_up.error != Error::kOk) {
+    co_return initial_.Move({Initial::kRunning}, Initial::kDue);
+  }
+  MS_LOG(kInfo, "starting initial corruption check")
+      .Hex("local-member-id", c_.self.value())
+      .Duration("timeout", kRequestTimeout);
+  const MonoTime began = c_.clock.Now();
+  Pending hashed = HashOwnStore();
+  const PeerHashResponse own = co_await hashed;
+  if (own.error != Error::kOk) {
+    co_return initial_.Move({Initial::kRunning}, Initial::kDue);
+  }
+  Pending asked = AskPeers(ComparableRevision(own), c_.clock.Now() - began);
+  const MemberResponses responses = co_await asked;
+  initial_.Move({Initial::kRunning}, JudgeStart(own, ParseComparable(own, responses)));
 }
 
 CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& own,
                                                        const PeerResponses& peers) const {
   Tally out;
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   std::map<uint32_t, size_t> voters_by_hash;
   const auto count = [&](MemberId id, uint32_t hash) {
     const membership::Member* const member = cluster->Find(id);
     voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
   };
-  count(p_.self, own.hash.hash);
+  count(c_.self, own.hash.hash);
   for (const PeerResponse& peer : peers) {
     const PeerHashResponse& theirs = peer.result;
     if (theirs.error != Error::kOk) {
       MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
                                                       : "cannot fetch hash from remote peer")
-          .Hex("local-member-id", p_.self.value())
+          .Hex("local-member-id", c_.self.value())
           .Hex("remote-peer-id", peer.id.value())
           .Num("local-member-revision", own.hash.hash_revision);
       continue;
@@ -195,7 +202,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
     }
     MS_LOG(kWarn, comparable ? "found different hash values from remote peer"
                              : "found different compact revision values from remote peer")
-        .Hex("local-member-id", p_.self.value())
+        .Hex("local-member-id", c_.self.value())
         .Num("local-member-revision", own.hash.hash_revision)
         .Num("local-member-compact-revision", own.hash.compact_revision)
         .Unsigned("local-member-hash", own.hash.hash)
@@ -204,14 +211,15 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
         .Unsigned("remote-peer-hash", theirs.hash.hash);
   }
   for (const auto& [hash, voters] : voters_by_hash) {
-    if (voters > cluster->Voters().size() / 2) {
+    if (voters >= cluster->Quorum()) {
       (hash == own.hash.hash ? out.confirmed : out.outvoted) = true;
     }
   }
   return out;
 }
 
-void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerResponses& peers) {
+CorruptionMonitor::Initial CorruptionMonitor::JudgeStart(const PeerHashResponse& own,
+                                                         const PeerResponses& peers) {
   const Tally tally = TallyStart(own, peers);
   const bool disputed = tally.mismatches > 0 && !tally.confirmed && !tally.outvoted;
   const bool compared_nothing = tally.compared == 0 && !peers.empty() && !tally.confirmed;
@@ -219,58 +227,55 @@ void CorruptionMonitor::JudgeStart(const PeerHashResponse& own, const PeerRespon
       ++start_rounds_ < kStartRoundsMax) {
     // The result is inconclusive, but the peers that could not be compared may still decide it. Let
     // the next Tick() repeat the check.
-    start_running_.store(false);
-    return;
+    return Initial::kDue;
   }
   if (disputed) {
-    p_.shared.fatal.Raise(DataLoss("checkInitialHashKV failed: " + p_.options.name +
+    c_.shared.fatal.Raise(DataLoss("checkInitialHashKV failed: " + c_.options.name +
                                    " found data inconsistency with peers"));
-    return;
+    return Initial::kFailed;
   }
   if (tally.outvoted) {
-    p_.diverged(std::string(kDivergedFaultPrefix) + "history than the majority's at revision " +
-                std::to_string(own.hash.hash_revision));
+    host_.OnDiverged(std::string(kDivergedFaultPrefix) +
+                     "history than the majority's at revision " +
+                     std::to_string(own.hash.hash_revision));
   } else if (compared_nothing) {
     MS_LOG(kWarn,
            "the initial corruption check could not compare this member with any peer; compare "
            "them with `mainstayctl endpoint hashkv --cluster`")
-        .Hex("local-member-id", p_.self.value());
+        .Hex("local-member-id", c_.self.value());
   } else {
     MS_LOG(kInfo, "initial corruption checking passed; no corruption")
-        .Hex("local-member-id", p_.self.value())
+        .Hex("local-member-id", c_.self.value())
         .Unsigned("number-of-peers-checked", tally.compared);
   }
-  start_checked_.store(true, std::memory_order_release);
-  p_.shared.timer.Wake();
+  return Initial::kDone;
 }
 
 // ---- The periodic check
 
-void CorruptionMonitor::CheckPeriodically() {
+Round CorruptionMonitor::CheckPeriodically() {
   // Hash this member's store twice. Compare the first result (`before`) with the peers' hashes.
   // After the peers have responded, run a read barrier and compute the second result (`after`).
   // This member is then up to date, so a peer that reported a higher revision than `after` must be
   // corrupt.
-  p_.hash(0, [this, began = p_.clock.Now()](const PeerHashResponse& before) {
-    if (before.error != Error::kOk) {
-      periodic_running_.store(false);
-      return;
-    }
-    QueryComparableHashes(before, p_.clock.Now() - began, [this, before](PeerResponses peers) {
-      p_.barrier([this, before, peers = std::move(peers)](bool reached) mutable {
-        if (!reached) {
-          periodic_running_.store(false);
-          return;
-        }
-        p_.hash(0, [this, before, peers = std::move(peers)](const PeerHashResponse& after) {
-          if (after.error == Error::kOk) {
-            JudgePeriodic(before, after, peers);
-          }
-          periodic_running_.store(false);
-        });
-      });
-    });
-  });
+  const MonoTime began = c_.clock.Now();
+  Pending first_hash = HashOwnStore();
+  const PeerHashResponse before = co_await first_hash;
+  if (before.error != Error::kOk) {
+    co_return;
+  }
+  Pending asked = AskPeers(ComparableRevision(before), c_.clock.Now() - began);
+  const MemberResponses responses = co_await asked;
+  Pending barrier = ReadBarrier();
+  const Reply caught_up = co_await barrier;
+  if (caught_up.error != Error::kOk) {
+    co_return;
+  }
+  Pending second_hash = HashOwnStore();
+  const PeerHashResponse after = co_await second_hash;
+  if (after.error == Error::kOk) {
+    JudgePeriodic(before, after, ParseComparable(before, responses));
+  }
 }
 
 void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
@@ -289,7 +294,7 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
   };
   if (after.hash.hash_revision == before.hash.hash_revision && SameBase(after.hash, before.hash) &&
       after.hash.hash != before.hash.hash) {
-    found(p_.self, "found hash mismatch");
+    found(c_.self, "found hash mismatch");
   }
   int checked = 0;
   for (const PeerResponse& peer : peers) {
@@ -315,46 +320,35 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
     }
   }
   if (wrong) {
-    p_.raise_alarm(*wrong);
+    host_.RaiseCorruptAlarm(*wrong);
   }
   MS_LOG(kInfo, "finished peer corruption check").Num("number-of-peers-checked", checked);
 }
 
 // ---- The compaction check
 
-void CorruptionMonitor::CheckCompactions() {
-  std::vector<mvcc::ReadView::KvHash> hashes = p_.compactions();
-  std::erase_if(hashes, [this](const auto& hash) {
-    return hash.hash_revision <= compaction_checked_.load();
-  });
-  CheckCompaction(std::move(hashes), 0);
-}
-
-// Compares hashes[at], which this member computed at one compaction, with the peers' hashes of the
-// same compaction. If the result is inconclusive, continues with the next older compaction.
-void CorruptionMonitor::CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at) {
-  if (at >= hashes.size() || !p_.shared.accepting.load()) {
-    MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", at);
-    compaction_running_.store(false);
-    return;
+// Compares the hash of the newest compaction with the peers' hashes of the same compaction. If the
+// result is inconclusive, continues with the next older compaction.
+Round CorruptionMonitor::CheckCompactions() {
+  const std::vector<mvcc::ReadView::KvHash> hashes = host_.StateHashes().compactions;
+  size_t checked = 0;
+  for (const mvcc::ReadView::KvHash& own : hashes) {
+    if (own.hash_revision <= compaction_checked_) {
+      break;
+    }
+    Pending asked = AskPeers(own.hash_revision, {});
+    const MemberResponses responses = co_await asked;
+    ++checked;
+    if (JudgeCompaction(own, Parse(responses))) {
+      compaction_checked_ = own.hash_revision;
+    }
   }
-  const int64_t revision = hashes[at].hash_revision;
-  QueryPeers(revision, {},
-             [this, hashes = std::move(hashes), at](const PeerResponses& peers) mutable {
-               if (JudgeCompaction(hashes[at], peers)) {
-                 compaction_checked_.store(hashes[at].hash_revision);
-                 MS_LOG(kInfo, "finished compaction hash check")
-                     .Unsigned("number-of-hashes-checked", at + 1);
-                 compaction_running_.store(false);
-                 return;
-               }
-               CheckCompaction(std::move(hashes), at + 1);
-             });
+  MS_LOG(kInfo, "finished compaction hash check").Unsigned("number-of-hashes-checked", checked);
 }
 
 bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
                                         const PeerResponses& peers) {
-  std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {p_.self}}};
+  std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {c_.self}}};
   size_t compared = 0;
   for (const PeerResponse& peer : peers) {
     if (peer.result.error != Error::kOk || !SameBase(peer.result.hash, own)) {
@@ -371,14 +365,14 @@ bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
   if (by_hash.size() == 1) {
     return compared == peers.size();
   }
-  const size_t quorum = (peers.size() + 1) / 2 + 1;
+  const size_t quorum = membership::QuorumOf(peers.size() + 1);
   const auto right = std::find_if(by_hash.begin(), by_hash.end(),
                                   [&](const auto& one) { return one.second.size() >= quorum; });
   if (right == by_hash.end()) {
     MS_LOG(kError, "Detected compaction hash mismatch but cannot identify the corrupted members")
         .Num("revision", own.hash_revision)
         .Num("compact-revision", own.compact_revision);
-    p_.raise_alarm(MemberId(0));
+    host_.RaiseCorruptAlarm(MemberId(0));
     return true;
   }
   for (const auto& [hash, members] : by_hash) {
@@ -392,7 +386,7 @@ bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
           .Unsigned("quorum-hash", right->first)
           .Unsigned("member-hash", hash)
           .Hex("corrupted-member-id", id.value());
-      p_.raise_alarm(id);
+      host_.RaiseCorruptAlarm(id);
     }
   }
   return true;

@@ -19,8 +19,7 @@
 // Invariants  I1 At most one round of each check runs at a time.
 //             I2 Two different hashes count as a mismatch only if both their revision and their
 //                compact revision are equal, because members compact at different times.
-// Threads     Tick() runs on the timer thread. Callbacks run on any thread, but one at a time for
-//             each check.
+// Threads     Everything runs on the timer thread.
 // Errors      A peer that does not respond, lags behind or has compacted further is skipped with a
 //             warning. This does not count as a mismatch.
 // Limits      Each check has at most one request in flight to each peer, with a timeout of
@@ -29,24 +28,17 @@
 // Sources     The comparisons and the log messages follow etcd, server/etcdserver/corrupt.go.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "absl/functional/any_invocable.h"
-
-#include "base/common/mutex.h"
 #include "base/common/status.h"
-#include "base/env/clock.h"
-#include "member/state/options.h"
-#include "member/state/shared_state.h"
-#include "member/transport/peers.h"
-#include "store/membership/cluster.h"
+#include "member/context/context.h"
+#include "member/repair/host.h"
+#include "member/repair/phase.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::server {
@@ -71,60 +63,38 @@ std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse&
 
 class CorruptionMonitor {
  public:
-  using HashThen = absl::AnyInvocable<void(PeerHashResponse)>;
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    SharedState& shared;
-    const membership::Cluster& cluster;
-    transport::Peers* peers;  // Null if the member runs without a peer transport.
-    MemberId self;
-    // True if the member had a WAL at startup. A new member has no data, so it skips the initial
-    // check.
-    bool was_initialized = false;
-    // Computes this member's hash at `revision`, or at the current revision for 0. Calls `then`
-    // once, on any thread.
-    std::function<void(int64_t revision, HashThen then)> hash;
-    // Returns the store hashes that this member computed at its most recent compactions, newest
-    // first.
-    std::function<std::vector<mvcc::ReadView::KvHash>()> compactions;
-    // Runs a read barrier (Raft's ReadIndex). Calls `then` with true once all previously
-    // acknowledged writes are applied on this member, or with false if the barrier failed.
-    std::function<void(absl::AnyInvocable<void(bool)> then)> barrier;
-    // Raises a CORRUPT alarm for the given member. ID 0 means that the corrupt member could not be
-    // identified.
-    std::function<void(MemberId)> raise_alarm;
-    // Called when a quorum of voters agrees on a hash that differs from this member's hash.
-    std::function<void(const std::string& reason)> diverged;
-  };
-  explicit CorruptionMonitor(Params params);
+  // `was_initialized` is true if the member had a WAL at startup. A new member has no data, so it
+  // skips the initial check.
+  CorruptionMonitor(const Context& context, RepairHost& host, bool was_initialized);
 
   // Starts the checks that are due. Does not block.
   void Tick(MonoTime now);
   // Returns true once the initial corruption check has finished, or if that check is disabled.
   // Until then, the member does not report itself ready.
-  bool start_checked() const { return start_checked_.load(std::memory_order_acquire); }
+  bool start_checked() const { return initial_ == Initial::kDone; }
 
   static constexpr std::chrono::nanoseconds kRequestTimeout = std::chrono::seconds(5);
   static constexpr int kPeerSlowness = 4;
   static constexpr int kStartRoundsMax = 5;
 
  private:
+  // The state of the initial check.
+  enum class Initial : uint8_t { kDue, kRunning, kDone, kFailed };
   struct PeerResponse {
     MemberId id;
     PeerHashResponse result;
   };
   using PeerResponses = std::vector<PeerResponse>;
-  // Requests the hash at `revision` from all other members in parallel. A member that does not
-  // respond is reported with kTimeout.
-  void QueryPeers(int64_t revision,
-                  std::chrono::nanoseconds own_hash_took,
-                  absl::AnyInvocable<void(PeerResponses)> then);
-  // Requests a hash from every other member, for comparison with `own`. `own` is this member's hash
-  // at its current revision.
-  void QueryComparableHashes(const PeerHashResponse& own,
-                             std::chrono::nanoseconds own_hash_took,
-                             absl::AnyInvocable<void(PeerResponses)> then);
+  Pending<Reply> ReadBarrier();
+  // Hashes this member's store at its current revision.
+  Pending<PeerHashResponse> HashOwnStore();
+  // Requests the hash at `revision`, or at the current revision for 0, from all other members.
+  Pending<MemberResponses> AskPeers(int64_t revision, std::chrono::nanoseconds own_hash_took);
+  // Parses the responses to AskPeers(). A member that did not respond is reported with kTimeout.
+  static PeerResponses Parse(const MemberResponses& responses);
+  // Like Parse(), for the responses to a request for ComparableRevision(own).
+  static PeerResponses ParseComparable(const PeerHashResponse& own,
+                                       const MemberResponses& responses);
 
   // How the peers' hashes compare with this member's.
   struct Tally {
@@ -133,31 +103,29 @@ class CorruptionMonitor {
     bool confirmed = false;  // A quorum of voters has this member's hash.
     bool outvoted = false;   // A quorum of voters agrees on a different hash.
   };
-  void CheckAtStart();
+  Round CheckAtStart();
   Tally TallyStart(const PeerHashResponse& own, const PeerResponses& peers) const;
-  void JudgeStart(const PeerHashResponse& own, const PeerResponses& peers);
-  void CheckPeriodically();
+  // Acts on one round of the initial check, and returns the next state of that check.
+  Initial JudgeStart(const PeerHashResponse& own, const PeerResponses& peers);
+  Round CheckPeriodically();
   void JudgePeriodic(const PeerHashResponse& before,
                      const PeerHashResponse& after,
                      const PeerResponses& peers);
-  void CheckCompactions();
-  void CheckCompaction(std::vector<mvcc::ReadView::KvHash> hashes, size_t at);
+  Round CheckCompactions();
   // Compares the hashes that the members computed at one compaction, and raises alarms for
   // mismatches. Returns true if the result is conclusive: every peer was compared, or a mismatch
   // was found.
   bool JudgeCompaction(const mvcc::ReadView::KvHash& own, const PeerResponses& peers);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now) const;
 
-  Params p_;
-  std::atomic<bool> start_checked_;
-  std::atomic<bool> start_running_{false};
-  std::atomic<int> start_rounds_{0};
-  std::atomic<bool> periodic_running_{false};
-  std::atomic<bool> compaction_running_{false};
+  const Context& c_;
+  RepairHost& host_;
+  Phase<Initial> initial_;
+  int start_rounds_ = 0;
+  Round initial_check_, periodic_check_, compaction_check_;
   // The revision of the newest compaction whose hashes were compared with a conclusive result.
   // Compactions up to this revision are not checked again.
-  std::atomic<int64_t> compaction_checked_{0};
-  // ---- Used only on the timer thread
+  int64_t compaction_checked_ = 0;
   MonoTime next_periodic_;
   MonoTime next_compaction_;
 };

@@ -10,7 +10,6 @@
 #include "base/common/fault_injection.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
-#include "member/repair/store_repair.h"
 #include "store/membership/member.h"
 
 namespace mainstay::server {
@@ -37,11 +36,7 @@ size_t ServedVoters(const membership::View& view) {
 
 // Returns the member list in a response to GET /members, or an empty list if the request failed.
 std::vector<membership::Member> MemberListOf(const MemberResponse& response) {
-  if (!response.result.ok() || response.result->status != kHttpOk) {
-    return {};
-  }
-  return membership::MembersFromJson(response.result->body)
-      .value_or(std::vector<membership::Member>());
+  return membership::MembersFromJson(response.body()).value_or(std::vector<membership::Member>());
 }
 
 // Builds a LineageClaim for a peer that does not send one, such as an etcd member. `members` is the
@@ -64,19 +59,26 @@ LineageClaim ClaimFromMembers(const std::vector<membership::Member>& members,
   return out;
 }
 
+void WarnIfNotSaved(const Status& status) {
+  if (!status.ok()) {
+    MS_LOG(kWarn, "failed to write the lineage file; trying again in a second")
+        .Error(Message(status));
+  }
+}
+
 }  // namespace
 
-LineageGuard::LineageGuard(Params params)
-    : p_(std::move(params)),
-      generated_id_(p_.random.Next64() | 1),
-      refused_gauge_(p_.metrics.AddGauge(
+LineageGuard::LineageGuard(const Context& context, const StoredLineage& stored)
+    : c_(context),
+      generated_id_(c_.random.Next64() | 1),
+      refused_gauge_(c_.metrics.AddGauge(
           "mainstay_history_refused_peers",
           "Number of peers that this member rejects because they belong to another lineage, for "
           "example because they were left out of a restore.")),
-      stored_(p_.stored),
-      saved_(p_.stored) {
+      stored_(stored),
+      saved_(stored) {
   MutexLock lock(mu_);
-  began_here_ = AwaitsId(*p_.cluster.view());
+  began_here_ = AwaitsId(*c_.cluster.view());
   if (stored_.lineage.id != 0) {
     ShowLineage();
   }
@@ -93,7 +95,7 @@ bool LineageGuard::IsFounding() const {
 }
 
 bool LineageGuard::IsFoundingLocked() const {
-  return p_.is_only_initial_member && stored_.lineage.id == 0 &&
+  return c_.options.initial_cluster.size() == 1 && stored_.lineage.id == 0 &&
          stored_.lineage.start == LineageStart::kBootstrapped;
 }
 
@@ -108,7 +110,7 @@ bool LineageGuard::AwaitsId(const membership::View& view) const {
 void LineageGuard::BeforePublishEntry(std::string_view entry) {
   {
     MutexLock lock(mu_);
-    if (!AwaitsId(*p_.cluster.view())) {
+    if (!AwaitsId(*c_.cluster.view())) {
       return;
     }
     // Compute the lineage ID from the Raft entry, as every member of a new or restored cluster
@@ -122,11 +124,11 @@ void LineageGuard::BeforePublishEntry(std::string_view entry) {
     } else {
       Lineage lineage = stored_.lineage;
       lineage.id = id;
-      lineage.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
+      lineage.began_ms = c_.clock.WallNow() / std::chrono::milliseconds(1);
       SetLineage(std::move(lineage));
     }
   }
-  Save();
+  WarnIfNotSaved(Save());
 }
 
 const Lineage* LineageGuard::OfferedLineage() const {
@@ -137,7 +139,7 @@ const Lineage* LineageGuard::OfferedLineage() const {
     }
     // If the peers report different lineages, choose the leader's. This member will get its data
     // from the leader.
-    if (id == p_.shared.leadership.leader()) {
+    if (id == c_.shared.leadership.leader()) {
       return peer.claim->lineage.id != 0 ? &peer.claim->lineage : nullptr;
     }
     if (peer.claim->lineage.id != 0) {
@@ -170,7 +172,7 @@ void LineageGuard::ShowLineage() {
       .Str("lineage-id", id)
       .Str("lineage-start", NameOf(lineage.start))
       .Str("lineage-origin", lineage.origin);
-  p_.metrics
+  c_.metrics
       .AddGauge("mainstay_history_info",
                 "Always 1. The labels give the ID of the lineage that this member belongs to, "
                 "and how that lineage started.",
@@ -199,8 +201,8 @@ void LineageGuard::Tick(MonoTime now, bool ready) {
   bool save = false, query_claims = false, query_members = false, may_generate = false;
   {
     MutexLock lock(mu_);
-    const bool needs_id = stored_.lineage.id == 0 && !AwaitsId(*p_.cluster.view());
-    if (needs_id && p_.shared.leadership.has_leader() && OfferedLineage() != nullptr) {
+    const bool needs_id = stored_.lineage.id == 0 && !AwaitsId(*c_.cluster.view());
+    if (needs_id && c_.shared.leadership.has_leader() && OfferedLineage() != nullptr) {
       SetLineage(*OfferedLineage());
       next_round_ = now;
     }
@@ -211,28 +213,24 @@ void LineageGuard::Tick(MonoTime now, bool ready) {
     next_round_ = now + kLineageRound;
     const bool doubts = refused_count_.load() > 0;
     save = stored_ != saved_;
-    may_generate = ready && needs_id && stored_.lineage.id == 0 && p_.shared.repair.store_ok();
-    query_claims = (may_generate || doubts) && !std::exchange(querying_claims_, true);
-    query_members = doubts && !std::exchange(querying_members_, true);
+    may_generate = ready && needs_id && stored_.lineage.id == 0 && c_.shared.repair.store_ok();
+    query_claims = (may_generate || doubts) && !claims_.running();
+    query_members = doubts && !member_lists_.running();
     outranked_ = outranked_ && !query_claims;
   }
   if (save) {
     SaveLater();
   }
   if (query_claims) {
-    Query(peers, transport::kLineagePath,
-          [this, may_generate](std::vector<MemberResponse> responses) {
-            OnClaims(responses, may_generate);
-          });
+    claims_ = AskForClaims(peers, may_generate);
   }
   if (query_members) {
-    Query(peers, "/members",
-          [this](std::vector<MemberResponse> responses) { OnMemberLists(responses); });
+    member_lists_ = AskForMemberLists(peers);
   }
 }
 
 std::vector<MemberId> LineageGuard::ReviewPeers(MonoTime now, bool ready) {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   std::erase_if(peers_, [&](const auto& entry) {
     return view->Find(entry.first) == nullptr && now - entry.second.heard_at > kStrangerSilenceMax;
   });
@@ -250,119 +248,102 @@ std::vector<MemberId> LineageGuard::ReviewPeers(MonoTime now, bool ready) {
   // Also query the members that have not contacted this member yet. Skip members that were added
   // but have never started, because they have no data yet whose origin could be checked.
   for (const auto& [id, member] : view->members) {
-    if (id != p_.self && member.IsStarted() && !peers_.contains(id)) {
+    if (id != c_.self && member.IsStarted() && !peers_.contains(id)) {
       out.push_back(id);
     }
   }
   return out;
 }
 
-void LineageGuard::Query(const std::vector<MemberId>& peers,
-                         const char* path,
-                         absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
-  if (p_.peers == nullptr) {
-    return then({});
-  }
-  QueryMembers(*p_.peers, peers, {.path = path}, kLineageRequestTimeout, std::move(then));
-}
-
-// Decides whether this member generates a random lineage ID. A cluster needs one after a takeover
-// from etcd. `responses` holds each peer's report of its own lineage ID. Members with different IDs
-// reject each other, so only one member may generate the ID. This member does so if both conditions
-// hold:
+// Asks `peers` for their claims. If one of them has a lineage ID, the next Tick() copies it.
+//
+// After a takeover from etcd, some member must generate a random ID. Members with different IDs
+// reject each other, so only one may do so. If `may_generate` is set, that is this member, provided
+// that both conditions hold:
 //   - No peer has a lineage ID or is about to compute one from the Raft log.
 //   - This member has the lowest member ID of all members that run Mainstay.
 // An etcd peer with a lower member ID may be switched to Mainstay right after responding. Respond()
 // handles that race by setting `outranked_`.
-void LineageGuard::OnClaims(const std::vector<MemberResponse>& responses, bool may_generate) {
+Round LineageGuard::AskForClaims(std::vector<MemberId> peers, bool may_generate) {
+  Pending asked = c_.Ask(peers, CallOf(transport::kLineageRoute), kLineageRequestTimeout);
+  const MemberResponses responses = co_await asked;
   std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
-    for (const auto& [id, response] : responses) {
-      const int status = response.ok() ? response->status : 0;
-      if (status == kHttpNotFound) {
+    for (const MemberResponse& response : responses) {
+      const MemberId id = response.member;
+      if (response.support() == Support::kNo) {
         may_generate = AdmitLocked(id, "").ok() && may_generate;
         without_claim.push_back(id);
-      } else if (status == kHttpOk && AdmitLocked(id, response->body).ok()) {
+      } else if (response.ok() && AdmitLocked(id, response.body()).ok()) {
         const std::optional<LineageClaim>& claim = Remember(id).claim;
         may_generate =
-            may_generate && claim && claim->lineage.id == 0 && !claim->awaits_id && p_.self < id;
+            may_generate && claim && claim->lineage.id == 0 && !claim->awaits_id && c_.self < id;
       } else {
         may_generate = false;
       }
     }
-    querying_claims_ = may_generate;
   }
   if (!may_generate) {
-    // Wake the timer thread. If this member has no lineage ID and a peer has just reported one,
-    // Tick() copies the peer's ID.
-    return p_.shared.timer.Wake();
+    co_return;
   }
-  // The peers in `without_claim` responded with 404 when asked for their lineage ID. Such a peer
-  // runs either etcd or an older Mainstay. An older Mainstay may have an ID on disk, and a newly
-  // generated ID would conflict with it. So generate an ID only if all these peers run etcd. Test
-  // that by requesting kStateHashPath, which only Mainstay serves.
-  Query(without_claim, kStateHashPath, [this](std::vector<MemberResponse> all) {
-    GenerateIdIf(std::ranges::all_of(all, [](const MemberResponse& one) {
-      return one.result.ok() && one.result->status == kHttpNotFound;
-    }));
-  });
+  // A peer without a claim runs either etcd or an older Mainstay. An older Mainstay may have an ID
+  // on disk, with which a new ID would conflict. Every version of Mainstay serves state hashes.
+  Pending probed =
+      c_.Ask(without_claim, CallOf(transport::kStateHashRoute), kLineageRequestTimeout);
+  const MemberResponses probes = co_await probed;
+  if (std::ranges::count(probes, Support::kNo, &MemberResponse::support) == std::ssize(probes)) {
+    GenerateId();
+  }
 }
 
-void LineageGuard::GenerateIdIf(bool nobody_has_one) {
+void LineageGuard::GenerateId() {
   MutexLock lock(mu_);
-  querying_claims_ = false;
-  if (nobody_has_one && !outranked_ && stored_.lineage.id == 0) {
+  if (!outranked_ && stored_.lineage.id == 0) {
     Lineage lineage = stored_.lineage;
     lineage.id = generated_id_;
     lineage.start = LineageStart::kInherited;
-    lineage.began_ms = p_.clock.WallNow() / std::chrono::milliseconds(1);
+    lineage.began_ms = c_.clock.WallNow() / std::chrono::milliseconds(1);
     SetLineage(std::move(lineage));
     next_round_ = MonoTime{0};
-    p_.shared.timer.Wake();
+    c_.shared.timer.Wake();
   }
 }
 
 std::string LineageGuard::Respond(MemberId peer) {
   MutexLock lock(mu_);
-  if (peer != raft::kNoMember && peer != p_.self) {
+  if (peer != raft::kNoMember && peer != c_.self) {
     // Add the peer to `peers_`, because a newly added peer may be missing from this member's member
     // list. Before this member generates a lineage ID, it asks everyone in `peers_` for an existing
     // ID. If it missed this peer, the two could generate different IDs and reject each other.
     Remember(peer);
-    outranked_ = outranked_ || peer < p_.self;
+    outranked_ = outranked_ || peer < c_.self;
   }
   return EncodeClaim(OwnClaim(peer));
 }
 
 void LineageGuard::SaveLater() {
-  if (saving_.exchange(true)) {
-    return;
-  }
-  const bool taken = p_.pool.TrySubmit([this] {
-    Save();
-    saving_.store(false);
-    p_.shared.timer.Wake();
-  });
-  if (!taken) {
-    saving_.store(false);
+  if (!saving_.running()) {
+    saving_ = SaveOnPool();
   }
 }
 
-void LineageGuard::Save() {
+Round LineageGuard::SaveOnPool() {
+  Pending saved = c_.RunOnPool([this] { return Save(); });
+  WarnIfNotSaved(co_await saved);
+}
+
+Status LineageGuard::Save() {
   MutexLock file_lock(file_mu_);
   StoredLineage stored;
   {
     MutexLock lock(mu_);
     stored = stored_;
   }
-  if (const Status status = WriteLineage(p_.files, p_.member_dir, stored); !status.ok()) {
-    MS_LOG(kWarn, "failed to write the lineage file; trying again in a second")
-        .Error(Message(status));
-    return;
-  }
+  MS_RETURN_IF_ERROR(WriteLineage(c_.files, c_.member_dir, stored));
   MutexLock lock(mu_);
   saved_ = std::move(stored);
+  return absl::OkStatus();
 }
 
 // ---- Admitting peers
@@ -380,25 +361,24 @@ Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view) con
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.lineage.start != LineageStart::kInherited;
-  const bool well_informed =
-      ServedVoters(view) > view.Voters().size() / 2 || (began_here_ && publishing_);
+  const bool well_informed = ServedVoters(view) >= view.Quorum() || (began_here_ && publishing_);
   const auto known = peers_.find(peer);
   const bool vouched =
-      peer == p_.shared.leadership.leader() || (known != peers_.end() && known->second.vouched);
+      peer == c_.shared.leadership.leader() || (known != peers_.end() && known->second.vouched);
   return suspect && well_informed && !vouched ? Service::kNever : Service::kUnknown;
 }
 
 LineageClaim LineageGuard::OwnClaim(MemberId peer) const {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
-  const membership::Member* const self = view->Find(p_.self);
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
+  const membership::Member* const self = view->Find(c_.self);
   return {
       .lineage = stored_.lineage,
       .unused = stored_.unused,
       .awaits_id = AwaitsId(*view),
       .served = self != nullptr && HasServed(*self),
       .receiver = ServiceOf(peer, *view),
-      .revision = p_.shared.repair.store_ok() ? p_.shared.revision.load() : 0,
-      .recovering = !p_.shared.repair.store_ok() || p_.shared.repair.log() == LogPhase::kMissing};
+      .revision = c_.shared.repair.store_ok() ? c_.shared.revision.load() : 0,
+      .recovering = !c_.shared.repair.store_ok() || c_.shared.repair.log() == LogPhase::kMissing};
 }
 
 std::string LineageGuard::ClaimFor(MemberId peer) const {
@@ -407,7 +387,7 @@ std::string LineageGuard::ClaimFor(MemberId peer) const {
 }
 
 LineageGuard::Peer& LineageGuard::Remember(MemberId id) {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   if (!peers_.contains(id) && peers_.size() >= view->members.size() + kPeersMax) {
     const auto stranger = std::ranges::find_if(
         peers_, [&](const auto& entry) { return view->Find(entry.first) == nullptr; });
@@ -415,7 +395,7 @@ LineageGuard::Peer& LineageGuard::Remember(MemberId id) {
     CountRefusals();
   }
   Peer& peer = peers_[id];
-  peer.heard_at = p_.clock.Now();
+  peer.heard_at = c_.clock.Now();
   return peer;
 }
 
@@ -430,7 +410,7 @@ void LineageGuard::CountRefusals() {
 }
 
 Status LineageGuard::Admit(MemberId peer, std::string_view claim) {
-  const bool connected = p_.peers != nullptr && p_.peers->ActiveSince(peer) != kNever;
+  const bool connected = c_.peers.ActiveSince(peer) != kNever;
   MutexLock lock(mu_);
   // Anybody can use a member's ID, for example a restored copy of the cluster on other hosts. While
   // the real member is connected, reject only such a request, and keep the verdict on the member.
@@ -458,10 +438,10 @@ void LineageGuard::OnOtherLineage(MemberId id, const Lineage& lineage) {
 // makes all membership changes itself, so it knows every member. If it is called by others, it runs
 // on an emptied or outdated directory, and their Raft log must not mix with its own.
 bool LineageGuard::CannotBeMember(MemberId id, const Peer& peer) const {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   return view->Find(id) == nullptr && !view->removed.contains(id) &&
          ((IsFoundingLocked() && view->members.size() <= 1) ||
-          (peer.sends_claims && p_.shared.leadership.leads() && view->IsOnlyVoter(p_.self)));
+          (peer.sends_claims && c_.shared.leadership.leads() && view->IsOnlyVoter(c_.self)));
 }
 
 Status LineageGuard::AdmitLocked(MemberId id, std::string_view claim) {
@@ -510,7 +490,7 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
 }
 
 Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   const auto name = [&view](MemberId member_id) {
     const membership::Member* const member = view->Find(member_id);
     return member != nullptr && member->IsStarted()
@@ -528,7 +508,7 @@ Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
       "second has {}. If the cluster was restored or forced, stop the member that was left out, "
       "move its data directory away, and start it with --initial-cluster-state existing and the "
       "current members in --initial-cluster (or with --join, if it is no longer a member){}",
-      transport::kLineageMismatch, name(p_.self), name(id), reason,
+      transport::kLineageMismatch, name(c_.self), name(id), reason,
       DescribeLineage(stored_.lineage),
       peer.sends_claims ? DescribeLineage(peer.claim->lineage)
                         : "no lineage ID, because it runs etcd or an older Mainstay",
@@ -539,26 +519,26 @@ Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
 }
 
 void LineageGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
-  const MonoTime now = p_.clock.Now();
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const MonoTime now = c_.clock.Now();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   const membership::Member* const member = view->Find(id);
   MonoTime& next_warning = member != nullptr ? peer.next_warning : next_stranger_warning_;
   if (absl::IsFailedPrecondition(verdict) && now >= next_warning) {
     next_warning = now + kRefusalWarningInterval;
     MS_LOG(kError, "refusing a member of another lineage")
-        .Hex("local-member-id", p_.self.value())
+        .Hex("local-member-id", c_.self.value())
         .Hex("remote-peer-id", id.value())
         .Error(Message(verdict));
   }
   if (verdict.ok() != peer.verdict.ok()) {
     next_round_ = MonoTime{0};
-    p_.shared.timer.Wake();
+    c_.shared.timer.Wake();
   }
   // Set `vouched` if the accepted peer cannot hold data from before a restore of the cluster. That
   // is certain if the peer is this cluster's leader or has published its client URLs in this
   // cluster. It is also certain if the peer says that it has never served clients in any cluster.
   const bool proved = (member != nullptr && HasServed(*member)) ||
-                      id == p_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
+                      id == c_.shared.leadership.leader() || (peer.claim && !peer.claim->served);
   peer.vouched = peer.vouched || (verdict.ok() && proved);
   peer.verdict = std::move(verdict);
   CountRefusals();
@@ -573,13 +553,14 @@ bool LineageGuard::Refuses(MemberId peer) const {
   return found != peers_.end() && !found->second.verdict.ok();
 }
 
-// Handles the peers' responses to GET /members, and uses the lists to learn which peers belong to
+// Asks `peers` for their member lists, and uses the lists to learn which peers belong to
 // this cluster. If a trusted peer lists client URLs for another peer, that other peer belongs to
 // the cluster too. This rule matters for a peer that joined while this member was down. That peer
 // is missing from this member's own list, so it would otherwise be rejected as a stranger.
-void LineageGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
+Round LineageGuard::AskForMemberLists(std::vector<MemberId> peers) {
+  Pending asked = c_.Ask(peers, CallOf(transport::kMembersRoute), kLineageRequestTimeout);
+  const MemberResponses responses = co_await asked;
   MutexLock lock(mu_);
-  querying_members_ = false;
   for (const MemberResponse& response : responses) {
     const std::vector<membership::Member> members = MemberListOf(response);
     const auto sender = peers_.find(response.member);
@@ -587,7 +568,7 @@ void LineageGuard::OnMemberLists(const std::vector<MemberResponse>& responses) {
       continue;
     }
     if (!sender->second.sends_claims) {
-      sender->second.claim = ClaimFromMembers(members, response.member, p_.self);
+      sender->second.claim = ClaimFromMembers(members, response.member, c_.self);
     }
     for (const membership::Member& member : members) {
       const auto peer = peers_.find(member.id);
@@ -609,8 +590,8 @@ Status LineageGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   // the sender has data from before a restore. Accept any other snapshot. Also accept it if this
   // member's store is faulty, or if Raft will ignore the snapshot because its index is already
   // committed.
-  if (!p_.shared.repair.store_ok() || revision >= p_.shared.revision.load() ||
-      index.value() <= p_.shared.commit_index.load()) {
+  if (!c_.shared.repair.store_ok() || revision >= c_.shared.revision.load() ||
+      index.value() <= c_.shared.commit_index.load()) {
     return absl::OkStatus();
   }
   MutexLock lock(mu_);

@@ -28,39 +28,18 @@
 #include <string_view>
 #include <vector>
 
-#include "base/common/metrics.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
-#include "base/env/file_system.h"
-#include "base/env/random.h"
+#include "member/context/context.h"
 #include "member/datadir/lineage_file.h"
 #include "member/repair/lineage_claim.h"
-#include "member/repair/query_members.h"
-#include "member/state/shared_state.h"
-#include "member/transport/peers.h"
-#include "store/membership/cluster.h"
 
 namespace mainstay::server {
 
 class LineageGuard {
  public:
-  struct Params {
-    Clock& clock;
-    Random& random;  // Used only by the constructor.
-    MetricRegistry& metrics;
-    FileSystem& files;
-    // Runs jobs that use this object. Close the pool before destroying this object.
-    WorkPool& pool;
-    SharedState& shared;
-    const membership::Cluster& cluster;
-    transport::Peers* peers;  // Null if the member runs without a peer transport.
-    MemberId self;
-    std::string member_dir;
-    // The lineage ID and related data, as read from the data directory at startup.
-    StoredLineage stored;
-    bool is_only_initial_member = false;
-  };
-  explicit LineageGuard(Params params);
+  // `stored` was read from the data directory at startup.
+  LineageGuard(const Context& context, const StoredLineage& stored);
 
   // Returns this member's lineage. The lineage ID is 0 until the member has learned it, and never
   // changes afterward.
@@ -108,7 +87,7 @@ class LineageGuard {
   // until it empties its data directory. The snapshot is accepted anyway if both members have the
   // same lineage ID.
   Status AdmitSnapshot(MemberId sender, Index index, int64_t revision);
-  // Handles a GET request from `peer` for kLineagePath. Returns the response body, an encoded
+  // Handles a GET request from `peer` for kLineageRoute. Returns the response body, an encoded
   // LineageClaim.
   std::string Respond(MemberId peer);
 
@@ -155,22 +134,22 @@ class LineageGuard {
   void SetLineage(Lineage lineage) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowLineage() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
-  void Query(const std::vector<MemberId>& peers,
-             const char* path,
-             absl::AnyInvocable<void(std::vector<MemberResponse>)> then);
-  void GenerateIdIf(bool nobody_has_one);
-  void OnClaims(const std::vector<MemberResponse>& responses, bool may_generate);
-  void OnMemberLists(const std::vector<MemberResponse>& responses);
+  Round AskForClaims(std::vector<MemberId> peers, bool may_generate);
+  Round AskForMemberLists(std::vector<MemberId> peers);
+  void GenerateId();
+  // Starts Save() on the pool, unless it is already running there.
   void SaveLater();
-  void Save();
+  Round SaveOnPool();
+  // Writes `stored_` to disk. If that fails, Tick() tries again.
+  Status Save();
 
-  const Params p_;
+  const Context& c_;
   // A random number that may become the lineage ID. It is used only if no member has an ID, as
   // after a takeover from etcd, and this member has the lowest member ID.
   const uint64_t generated_id_;
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
-  std::atomic<bool> saving_{false};
+  Round saving_, claims_, member_lists_;
   Mutex file_mu_;  // Held while Save() writes its file. Must be acquired before `mu_`.
 
   mutable Mutex mu_;
@@ -181,8 +160,6 @@ class LineageGuard {
   // new or just restored, so this process sees its membership from the beginning.
   bool began_here_ ABSL_GUARDED_BY(mu_) = false;
   bool publishing_ ABSL_GUARDED_BY(mu_) = false;
-  bool querying_claims_ ABSL_GUARDED_BY(mu_) = false;
-  bool querying_members_ ABSL_GUARDED_BY(mu_) = false;
   // True if a peer with a lower member ID has contacted this member since Tick() last queried the
   // peers. This member must then not generate a lineage ID. Only the lowest member may generate it,
   // so that the cluster never gets two IDs.

@@ -17,30 +17,35 @@ namespace {
 
 constexpr std::chrono::seconds kMembersTimeout{2};
 constexpr std::chrono::seconds kLogWarningInterval{10};
+constexpr char kEmptiedFault[] = "the member has served before, but its data directory was emptied";
 
 }  // namespace
 
-LogRepair::LogRepair(Params params)
-    : p_(std::move(params)),
+LogRepair::LogRepair(const Context& context,
+                     const std::string& fault,
+                     const raft::InitialState& log)
+    : c_(context),
+      last_term_(log.entries.empty() ? log.compacted.term : log.entries.back().term),
+      incomplete_at_start_(!fault.empty()),
       incomplete_(
-          p_.metrics.AddGauge("mainstay_log_incomplete",
+          c_.metrics.AddGauge("mainstay_log_incomplete",
                               "1 while this member does not vote because its Raft log lacks "
                               "entries that it had acknowledged, and 0 otherwise.")) {
-  if (!p_.fault.empty()) {
-    Begin(p_.fault);
+  if (!fault.empty()) {
+    Begin(fault);
   }
 }
 
 void LogRepair::Begin(const std::string& fault) {
   MS_LOG(kError, "the Raft log is incomplete: this member does not vote until it has caught up")
-      .Hex("local-member-id", p_.self.value())
+      .Hex("local-member-id", c_.self.value())
       .Error(fault);
   incomplete_.Set(1);
-  p_.shared.repair.Advance(RepairEvent::kLogLost);
+  c_.shared.repair.Advance(RepairEvent::kLogLost);
 }
 
 void LogRepair::Tick(MonoTime now) {
-  if (p_.shared.repair.log() == LogPhase::kMissing && !p_.shared.leadership.has_leader() &&
+  if (c_.shared.repair.log() == LogPhase::kMissing && !c_.shared.leadership.has_leader() &&
       now >= next_warning_) {
     next_warning_ = now + kLogWarningInterval;
     MS_LOG(kWarn, "waiting for the other members to elect a leader without this one")
@@ -48,69 +53,78 @@ void LogRepair::Tick(MonoTime now) {
              "run `mainstayutl log repair`, then start with --force-vote; acknowledged writes may "
              "be lost");
   }
-  if (unmarking_.load() || p_.shared.repair.log() != LogPhase::kCaughtUp) {
-    return;
+  if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running()) {
+    unmarking_ = RemoveMarker();
   }
-  unmarking_.store(true);
-  const bool taken = p_.pool.TrySubmit([this] {
+}
+
+Round LogRepair::RemoveMarker() {
+  Pending removed = c_.RunOnPool([this] {
     // Without the marker, the member may vote after a restart, so its log must have caught up.
-    MS_CHECK(p_.shared.repair.log() == LogPhase::kCaughtUp);
-    if (const Status status = MarkLogComplete(p_.files, p_.member_dir); status.ok()) {
-      MS_LOG(kInfo, "the Raft log is complete again; this member can vote");
-      incomplete_.Set(0);
-      p_.shared.repair.Advance(RepairEvent::kLogMarkerRemoved);
-    } else {
-      MS_LOG(kWarn, "failed to mark the Raft log as complete; trying again").Error(Message(status));
-    }
-    unmarking_.store(false);
+    MS_CHECK(c_.shared.repair.log() == LogPhase::kCaughtUp);
+    return MarkLogComplete(c_.files, c_.member_dir);
   });
-  if (!taken) {
-    unmarking_.store(false);
+  const Status status = co_await removed;
+  if (!status.ok()) {
+    MS_LOG(kWarn, "failed to mark the Raft log as complete; trying again").Error(Message(status));
+    co_return;
   }
+  MS_LOG(kInfo, "the Raft log is complete again; this member can vote");
+  incomplete_.Set(0);
+  c_.shared.repair.Advance(RepairEvent::kLogMarkerRemoved);
 }
 
 bool LogRepair::Admit(const raft::Message& message) {
   using enum raft::MessageType;
   if ((message.type != kVote && message.type != kPreVote) || message.log_term <= kBootstrapTerm ||
-      !looks_new() || p_.force_vote || !p_.fault.empty() || vouching_.contains(message.from)) {
+      !looks_new() || c_.options.force_vote || incomplete_at_start_) {
     return true;
   }
-  if (!querying_.exchange(true)) {
-    p_.peers->SendCall(
-        message.from, {.path = "/members"}, kMembersTimeout,
-        [this, from = message.from](const StatusOr<transport::CallResponse>& result) {
-          OnMembers(from, result);
-        });
+  MutexLock lock(mu_);
+  if (vouching_.contains(message.from)) {
+    return true;
+  }
+  if (inquiry_ == Inquiry::kIdle) {
+    inquiry_.Move({Inquiry::kIdle}, Inquiry::kAsking);
+    c_.mailbox.Post([this, candidate = message.from] { asking_ = AskCandidate(candidate); });
   }
   return false;
+}
+
+void LogRepair::EndInquiry(Inquiry outcome) {
+  MutexLock lock(mu_);
+  inquiry_.Move({Inquiry::kAsking}, outcome);
 }
 
 // Learns from an election candidate's member list whether this member is new or has lost its data.
 // If the list has client URLs for this member, this member ran before and has lost its data. If the
 // response is unusable, the candidate's next vote request triggers another query.
-void LogRepair::OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result) {
-  const auto members =
-      membership::MembersFromJson(result.ok() && result->status == kHttpOk ? result->body : "");
+Round LogRepair::AskCandidate(MemberId candidate) {
+  Pending asked = c_.Ask({candidate}, CallOf(transport::kMembersRoute), kMembersTimeout);
+  const MemberResponses responses = co_await asked;
+  const auto members = membership::MembersFromJson(responses.front().body());
   if (!members.ok() || !looks_new()) {
-    return querying_.store(false);
+    co_return EndInquiry(Inquiry::kIdle);
   }
-  if (std::none_of(members->begin(), members->end(), [this](const membership::Member& member) {
-        return member.id == p_.self && !member.client_urls.empty();
+  if (std::ranges::none_of(*members, [this](const membership::Member& member) {
+        return member.id == c_.self && !member.client_urls.empty();
       })) {
+    MutexLock lock(mu_);
     vouching_.insert(candidate);
-    return querying_.store(false);
+    co_return inquiry_.Move({Inquiry::kAsking}, Inquiry::kIdle);
   }
-  // The candidate's member list has client URLs for this member, so this member ran before and has
-  // lost its data. Mark the Raft log as incomplete, which keeps this member from voting until it
-  // has caught up. No other candidate needs to be queried, so `querying_` stays true unless the
-  // pool rejects the job.
-  querying_.store(p_.pool.TrySubmit([this] {
-    const std::string fault = "the member has served before, but its data directory was emptied";
-    if (const Status status = MarkLogIncomplete(p_.files, p_.member_dir, fault); !status.ok()) {
-      return p_.shared.fatal.Raise(status);
-    }
-    Begin(fault);
-  }));
+  // The marker keeps this member from voting until it has caught up, even after a restart.
+  Pending marked =
+      c_.RunOnPool([this] { return MarkLogIncomplete(c_.files, c_.member_dir, kEmptiedFault); });
+  const Status status = co_await marked;
+  if (absl::IsCancelled(status)) {
+    co_return EndInquiry(Inquiry::kIdle);
+  }
+  EndInquiry(Inquiry::kEmptied);
+  if (!status.ok()) {
+    co_return c_.shared.fatal.Raise(status);
+  }
+  Begin(kEmptiedFault);
 }
 
 Status LogRepair::OnConflict(raft::Conflict conflict) {
@@ -118,7 +132,7 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
       "replace the member: `mainstayctl member remove {:x}`, `mainstayctl member add`, then start "
       "it "
       "with an empty --data-dir and --initial-cluster-state existing",
-      p_.self.value());
+      c_.self.value());
   if (conflict == raft::Conflict::kTwoLeaders) {
     return DataLoss(
         "another member leads the same term as this one: a data directory was copied or rolled "
@@ -131,14 +145,14 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
         "This directory is left as it is. To keep its writes, stop the others and start this "
         "member "
         "with --force-new-cluster; to give them up, {}",
-        p_.member_dir, replace));
+        c_.member_dir, replace));
   }
   const std::string fault = fmt::format(
-      "{}: this directory is older than what the member has acknowledged", p_.member_dir);
+      "{}: this directory is older than what the member has acknowledged", c_.member_dir);
   // Record on disk that the Raft log is incomplete before the member exits. A supervisor will
   // probably restart the member. The restarted member must not vote, because it could help to elect
   // a leader that lacks the lost entries.
-  const Status marked = MarkLogIncomplete(p_.files, p_.member_dir, fault);
+  const Status marked = MarkLogIncomplete(c_.files, c_.member_dir, fault);
   return DataLoss(fmt::format(
       "{}; put the right one back, or {}. {}", fault, replace,
       marked.ok() ? "If restarted unchanged, the member fetches the missing entries before it votes"

@@ -6,41 +6,29 @@
 //             (member/datadir/boot.cc), from a leader's message (OnConflict()), or from a
 //             candidate's member list, which can show that this member's data directory was emptied
 //             (Admit()).
-// Threads     Tick() runs on the timer thread, Admit() on the peer thread, and OnConflict() on the
-//             raft thread. OnConflict() may block on the disk, because the member is about to exit.
+// Threads     Admit() runs on the peer thread, and OnConflict() on the raft thread. OnConflict() may
+//             block on the disk, because the member is about to exit. Everything else runs on the
+//             timer thread.
 // Limits      At most one request for a candidate's member list is in flight.
 #pragma once
 
-#include <atomic>
 #include <set>
 #include <string>
 
-#include "base/common/metrics.h"
+#include "base/common/mutex.h"
 #include "base/common/status.h"
-#include "base/env/file_system.h"
-#include "member/state/shared_state.h"
-#include "member/transport/peers.h"
+#include "member/context/context.h"
+#include "member/repair/phase.h"
+#include "raft/core.h"
 #include "raft/output.h"
 
 namespace mainstay::server {
 
 class LogRepair {
  public:
-  struct Params {
-    MetricRegistry& metrics;
-    FileSystem& files;
-    // Runs jobs that use this object. Close the pool before destroying this object.
-    WorkPool& pool;
-    SharedState& shared;
-    transport::Peers* peers;  // Null if the member runs without a peer transport.
-    MemberId self;
-    std::string member_dir;
-    // Why the Raft log was found incomplete at startup. Empty if it is complete.
-    std::string fault;
-    Term last_term;  // Term of the last entry in the Raft log at startup.
-    bool force_vote = false;
-  };
-  explicit LogRepair(Params params);
+  // `log` is the Raft log that startup recovered. `fault` says why it is incomplete, and is empty if
+  // it is complete.
+  LogRepair(const Context& context, const std::string& fault, const raft::InitialState& log);
 
   // While the Raft log is incomplete and there is no leader, logs a periodic warning. Once the Raft
   // log is complete again, deletes the file that marks it as incomplete.
@@ -50,7 +38,7 @@ class LogRepair {
   // while this is true. Admit() takes published URLs as proof that the member ran before, so a new
   // member would be mistaken for an emptied one.
   bool looks_new() const {
-    return p_.last_term <= kBootstrapTerm && Term(p_.shared.applied_term.load()) <= kBootstrapTerm;
+    return last_term_ <= kBootstrapTerm && Term(c_.shared.applied_term.load()) <= kBootstrapTerm;
   }
   // Returns false if `message` is a vote request that must be dropped. A member with an empty Raft
   // log (see looks_new()) is either new or has lost its data. After a data loss, its vote could
@@ -67,17 +55,28 @@ class LogRepair {
   // Elected leaders have higher terms.
   static constexpr Term kBootstrapTerm{1};
 
-  void OnMembers(MemberId candidate, const StatusOr<transport::CallResponse>& result);
+  // The steps by which a member that looks new finds out whether it has lost its data.
+  enum class Inquiry : uint8_t {
+    kIdle,
+    kAsking,   // The member is fetching a candidate's member list, or recording the result.
+    kEmptied,  // The member has lost its data, so no other candidate needs to be asked.
+  };
+
+  Round AskCandidate(MemberId candidate);
+  void EndInquiry(Inquiry outcome);
+  Round RemoveMarker();
   void Begin(const std::string& fault);
 
-  const Params p_;
-  std::atomic<bool> querying_{false};
+  const Context& c_;
+  const Term last_term_;  // The term of the last entry in the Raft log at startup.
+  const bool incomplete_at_start_;
+  Mutex mu_;
+  Phase<Inquiry> inquiry_ ABSL_GUARDED_BY(mu_){Inquiry::kIdle};
   // The election candidates that this member may vote for although its Raft log is empty. Their
-  // member lists show that this member is new and so has lost no data. Used only on the peer
-  // transport's thread.
-  std::set<MemberId> vouching_;
-  std::atomic<bool> unmarking_{false};
-  MonoTime next_warning_{0};  // Used only on the timer thread.
+  // member lists show that this member is new and so has lost no data.
+  std::set<MemberId> vouching_ ABSL_GUARDED_BY(mu_);
+  Round asking_, unmarking_;
+  MonoTime next_warning_{0};
   Gauge& incomplete_;
 };
 

@@ -20,29 +20,37 @@ constexpr std::chrono::seconds kFoundingWarningInterval{10};
 
 }  // namespace
 
-SplitGuard::SplitGuard(Params params)
-    : p_(std::move(params)),
-      founding_(p_.env.get_from_peer && p_.lineage.IsFounding()),
+SplitGuard::SplitGuard(const Context& context,
+                       const RepairHost& host,
+                       LineageGuard& lineage,
+                       const LogRepair& log,
+                       const PeerGetter& get_from_peer)
+    : c_(context),
+      host_(host),
+      lineage_(lineage),
+      log_(log),
+      get_from_peer_(get_from_peer),
+      founding_(get_from_peer_ && lineage_.IsFounding()),
       holding_(founding_) {}
 
 void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cluster) {
   if (same_cluster) {
     MutexLock lock(mu_);
-    called_until_ = p_.env.clock.Now() + kLeadLifetime;
+    called_until_ = c_.clock.Now() + kLeadLifetime;
   }
   Notice(Contact::kCalled,
          {urls.begin(), urls.begin() + std::min(std::ssize(urls), kUrlsOfCallerMax)});
 }
 
 void SplitGuard::NoticeRefusal(MemberId peer, Contact contact) {
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   if (const membership::Member* const member = view->Find(peer)) {
     Notice(contact, member->peer_urls);
   }
 }
 
 void SplitGuard::Notice(Contact contact, const std::vector<std::string>& urls) {
-  const MonoTime now = p_.env.clock.Now();
+  const MonoTime now = c_.clock.Now();
   bool any_new = false;
   {
     MutexLock lock(mu_);
@@ -61,12 +69,12 @@ void SplitGuard::Notice(Contact contact, const std::vector<std::string>& urls) {
 
 MonoTime SplitGuard::NextWake() const {
   MutexLock lock(mu_);
-  return p_.shared.fatal.raised() ? kNever : next_round_;
+  return c_.shared.fatal.raised() ? kNever : next_round_;
 }
 
 std::optional<std::vector<SplitGuard::Lead>> SplitGuard::BeginRound(MonoTime now) {
   MutexLock lock(mu_);
-  if (now < next_round_ || p_.shared.fatal.raised()) {
+  if (now < next_round_ || c_.shared.fatal.raised()) {
     return std::nullopt;
   }
   std::erase_if(leads_, [now](const auto& entry) { return entry.second < now; });
@@ -81,22 +89,22 @@ std::optional<std::vector<SplitGuard::Lead>> SplitGuard::BeginRound(MonoTime now
 OwnSide SplitGuard::DescribeSelf() const {
   // While the WAL is replayed, the store passes through old states, in which a member may be empty
   // and alone. A leader that has applied an entry of its own term has left those states behind.
-  const Leadership& leadership = p_.shared.leadership;
-  const bool is_current = leadership.leads() && p_.shared.repair.store_ok() &&
-                          Term(p_.shared.applied_term.load()) == leadership.term();
+  const Leadership& leadership = c_.shared.leadership;
+  const bool is_current = leadership.leads() && c_.shared.repair.store_ok() &&
+                          Term(c_.shared.applied_term.load()) == leadership.term();
   OwnSide own{Position::kMember,
-              {.id = p_.self},
-              *p_.cluster.view(),
-              p_.lineage.lineage(),
-              HasClusterToken(p_.options)};
-  if (const membership::Member* const listed = own.cluster.Find(p_.self)) {
+              {.id = c_.self},
+              *c_.cluster.view(),
+              lineage_.lineage(),
+              HasClusterToken(c_.options)};
+  if (const membership::Member* const listed = own.cluster.Find(c_.self)) {
     own.self = *listed;
   }
-  const bool is_empty = own.lineage.start == LineageStart::kBootstrapped && !p_.holds_data();
-  if (is_current && own.cluster.IsOnlyVoter(p_.self)) {
+  const bool is_empty = own.lineage.start == LineageStart::kBootstrapped && !host_.HoldsData();
+  if (is_current && own.cluster.IsOnlyVoter(c_.self)) {
     const bool had_peers = own.cluster.members.size() > 1 || !own.cluster.removed.empty();
     own.position = is_empty && !had_peers ? Position::kEmptyFounder : Position::kAlone;
-  } else if (is_empty && !founding_ && own.lineage.id == 0 && p_.log.looks_new()) {
+  } else if (is_empty && !founding_ && own.lineage.id == 0 && log_.looks_new()) {
     own.position = Position::kEmpty;
   }
   return own;
@@ -105,10 +113,10 @@ OwnSide SplitGuard::DescribeSelf() const {
 Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
   const OwnSide own = DescribeSelf();
   const auto get = [this](const std::string& url, const char* path) -> StatusOr<PeerDocument> {
-    if (!p_.shared.accepting.load()) {
+    if (!c_.shared.accepting.load()) {
       return Unavailable("the member is stopping");
     }
-    return p_.env.get_from_peer(url, path);
+    return get_from_peer_(url, path);
   };
   Survey survey(get, own.self);
   for (const auto& [contact, url] : leads) {
@@ -121,7 +129,7 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
     for (const auto& [id, member] : own.cluster.members) {
       if (rival.contact == Contact::kRejected && rival.cluster_id == own.cluster.cluster_id &&
           std::ranges::count(member.peer_urls, rival.url) > 0) {
-        p_.lineage.OnOtherLineage(id, rival.lineage);
+        lineage_.OnOtherLineage(id, rival.lineage);
       }
     }
   }
@@ -129,7 +137,7 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
 }
 
 bool SplitGuard::RunOnce() {
-  const MonoTime now = p_.env.clock.Now();
+  const MonoTime now = c_.clock.Now();
   const std::optional<std::vector<Lead>> leads = BeginRound(now);
   if (!leads) {
     return false;
@@ -142,8 +150,8 @@ bool SplitGuard::RunOnce() {
   const bool yields = decision.ruling != Ruling::kContinue;
   // A member that cannot serve anyway need not stop. Its directory then stays usable, in case the
   // operator gives up the rival. A member without a lineage ID may just be catching up.
-  const bool could_serve = p_.ready() || own.position == Position::kEmptyFounder ||
-                           (p_.shared.leadership.has_leader() && own.lineage.id != 0);
+  const bool could_serve = host_.IsReady() || own.position == Position::kEmptyFounder ||
+                           (c_.shared.leadership.has_leader() && own.lineage.id != 0);
   if (decision.ruling == Ruling::kRejoin || (yields && could_serve)) {
     StopMember(own, decision);
     return true;
@@ -152,16 +160,16 @@ bool SplitGuard::RunOnce() {
     ContinueFounding(now, surveyed_as);
   }
   if (holding_.exchange(founding_ || yields)) {
-    p_.shared.timer.Wake();
+    c_.shared.timer.Wake();
   }
   return true;
 }
 
 // Ends the founder's wait if its time is over, and otherwise schedules the next look.
 void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
-  founding_until_ = std::min(founding_until_, round_began + p_.options.founder_wait);
+  founding_until_ = std::min(founding_until_, round_began + c_.options.founder_wait);
   MutexLock lock(mu_);
-  if (p_.cluster.view()->members.size() > 1 || !p_.lineage.IsFounding()) {
+  if (c_.cluster.view()->members.size() > 1 || !lineage_.IsFounding()) {
     founding_ = false;  // The WAL has shown that this is not the member's first start.
   } else if (position == Position::kMember) {
     next_round_ = std::min(next_round_, round_began + kFoundingPoll);
@@ -188,15 +196,15 @@ void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision
   const bool rejoins = ruling == Ruling::kRejoin || ruling == Ruling::kAwaitQuorum;
   // A client can still write before the member has stopped. So this first mark allows no rejoin.
   const SplitMark mark{ExplainRuling(rejoins ? Ruling::kStopAsStray : ruling, own, rival)};
-  if (const Status status = WriteSplitMark(p_.env.files, p_.member_dir, mark); !status.ok()) {
-    return p_.shared.fatal.Raise(
+  if (const Status status = WriteSplitMark(c_.files, c_.member_dir, mark); !status.ok()) {
+    return c_.shared.fatal.Raise(
         FailedPrecondition(mark.reason +
                            ". Do not restart the member on this directory, which "
                            "could not be marked: " +
                            std::string(Message(status))));
   }
   if (!rejoins) {
-    return p_.shared.fatal.Raise(StoppedBySplit(p_.member_dir, mark));
+    return c_.shared.fatal.Raise(StoppedBySplit(c_.member_dir, mark));
   }
   std::vector<std::string>& urls = rejoin_.emplace(mark).rejoin_urls;
   const membership::Member* const place = PlaceOf(own.self, rival.members);
@@ -205,14 +213,14 @@ void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision
       urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
     }
   }
-  p_.shared.fatal.Raise(RestartNeeded(ExplainRuling(Ruling::kRejoin, own, rival)));
+  c_.shared.fatal.Raise(RestartNeeded(ExplainRuling(Ruling::kRejoin, own, rival)));
 }
 
 void SplitGuard::OnStopped() {
-  if (!rejoin_ || p_.holds_data()) {
+  if (!rejoin_ || host_.HoldsData()) {
     return;
   }
-  if (const Status status = WriteSplitMark(p_.env.files, p_.member_dir, *rejoin_); !status.ok()) {
+  if (const Status status = WriteSplitMark(c_.files, c_.member_dir, *rejoin_); !status.ok()) {
     MS_LOG(kError, "failed to record the cluster that this member must rejoin")
         .Error(Message(status));
   }

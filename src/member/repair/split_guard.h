@@ -14,14 +14,15 @@
 #pragma once
 
 #include <atomic>
-#include <functional>
 #include <map>
 #include <optional>
 #include <string>
 #include <utility>
 
 #include "base/common/mutex.h"
+#include "member/context/context.h"
 #include "member/datadir/split_marks.h"
+#include "member/repair/host.h"
 #include "member/repair/lineage_guard.h"
 #include "member/repair/log_repair.h"
 #include "member/repair/survey.h"
@@ -30,19 +31,11 @@ namespace mainstay::server {
 
 class SplitGuard : public Task {
  public:
-  struct Params {
-    const Options& options;
-    const Environment& env;
-    SharedState& shared;
-    const membership::Cluster& cluster;
-    LineageGuard& lineage;
-    const LogRepair& log;
-    MemberId self;
-    std::string member_dir;
-    std::function<bool()> ready;       // Returns true once the member serves clients.
-    std::function<bool()> holds_data;  // Returns true if a client has written to the store.
-  };
-  explicit SplitGuard(Params params);
+  SplitGuard(const Context& context,
+             const RepairHost& host,
+             LineageGuard& lineage,
+             const LogRepair& log,
+             const PeerGetter& get_from_peer);
 
   // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the
   // server gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
@@ -72,7 +65,11 @@ class SplitGuard : public Task {
   void ContinueFounding(MonoTime round_began, Position position);
   void StopMember(const OwnSide& own, const Survey::Decision& decision);
 
-  const Params p_;
+  const Context& c_;
+  const RepairHost& host_;
+  LineageGuard& lineage_;
+  const LogRepair& log_;
+  const PeerGetter& get_from_peer_;
   Waker waker_;
   bool founding_;  // True while this member is a founder that waits for former peers.
   std::atomic<bool> holding_;

@@ -9,6 +9,7 @@
 #include "member/datadir/first_entries.h"
 #include "member/datadir/split_marks.h"
 #include "member/repair/survey.h"
+#include "member/transport/routes.h"
 
 namespace mainstay::server {
 namespace {
@@ -59,7 +60,7 @@ StatusOr<JoinedCluster> TakePlace(const Environment& env, const OwnSide& own, co
   const membership::Member& place = *PlaceOf(own.self, rival.members);
   for (const std::string& url : place.peer_urls) {
     // This process does not serve its peer port yet, so a response comes from another process.
-    if (const auto other = env.get_from_peer(url, "/members");
+    if (const auto other = env.get_from_peer(url, transport::kMembersRoute.path);
         other.ok() && other->cluster_id == rival.cluster_id) {
       return FailedPrecondition(
           fmt::format("member {:x} is already running at {}; give this member a name and peer "

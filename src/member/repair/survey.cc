@@ -26,12 +26,12 @@ const Survey::Report* Survey::ReportOf(const std::string& url) {
     return nullptr;
   }
   std::optional<Report>& report = reports_[url];
-  const StatusOr<PeerDocument> list = get_(url, "/members");
+  const StatusOr<PeerDocument> list = get_(url, transport::kMembersRoute.path);
   if (!list.ok() || list->status != kHttpOk || list->body.size() > kMemberListBytesMax) {
     return nullptr;
   }
   StatusOr<std::vector<membership::Member>> members = membership::MembersFromJson(list->body);
-  const StatusOr<PeerDocument> lineage = get_(url, transport::kLineagePath);
+  const StatusOr<PeerDocument> lineage = get_(url, transport::kLineageRoute.path);
   if (!members.ok() || !lineage.ok()) {
     return nullptr;
   }
@@ -56,7 +56,8 @@ bool Survey::VotesIn(const Rival& rival, const membership::Member& voter) {
     return report->cluster_id == rival.cluster_id && !report->claim.recovering &&
            own_entry != nullptr && !own_entry->client_urls.empty() &&
            (lineage_id == 0 || rival.lineage.id == 0 || lineage_id == rival.lineage.id) &&
-           2 * std::ranges::count_if(rival.members, listed) > std::ssize(rival.members);
+           std::ranges::count_if(rival.members, listed) >=
+               membership::QuorumOf(std::ssize(rival.members));
   }
   return false;
 }
@@ -80,7 +81,7 @@ void Survey::Ask(const std::string& url, Contact contact) {
       voting += &member != own_place && VotesIn(rival, member) ? 1U : 0U;
     }
   }
-  rival.has_quorum = voting > voters / 2;
+  rival.has_quorum = voting >= membership::QuorumOf(voters);
   rivals_.push_back(std::move(rival));
 }
 

@@ -14,6 +14,7 @@
 #include "member/state/shared_state.h"
 #include "member/transport/peers.h"
 #include "raft/core.h"
+#include "store/membership/cluster.h"
 
 namespace mainstay::server {
 
@@ -24,16 +25,15 @@ struct DriverContext {
   // continuously from `since` until now.
   bool QuorumConnectedSince(MonoTime since) const {
     const auto connected =
-        std::count_if(conf_state.voters.begin(), conf_state.voters.end(), [&](MemberId id) {
-          return id == self || (peers != nullptr && peers->ActiveSince(id) <= since);
-        });
-    return static_cast<size_t>(connected) > conf_state.voters.size() / 2;
+        std::count_if(conf_state.voters.begin(), conf_state.voters.end(),
+                      [&](MemberId id) { return id == self || peers.ActiveSince(id) <= since; });
+    return connected >= membership::QuorumOf(std::ssize(conf_state.voters));
   }
 
   const Options& options;
   Clock& clock;
   SharedState& shared;
-  transport::Peers* const peers;  // Null if the member runs without a peer transport.
+  transport::Peers& peers;
   const MemberId self;
   raft::Core core;
   raft::ConfState conf_state;

@@ -103,10 +103,10 @@ MemberId LeaderTransfers::BestTransferee() const {
   std::tuple<uint64_t, MonoTime> best_rank{};
   const raft::CoreStatus status = c_.core.GetStatus();
   for (const raft::PeerStatus& peer : status.peers) {
-    if (peer.id == c_.self || peer.is_learner || !peer.recent_active || c_.peers == nullptr) {
+    if (peer.id == c_.self || peer.is_learner || !peer.recent_active) {
       continue;
     }
-    const MonoTime since = c_.peers->ActiveSince(peer.id);
+    const MonoTime since = c_.peers.ActiveSince(peer.id);
     if (since == kNever) {
       continue;
     }

@@ -258,9 +258,9 @@ Error PendingProposals::TimeoutError(const Waiter& waiter) const {
   }
   const Leadership& leadership = c_.shared.leadership;
   const bool connected =
-      c_.peers == nullptr ||
-      (leadership.leads() ? c_.QuorumConnectedSince(waiter.started)
-                          : c_.peers->ActiveSince(leadership.leader()) <= waiter.started);
+
+      leadership.leads() ? c_.QuorumConnectedSince(waiter.started)
+                         : c_.peers.ActiveSince(leadership.leader()) <= waiter.started;
   return connected ? Error::kTimeout : Error::kTimeoutDueToConnectionLost;
 }
 

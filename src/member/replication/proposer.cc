@@ -24,8 +24,8 @@ constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 }  // namespace
 
 Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
-  if (p_.space.reserve_bytes() > 0 ||
-      !RequestOverQuota(p_.options.quota_bytes(), p_.shared.store_used_bytes.load(),
+  if (space_.reserve_bytes() > 0 ||
+      !RequestOverQuota(c_.options.quota_bytes(), c_.shared.store_used_bytes.load(),
                         static_cast<uint32_t>(kind), request)) {
     return Error::kOk;
   }
@@ -34,12 +34,12 @@ Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
 }
 
 void Proposer::RaiseNoSpace() {
-  const int64_t reserve = p_.space.reserve_bytes();
-  if (reserve > 0 ? p_.alarms.on_reserve() || p_.alarms.no_space()
-                  : p_.alarms.Has({p_.self, AlarmType::kNoSpace})) {
+  const int64_t reserve = space_.reserve_bytes();
+  if (reserve > 0 ? alarms_.on_reserve() || alarms_.no_space()
+                  : alarms_.Has({c_.self, AlarmType::kNoSpace})) {
     return;
   }
-  const int64_t now = p_.clock.Now().count();
+  const int64_t now = c_.clock.Now().count();
   int64_t last = alarm_raised_ns_.load();
   if (last >= 0 && now - last < kAlarmAgain.count()) {
     return;
@@ -48,22 +48,25 @@ void Proposer::RaiseNoSpace() {
     return;
   }
   MS_LOG(kWarn, "alarm raised: the store is over its quota")
-      .Hex("local-member-id", p_.self.value())
-      .Num("quota-size-bytes", p_.options.quota_bytes())
-      .Num("store-used-bytes", p_.shared.store_used_bytes.load())
+      .Hex("local-member-id", c_.self.value())
+      .Num("quota-size-bytes", c_.options.quota_bytes())
+      .Num("store-used-bytes", c_.shared.store_used_bytes.load())
       .Num("reserve-bytes", reserve);
-  const AlarmType type = reserve > 0 ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
+  // etcd 3.5 crashes at an alarm type that it does not know, and a silent member may run etcd.
+  const bool all_know_type = features_.OfAll(Feature::kSpaceRules) == Support::kYes;
+  const AlarmType type =
+      reserve > 0 && all_know_type ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
   // Ignore the result of this proposal. If the proposal fails, the next request that exceeds the
   // quota proposes the alarm again.
-  ProposeOwn(RequestKind::kAlarm, EncodeAlarmRequest({p_.self, type}, /*active=*/true), Term(0),
+  ProposeOwn(RequestKind::kAlarm, EncodeAlarmRequest({c_.self, type}, /*active=*/true), Term(0),
              {});
 }
 
 Error Proposer::Serving() const {
-  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+  if (!c_.shared.accepting.load(std::memory_order_acquire)) {
     return Error::kStopped;
   }
-  return p_.shared.repair.store_ok() ? Error::kOk : Error::kStoreFault;
+  return c_.shared.repair.store_ok() ? Error::kOk : Error::kStoreFault;
 }
 
 Error Proposer::Admit(const Proposal& proposal) {
@@ -81,11 +84,11 @@ void Proposer::TranslateDisarm(Proposal& proposal) {
     return;
   }
   const AlarmMember with_reserve{MemberId(request.memberid()), AlarmType::kNoSpaceWithReserve};
-  if (!p_.alarms.Has(with_reserve)) {
+  if (!alarms_.Has(with_reserve)) {
     return;
   }
   Buffer disarm = EncodeAlarmRequest(with_reserve, /*active=*/false);
-  if (p_.alarms.Has(PublicForm(with_reserve))) {
+  if (alarms_.Has(PublicForm(with_reserve))) {
     // If this proposal is lost, the alarm stays in the list, and the operator can disarm it again.
     ProposeOwn(RequestKind::kAlarm, std::move(disarm), Term(0), {});
   } else {
@@ -114,12 +117,12 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   PendingProposal out;
   out.work_bytes = proposal.work_bytes;
   if (proposal.growth_bytes_max != 0) {
-    out.store_bytes_max = p_.shared.store_used_bytes.load() + proposal.growth_bytes_max;
+    out.store_bytes_max = c_.shared.store_used_bytes.load() + proposal.growth_bytes_max;
   }
   out.waiter.id = ids_.Next();
   out.waiter.kind = static_cast<uint32_t>(proposal.kind);
   out.waiter.started = now;
-  out.waiter.deadline = now + p_.options.request_timeout();
+  out.waiter.deadline = now + c_.options.request_timeout();
   EntryHeader header;
   header.id = out.waiter.id;
   header.username = proposal.info.username;
@@ -129,21 +132,21 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   // key-values copied from another cluster, and one such key-value may already be as large as the
   // limit.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
-          p_.options.max_request_bytes &&
+          c_.options.max_request_bytes &&
       proposal.kind != RequestKind::kMigrate) {
     return Error::kRequestTooLarge;
   }
   header.client_address = proposal.info.client_address;
   header.certificate_name = proposal.info.certificate_name;
-  header.wall_time_ns = p_.clock.WallNow().count();
-  header.proposer = p_.self.value();
+  header.wall_time_ns = c_.clock.WallNow().count();
+  header.proposer = c_.self.value();
   out.data = EncodeEntry(header, out.waiter.kind, proposal.request.view());
   out.waiter.responder = std::move(proposal.responder);
   return out;
 }
 
 void Proposer::Propose(std::span<Proposal> batch) {
-  const MonoTime now = p_.clock.Now();
+  const MonoTime now = c_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
   for (Proposal& proposal : batch) {
     if (proposal.kind == RequestKind::kAlarm) {
@@ -159,23 +162,23 @@ void Proposer::Propose(std::span<Proposal> batch) {
       ready.push_back(*std::move(prepared));
     }
   }
-  p_.driver.proposals().Submit({ready.data(), ready.size()});
+  driver_.proposals().Submit({ready.data(), ready.size()});
 }
 
 void Proposer::ReadBarrier(Responder responder) {
   if (const Error error = Serving(); error != Error::kOk) {
     return responder.Send(error);
   }
-  p_.driver.reads().Submit(std::move(responder));
+  driver_.reads().Submit(std::move(responder));
 }
 
 void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) {
   Proposal proposal{.kind = kind, .request = std::move(request), .responder = std::move(responder)};
-  if (p_.authorizer.enabled()) {
+  if (authorizer_.enabled()) {
     proposal.info.username = auth::kRoot;
-    proposal.info.auth_revision = p_.authorizer.revision();
+    proposal.info.auth_revision = authorizer_.revision();
   }
-  ErrorOr<PendingProposal> prepared = Prepare(proposal, p_.clock.Now());
+  ErrorOr<PendingProposal> prepared = Prepare(proposal, c_.clock.Now());
   if (!prepared.ok()) {
     return proposal.responder.Send(prepared.error());
   }
@@ -185,7 +188,7 @@ void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Resp
 
 void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) {
   change.id = ids_.Next();
-  const MonoTime now = p_.clock.Now();
+  const MonoTime now = c_.clock.Now();
   SubmitOwn({.type = raft::EntryType::kConfChange,
              .data = raft::EncodeConfChange(change),
              .waiter = {.id = change.id,
@@ -196,16 +199,16 @@ void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Resp
 }
 
 void Proposer::SubmitOwn(PendingProposal proposal) {
-  if (!p_.shared.accepting.load(std::memory_order_acquire)) {
+  if (!c_.shared.accepting.load(std::memory_order_acquire)) {
     return proposal.waiter.responder.Send(Error::kStopped);
   }
-  p_.driver.proposals().Submit({&proposal, 1});
+  driver_.proposals().Submit({&proposal, 1});
 }
 
 void Proposer::TransferLeadership(MemberId to,
                                   std::chrono::nanoseconds timeout,
                                   Responder responder) {
-  p_.driver.transfers().Submit(to, timeout, std::move(responder));
+  driver_.transfers().Submit(to, timeout, std::move(responder));
 }
 
 }  // namespace mainstay::server

@@ -12,6 +12,8 @@
 #include <span>
 #include <string_view>
 
+#include "member/context/context.h"
+#include "member/context/peer_features.h"
 #include "member/replication/consensus.h"
 #include "member/replication/raft_driver.h"
 #include "member/request/alarms.h"
@@ -23,17 +25,19 @@ namespace mainstay::server {
 
 class Proposer final : public Consensus {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    SharedState& shared;
-    RaftDriver& driver;
-    const Authorizer& authorizer;
-    const Alarms& alarms;
-    const SpaceState& space;
-    MemberId self;
-  };
-  explicit Proposer(Params params) : p_(params), ids_(p_.self, p_.clock.WallNow()) {}
+  Proposer(const Context& context,
+           RaftDriver& driver,
+           const Authorizer& authorizer,
+           const Alarms& alarms,
+           const SpaceState& space,
+           const PeerFeatures& features)
+      : c_(context),
+        driver_(driver),
+        authorizer_(authorizer),
+        alarms_(alarms),
+        space_(space),
+        features_(features),
+        ids_(c_.self, c_.clock.WallNow()) {}
 
   // Implements Server::Propose(). Each proposal gets its result through its responder.
   void Propose(std::span<Proposal> batch);
@@ -62,7 +66,12 @@ class Proposer final : public Consensus {
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 
-  const Params p_;
+  const Context& c_;
+  RaftDriver& driver_;
+  const Authorizer& authorizer_;
+  const Alarms& alarms_;
+  const SpaceState& space_;
+  const PeerFeatures& features_;
   RequestIds ids_;
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };

@@ -29,45 +29,48 @@ size_t EntryBytesOf(const raft::Message& message) {
 
 }  // namespace
 
-RaftDriver::RaftDriver(Params params)
-    : need_snapshot_(std::move(params.need_snapshot)),
-      on_conflict_(std::move(params.on_conflict)),
-      handed_over_(std::move(params.handed_over)),
-      log_(params.log),
-      pool_(params.pool),
+RaftDriver::RaftDriver(const Context& context,
+                       ReplicationHost& host,
+                       const DurableLog& log,
+                       const raft::CoreOptions& core,
+                       const raft::InitialState& initial,
+                       SpaceGate* space_gate)
+    : host_(host),
+      log_(log),
+      pool_(context.pool),
       metrics_{
-          params.metrics.AddGauge("etcd_server_has_leader",
-                                  "Whether or not a leader exists. 1 is existence, 0 is not."),
-          params.metrics.AddGauge("etcd_server_is_leader",
-                                  "Whether or not this member is a leader. 1 if is, 0 otherwise."),
-          params.metrics.AddCounter("etcd_server_leader_changes_seen_total",
-                                    "The number of leader changes seen."),
-          params.metrics.AddGauge("etcd_server_proposals_committed_total",
-                                  "The total number of consensus proposals committed."),
-          params.metrics.AddGauge("etcd_server_proposals_pending",
-                                  "The current number of pending proposals to commit."),
-          params.metrics.AddCounter(
+          context.metrics.AddGauge("etcd_server_has_leader",
+                                   "Whether or not a leader exists. 1 is existence, 0 is not."),
+          context.metrics.AddGauge("etcd_server_is_leader",
+                                   "Whether or not this member is a leader. 1 if is, 0 otherwise."),
+          context.metrics.AddCounter("etcd_server_leader_changes_seen_total",
+                                     "The number of leader changes seen."),
+          context.metrics.AddGauge("etcd_server_proposals_committed_total",
+                                   "The total number of consensus proposals committed."),
+          context.metrics.AddGauge("etcd_server_proposals_pending",
+                                   "The current number of pending proposals to commit."),
+          context.metrics.AddCounter(
               "mainstay_leader_slow_disk_handovers_total",
               "Times that this member began to hand over leadership because its disk was slow."),
-          params.metrics.AddGauge(
+          context.metrics.AddGauge(
               "mainstay_raft_last_entry_index",
               "The index of the last entry in this member's Raft log, committed or not."),
-          params.metrics.AddGauge("mainstay_raft_last_entry_term",
-                                  "The term of the last entry in this member's Raft log.")},
-      c_{.options = params.options,
-         .clock = params.clock,
-         .shared = params.shared,
-         .peers = params.peers,
-         .self = params.core.id,
-         .core = raft::Core(params.core, params.initial),
-         .conf_state = params.initial.conf_state},
-      proposals_(c_, params.metrics, params.space_gate),
-      reads_(c_, params.metrics),
+          context.metrics.AddGauge("mainstay_raft_last_entry_term",
+                                   "The term of the last entry in this member's Raft log.")},
+      c_{.options = context.options,
+         .clock = context.clock,
+         .shared = context.shared,
+         .peers = context.peers,
+         .self = core.id,
+         .core = raft::Core(core, initial),
+         .conf_state = initial.conf_state},
+      proposals_(c_, context.metrics, space_gate),
+      reads_(c_, context.metrics),
       snapshots_(c_, [this] { HandleAllOutput(); }),
-      next_tick_(params.clock.Now()),
-      last_applied_(params.initial.applied.value()),
-      compacted_to_(params.initial.compacted.index.value()) {
-  c_.shared.leadership.Set(raft::kNoMember, params.initial.hard_state.term, false, next_tick_);
+      next_tick_(context.clock.Now()),
+      last_applied_(initial.applied.value()),
+      compacted_to_(initial.compacted.index.value()) {
+  c_.shared.leadership.Set(raft::kNoMember, initial.hard_state.term, false, next_tick_);
   c_.shared.commit_index.store(c_.core.commit_index().value());
   metrics_.committed.Set(static_cast<double>(c_.core.commit_index().value()));
   metrics_.SetLastEntry(c_.core.GetStatus().last);
@@ -144,8 +147,8 @@ bool RaftDriver::RunOnce() {
   any |= HandleAllOutput();
   FlushToApply();
   snapshots_.EndRound();
-  if (const std::optional<Term> term = transfers_.PollHandedOver(); term && handed_over_) {
-    handed_over_(*term);
+  if (const std::optional<Term> term = transfers_.PollHandedOver()) {
+    host_.OnHandedOver(*term);
     any = true;
   }
   if (any) {
@@ -365,7 +368,7 @@ bool RaftDriver::HandleAllOutput() {
 
 void RaftDriver::HandleOutput(raft::Output output) {
   if (output.conflict) {
-    c_.shared.fatal.Raise(on_conflict_(*output.conflict));
+    c_.shared.fatal.Raise(host_.OnConflict(*output.conflict));
   }
   if (c_.shared.fatal.raised()) {
     return;
@@ -385,8 +388,8 @@ void RaftDriver::HandleOutput(raft::Output output) {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);
-  if (!output.messages.empty() && c_.peers != nullptr) {
-    c_.peers->Send(std::move(output.messages));
+  if (!output.messages.empty()) {
+    c_.peers.Send(std::move(output.messages));
   }
   if (output.persist_seq != 0) {
     HandlePersist(output);
@@ -401,11 +404,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
     ReadLog(request);
   }
   for (const MemberId peer : output.snapshot_requests) {
-    if (need_snapshot_) {
-      need_snapshot_(peer);
-    } else {
-      c_.core.ReportSnapshot(peer, false);
-    }
+    host_.OnSnapshotNeeded(peer);
   }
   FlushToApply();
 }

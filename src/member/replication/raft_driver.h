@@ -23,8 +23,10 @@
 
 #include "base/common/metrics.h"
 #include "base/env/executor.h"
+#include "member/context/context.h"
 #include "member/datadir/durable_log.h"
 #include "member/replication/driver_context.h"
+#include "member/replication/host.h"
 #include "member/replication/leader_transfers.h"
 #include "member/replication/pending_proposals.h"
 #include "member/replication/pending_reads.h"
@@ -48,28 +50,14 @@ struct PeerReport {
 
 class RaftDriver : public Task {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    MetricRegistry& metrics;
-    SharedState& shared;
-    const DurableLog& log;              // Used to read entries that are no longer in memory.
-    WorkPool& pool;                     // Must be closed before the driver is destroyed.
-    transport::Peers* peers = nullptr;  // Null if the member runs without a peer transport.
-    raft::CoreOptions core;
-    raft::InitialState initial;
-    // Called when a follower needs a snapshot. The callee must later call snapshots().Send(), or
-    // Report() with kSnapshotFailed. Must not block.
-    std::function<void(MemberId)> need_snapshot = nullptr;
-    // Called when a peer's message reveals that some member has lost durable Raft data. The
-    // callback returns the fatal error with which this member stops.
-    std::function<Status(raft::Conflict)> on_conflict = nullptr;
-    SpaceGate* space_gate = nullptr;  // If null, the space for clients' writes is not checked.
-    // Called after this member has transferred the leadership that it had in the given term. Must
-    // not block.
-    std::function<void(Term)> handed_over = nullptr;
-  };
-  explicit RaftDriver(Params params);
+  // `log` is used to read entries that are no longer in memory. If `space_gate` is null, the space
+  // for clients' writes is not checked.
+  RaftDriver(const Context& context,
+             ReplicationHost& host,
+             const DurableLog& log,
+             const raft::CoreOptions& core,
+             const raft::InitialState& initial,
+             SpaceGate* space_gate);
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_tick_; }
@@ -146,9 +134,7 @@ class RaftDriver : public Task {
   bool SoleVoter() const;
 
   // ---- Constant after construction
-  const std::function<void(MemberId)> need_snapshot_;
-  const std::function<Status(raft::Conflict)> on_conflict_;
-  const std::function<void(Term)> handed_over_;
+  ReplicationHost& host_;
   const DurableLog& log_;
   WorkPool& pool_;
   const Instruments metrics_;

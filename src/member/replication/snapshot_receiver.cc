@@ -28,8 +28,8 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
     if (current()) {
       to_.arriving_.store(0);
     }
-    if (!finished_ &&
-        !to_.p_.pool.TrySubmit([&to = to_, number = arrival_->number] { to.Discard(number); })) {
+    if (!finished_ && !to_.c_.maintenance_pool.TrySubmit(
+                          [&to = to_, number = arrival_->number] { to.Discard(number); })) {
       MS_LOG(kWarn, "the worker pool is full; a partial store is kept until the next snapshot");
     }
   }
@@ -67,8 +67,8 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
     // Hold `done` in a shared_ptr instead of moving it into the job. If the pool rejects the job,
     // `done` is then still available to report the error.
     const auto then = std::make_shared<Done>(std::move(done));
-    const bool taken =
-        to_.p_.pool.TrySubmit([then, job = std::move(job)]() mutable { job(std::move(*then)); });
+    const bool taken = to_.c_.maintenance_pool.TrySubmit(
+        [then, job = std::move(job)]() mutable { job(std::move(*then)); });
     if (!taken) {
       (*then)(ResourceExhausted("the worker pool's queue is full"));
     }
@@ -85,7 +85,7 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
   if (!message.snapshot || message.snapshot->meta.index == Index(0)) {
     return InvalidArgument("the message holds no snapshot");
   }
-  const MonoTime now = p_.clock.Now();
+  const MonoTime now = c_.clock.Now();
   const bool moves = writes_pending_.load() > 0 || now - heard_at_.load() < kSilenceMax;
   if (loading_.load() || (arriving_.load() != 0 && moves)) {
     return Unavailable("another snapshot is being installed");
@@ -102,8 +102,8 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool for_parked =
-      p_.shared.repair.apply_stopped() && index >= p_.shared.applied_index.load();
-  return for_parked || index > p_.shared.commit_index.load();
+      c_.shared.repair.apply_stopped() && index >= c_.shared.applied_index.load();
+  return for_parked || index > c_.shared.commit_index.load();
 }
 
 Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>& chunks) {
@@ -123,7 +123,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
     store_.reset();  // The partial store of a superseded snapshot must not count as the new one.
     received_bytes_ = faulty_bytes_ = 0;
     MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
-    MS_RETURN_IF_ERROR(store_.emplace(p_.prepare, sent).Begin(arrival.form));
+    MS_RETURN_IF_ERROR(store_.emplace(prepare_, sent).Begin(arrival.form));
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
     const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
@@ -135,7 +135,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   }
   if (fed_bytes_ >= kProgressBytes) {
     fed_bytes_ = 0;
-    heard_at_.store(p_.clock.Now());
+    heard_at_.store(c_.clock.Now());
   }
   return absl::OkStatus();
 }
@@ -148,15 +148,15 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 //     store is not cut below kFaultyBytesKept just to meet this second condition.
 // All of these sizes are sizes on disk, after compression.
 Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
-  const std::string& member_dir = p_.prepare.member_dir;
-  const std::string in_use = p_.shared.repair.apply_stopped() ? "" : p_.stores.dir();
+  const std::string& member_dir = prepare_.member_dir;
+  const std::string in_use = c_.shared.repair.apply_stopped() ? "" : stores_.dir();
   const uint64_t new_store_bytes = store_ ? store_->DiskBytes() : 0;
   ShrinkGoal goal{.free_bytes = bytes + new_store_bytes / 4};
   if (faulty_bytes_ > kFaultyBytesKept) {
     const uint64_t both = faulty_bytes_ + faulty_bytes_ / 2;
     goal.kept_bytes_max = std::max(kFaultyBytesKept, both - std::min(both, new_store_bytes));
   }
-  const StatusOr<uint64_t> kept = ShrinkFaultyStore(p_.prepare.files, member_dir, in_use, goal);
+  const StatusOr<uint64_t> kept = ShrinkFaultyStore(prepare_.files, member_dir, in_use, goal);
   if (!kept.ok()) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
@@ -165,7 +165,7 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   // from taking disk space that the WAL needs, and a small store takes very little. Also, replacing
   // a large store with a small one may be the only way to recover from a full disk.
   return received_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
-                                            : CheckFreeSpace(p_.prepare.files, member_dir, bytes);
+                                            : CheckFreeSpace(prepare_.files, member_dir, bytes);
 }
 
 // Completes and returns the new store, or returns null if the snapshot is not needed.
@@ -193,15 +193,15 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
     loading_.store(false);
     return done(prepared.status());
   }
-  const Status admitted =
-      *prepared == nullptr
-          ? absl::OkStatus()
-          : p_.admit(arrival.message.from, (*prepared)->meta.index, (*prepared)->store->revision());
+  const Status admitted = *prepared == nullptr
+                              ? absl::OkStatus()
+                              : host_.AdmitSnapshot(arrival.message.from, (*prepared)->meta.index,
+                                                    (*prepared)->store->revision());
   auto decided = [this, admitted,
                   done = std::move(done)](std::shared_ptr<PreparedStore> unwanted) mutable {
     if (unwanted != nullptr) {
-      p_.stores.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store),
-                        std::move(unwanted->lessor)});
+      stores_.Retire({unwanted->dir, std::move(unwanted->backend), std::move(unwanted->store),
+                      std::move(unwanted->lessor)});
     }
     loading_.store(false);
     done(admitted);
@@ -209,7 +209,7 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
   if (!admitted.ok()) {
     return decided(*std::move(prepared));
   }
-  p_.driver.snapshots().Install({arrival.message, *std::move(prepared), std::move(decided)});
+  driver_.snapshots().Install({arrival.message, *std::move(prepared), std::move(decided)});
 }
 
 void SnapshotReceiver::Discard(uint64_t number) {

@@ -17,7 +17,6 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -25,13 +24,10 @@
 
 #include "base/common/mutex.h"
 #include "base/common/status.h"
-#include "base/env/clock.h"
-#include "base/env/executor.h"
+#include "member/context/context.h"
 #include "member/datadir/store_registry.h"
 #include "member/replication/raft_driver.h"
 #include "member/replication/snapshot_file.h"
-#include "member/state/shared_state.h"
-#include "member/transport/peers.h"
 #include "raft/types.h"
 
 namespace mainstay::server {
@@ -40,18 +36,12 @@ class SnapshotReceiver {
  public:
   static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(5);
   static constexpr uint64_t kProgressBytes = 64 << 10;
-  struct Params {
-    PrepareParams prepare;
-    Clock& clock;
-    WorkPool& pool;  // Must be closed before the receiver is destroyed.
-    SharedState& shared;
-    RaftDriver& driver;
-    StoreRegistry& stores;
-    // Checks a snapshot that the member `from` has sent. Returns an error if the snapshot must not
-    // replace the current store, for example because it holds unrelated data with a lower revision.
-    std::function<Status(MemberId from, Index index, int64_t revision)> admit;
-  };
-  explicit SnapshotReceiver(Params params) : p_(std::move(params)) {}
+  SnapshotReceiver(const Context& context,
+                   ReplicationHost& host,
+                   RaftDriver& driver,
+                   StoreRegistry& stores,
+                   PrepareParams prepare)
+      : c_(context), host_(host), driver_(driver), stores_(stores), prepare_(std::move(prepare)) {}
 
   // Starts receiving the snapshot that `message` describes. Returns the object to which the
   // transport writes the snapshot's data. Returns Unavailable if another snapshot is in progress.
@@ -76,7 +66,11 @@ class SnapshotReceiver {
   void Install(const Arrival& arrival, Done done);
   void Discard(uint64_t number);
 
-  const Params p_;
+  const Context& c_;
+  ReplicationHost& host_;
+  RaftDriver& driver_;
+  StoreRegistry& stores_;
+  const PrepareParams prepare_;
   // ---- Used only on the peer thread
   uint64_t last_number_ = 0;
   // ---- Shared between threads

@@ -50,7 +50,7 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
     const bool in_flight = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
       return hold.peer == order.peer && hold.need->in_flight.load();
     });
-    if ((retry != retries_.end() && p_.clock.Now() < retry->second.at) ||
+    if ((retry != retries_.end() && c_.clock.Now() < retry->second.at) ||
         (order.store_only && in_flight)) {
       refused.push_back(order);
     } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
@@ -64,7 +64,8 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
 }
 
 void SnapshotSender::StartNext(std::vector<SnapshotJob>* refused) {
-  while (!orders_.empty() && !p_.pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
+  while (!orders_.empty() &&
+         !c_.maintenance_pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
     MS_LOG(kWarn, "postponing a snapshot for a follower because the worker pool is full");
     BackOff(orders_.front().peer);
     refused->push_back(orders_.front());
@@ -76,7 +77,7 @@ void SnapshotSender::Refuse(const std::vector<SnapshotJob>& orders) {
   for (const SnapshotJob& order : orders) {
     if (!order.store_only) {
       // Report the snapshot as failed, so that the Raft core requests it again later.
-      p_.driver.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
+      driver_.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
     }
   }
 }
@@ -92,8 +93,8 @@ void SnapshotSender::Sent(MemberId peer, bool ok) {
 
 void SnapshotSender::BackOff(MemberId peer) {
   Retry& retry = retries_[peer];
-  retry.delay = std::clamp(2 * retry.delay, p_.limits.retry_min, p_.limits.retry_max);
-  retry.at = p_.clock.Now() + retry.delay;
+  retry.delay = std::clamp(2 * retry.delay, limits_.retry_min, limits_.retry_max);
+  retry.at = c_.clock.Now() + retry.delay;
 }
 
 void SnapshotSender::Make(SnapshotJob order) {
@@ -108,7 +109,7 @@ void SnapshotSender::Make(SnapshotJob order) {
     StartNext(&refused);
   }
   if (made.ok()) {
-    p_.driver.snapshots().Send(*std::move(made));
+    driver_.snapshots().Send(*std::move(made));
   } else {
     MS_LOG(kWarn, "failed to create a snapshot for a follower; will retry")
         .Error(Message(made.status()));
@@ -118,9 +119,9 @@ void SnapshotSender::Make(SnapshotJob order) {
 }
 
 StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
-  const MonoTime start = p_.clock.Now();
+  const MonoTime start = c_.clock.Now();
   const uint64_t cancellations_before = cancellations_->load();
-  PinnedState state = p_.pin();
+  PinnedState state = host_.PinState();
   OutgoingSnapshot out{.peer = order.peer,
                        .meta = {state.conf_state, state.applied_index, state.applied_term},
                        .store_only = order.store_only,
@@ -129,11 +130,11 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
     return FailedPrecondition("the applied configuration does not include the follower yet");
   }
   out.need->log_from.store(out.meta.index.value());
-  const auto in_flight = std::make_shared<SnapshotInFlight>(p_.clock, out.need);
+  const auto in_flight = std::make_shared<SnapshotInFlight>(c_.clock, out.need);
   {
     MutexLock lock(mu_);
     DropOldHolds();
-    holds_.push_back({order.peer, out.need, p_.log_bytes()});
+    holds_.push_back({order.peer, out.need, c_.shared.wal_bytes.load()});
   }
   MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
   const auto on_read = [in_flight, cancellations = cancellations_, cancellations_before] {
@@ -142,27 +143,27 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
                ? absl::OkStatus()
                : Unavailable("the snapshot was canceled because its source store has diverged");
   };
-  MS_ASSIGN_OR_RETURN(out.source, OpenSnapshotForPeer(std::move(state), p_.control, on_read));
+  MS_ASSIGN_OR_RETURN(out.source, OpenSnapshotForPeer(std::move(state), control_, on_read));
   out.need->snapshot_bytes.store(out.source.entry_stream->size());
   MS_LOG(kInfo, "created a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())
       .Unsigned("snapshot-term", out.meta.term.value())
-      .Duration("took", p_.clock.Now() - start);
+      .Duration("took", c_.clock.Now() - start);
   return out;
 }
 
 void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
     const FollowerProgress& need = *hold.need;
-    const auto patience = need.in_flight.load() ? p_.limits.stalled_max : p_.limits.after_sent;
+    const auto patience = need.in_flight.load() ? limits_.stalled_max : limits_.after_sent;
     const uint64_t snapshot_bytes =
         need.snapshot_bytes.load();  // 0 until the snapshot's size is known.
-    uint64_t bytes_max = std::max(p_.limits.log_bytes_max, snapshot_bytes);
+    uint64_t bytes_max = std::max(limits_.log_bytes_max, snapshot_bytes);
     if (snapshot_bytes > 0) {
-      bytes_max = std::min(bytes_max, p_.limits.log_bytes_min + 4 * snapshot_bytes);
+      bytes_max = std::min(bytes_max, limits_.log_bytes_min + 4 * snapshot_bytes);
     }
-    return p_.clock.Now() - need.progress_at.load() >= patience ||
-           p_.log_bytes() - hold.log_bytes >= bytes_max;
+    return c_.clock.Now() - need.progress_at.load() >= patience ||
+           c_.shared.wal_bytes.load() - hold.log_bytes >= bytes_max;
   });
 }
 

@@ -20,7 +20,6 @@
 #include <chrono>
 #include <cstdint>
 #include <deque>
-#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -29,8 +28,7 @@
 
 #include "base/common/mutex.h"
 #include "base/common/work_control.h"
-#include "base/env/clock.h"
-#include "base/env/executor.h"
+#include "member/context/context.h"
 #include "member/datadir/pinned_state.h"
 #include "member/replication/raft_driver.h"
 
@@ -55,18 +53,8 @@ class SnapshotSender {
     std::chrono::nanoseconds retry_min = std::chrono::seconds(1);
     std::chrono::nanoseconds retry_max = std::chrono::minutes(1);
   };
-  struct Params {
-    Clock& clock;
-    WorkPool& pool;
-    RaftDriver& driver;
-    // Lets the owner cancel the scan of the store that computes a snapshot's size.
-    WorkControl control;
-    std::function<PinnedState()> pin;
-    // Returns the total bytes written to the WAL since startup.
-    std::function<uint64_t()> log_bytes;
-    Limits limits;
-  };
-  explicit SnapshotSender(Params params) : p_(std::move(params)) {}
+  SnapshotSender(const Context& context, ReplicationHost& host, RaftDriver& driver)
+      : c_(context), host_(host), driver_(driver) {}
 
   // Prepares a Raft snapshot for `peer` in the background.
   void Request(MemberId peer) { Enqueue({peer, false}); }
@@ -94,7 +82,7 @@ class SnapshotSender {
   struct LogHold {
     MemberId peer;
     std::shared_ptr<FollowerProgress> need;
-    // The value of Params::log_bytes() when the snapshot was taken. It is the baseline for
+    // The value of SharedState::wal_bytes when the snapshot was taken. It is the baseline for
     // measuring WAL growth.
     uint64_t log_bytes = 0;
   };
@@ -110,7 +98,12 @@ class SnapshotSender {
   void BackOff(MemberId peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
-  const Params p_;
+  const Context& c_;
+  ReplicationHost& host_;
+  RaftDriver& driver_;
+  const Limits limits_{};
+  // Cancels the scan of the store that computes a snapshot's size when the member stops.
+  const WorkControl control_ = WorkControl::While([this] { return c_.shared.accepting.load(); });
   // Counts the calls to CancelSnapshots(). A snapshot stream fails when it sees this counter
   // change. It is a shared_ptr because the streams may outlive this object.
   const std::shared_ptr<std::atomic<uint64_t>> cancellations_ =

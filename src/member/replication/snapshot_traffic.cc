@@ -47,7 +47,7 @@ void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
       .Hex("to", snapshot.peer.value())
       .Unsigned("snapshot-index", snapshot.meta.index.value());
-  c_.peers->SendSnapshot(std::move(message), std::move(snapshot.source));
+  c_.peers.SendSnapshot(std::move(message), std::move(snapshot.source));
 }
 
 void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
@@ -100,7 +100,7 @@ void SnapshotTraffic::SendSnapshots(std::vector<raft::Message>* messages) {
     MS_LOG(kInfo, "sending a snapshot")
         .Hex("to", message.to.value())
         .Unsigned("snapshot-index", message.snapshot->meta.index.value());
-    c_.peers->SendSnapshot(std::move(message), std::move(source->second));
+    c_.peers.SendSnapshot(std::move(message), std::move(source->second));
     sources_.erase(source);
     return true;
   });

@@ -12,29 +12,29 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
   *must_sync = *must_sync || item.must_sync;
   if (item.install) {
     // The old store is deleted after the installation, so the new store must not be behind it.
-    MS_CHECK_GE(item.install->meta.index.value(), p_.shared.applied_index.load());
+    MS_CHECK_GE(item.install->meta.index.value(), c_.shared.applied_index.load());
   }
   if (item.install && item.install->keeps_log) {
     MS_RETURN_IF_ERROR(
-        SetCurrentStore(p_.files, p_.member_dir, item.install->store_dir, item.install->meta.id()));
-    p_.shared.repair.Advance(RepairEvent::kStoreSwitched);
-    p_.shared.raft.Wake();
+        SetCurrentStore(c_.files, c_.member_dir, item.install->store_dir, item.install->meta.id()));
+    c_.shared.repair.Advance(RepairEvent::kStoreSwitched);
+    c_.shared.raft.Wake();
   } else if (item.install) {
     // Accepting a snapshot advances the commit index, so there must be a new hard state.
     MS_CHECK(item.hard_state);
     MS_RETURN_IF_ERROR(Install(*item.install, *item.hard_state));
   }
   if (!item.entries.empty() || item.hard_state) {
-    MS_RETURN_IF_ERROR(p_.log.Append(item.entries, item.hard_state));
+    MS_RETURN_IF_ERROR(log_.Append(item.entries, item.hard_state));
   }
   if (item.snapshot_record) {
     MS_FAILPOINT(raftBeforeWALSaveSnaphot);
-    MS_RETURN_IF_ERROR(p_.log.MarkSnapshot(*item.snapshot_record));
+    MS_RETURN_IF_ERROR(log_.MarkSnapshot(*item.snapshot_record));
   }
   if (item.release_below != Index(0)) {
     // A restart replays the entries that the store has not flushed, so they must stay in the WAL.
-    MS_CHECK_LE(item.release_below, p_.flushed_index());
-    MS_RETURN_IF_ERROR(p_.log.Release(item.release_below));
+    MS_CHECK_LE(item.release_below, stores_.backend()->flushed_applied_index());
+    MS_RETURN_IF_ERROR(log_.Release(item.release_below));
   }
   return absl::OkStatus();
 }
@@ -45,21 +45,21 @@ Status WalTask::Write(const WalItem& item, bool* must_sync) {
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
   MS_FAILPOINT(raftBeforeSaveSnap);
   MS_RETURN_IF_ERROR(
-      SetCurrentStore(p_.files, p_.member_dir, install.store_dir, install.meta.id()));
+      SetCurrentStore(c_.files, c_.member_dir, install.store_dir, install.meta.id()));
   MS_FAILPOINT(raftAfterSaveSnap);
-  MS_RETURN_IF_ERROR(p_.log.Restart(install.meta, state));
+  MS_RETURN_IF_ERROR(log_.Restart(install.meta, state));
   MS_FAILPOINT(raftAfterWALRelease);
   return absl::OkStatus();
 }
 
 bool WalTask::RunOnce() {
-  if (p_.shared.fatal.raised() || !p_.shared.wal_queue.PopAll(&popped_)) {
+  if (c_.shared.fatal.raised() || !c_.shared.wal_queue.PopAll(&popped_)) {
     return false;
   }
   MS_FAILPOINT(raftBeforeSave);
   uint64_t seq = 0;
   uint64_t bytes = 0;
-  Index last = last_index();
+  Index last = Index(c_.shared.wal_last_index.load());
   bool must_sync = false;
   Status status;
   for (const WalItem& item : popped_) {
@@ -77,23 +77,24 @@ bool WalTask::RunOnce() {
     // Even if no sync is needed, write the data to the file, so that the latest commit index
     // survives a process crash. --force-new-cluster relies on this, because it drops all entries
     // beyond the commit index.
-    status = must_sync ? p_.log.Sync() : p_.log.Write();
+    status = must_sync ? log_.Sync() : log_.Write();
   }
   popped_.clear();
   if (!status.ok()) {
-    p_.shared.fatal.Raise(status);
+    c_.shared.fatal.Raise(status);
     return false;
   }
   MS_FAILPOINT(raftAfterSave);
-  log_bytes_.fetch_add(bytes, std::memory_order_relaxed);
-  last_index_.store(last.value(), std::memory_order_release);
-  if (unreported_bytes_ += bytes; unreported_bytes_ >= p_.growth_bytes) {
+  c_.shared.wal_bytes.fetch_add(bytes, std::memory_order_relaxed);
+  c_.shared.wal_last_index.store(last.value(), std::memory_order_release);
+  if (unreported_bytes_ += bytes; unreported_bytes_ >= c_.options.wal_segment_bytes / 4) {
     unreported_bytes_ = 0;
-    p_.on_growth();
+    c_.shared.wal_grew.store(true);
+    c_.shared.timer.Wake();
   }
   if (seq != 0) {
-    p_.shared.persisted_seq.store(seq, std::memory_order_release);
-    p_.shared.raft.Wake();
+    c_.shared.persisted_seq.store(seq, std::memory_order_release);
+    c_.shared.raft.Wake();
   }
   return true;
 }

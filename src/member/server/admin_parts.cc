@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/common/coding.h"
-#include "member/repair/query_members.h"
+#include "member/context/fan_out.h"
 #include "member/space/prefix_usage.h"
 
 namespace mainstay::server {
@@ -15,7 +15,7 @@ AdminPart PartFrom(const membership::View& cluster, MemberResponse response) {
     part.problem = "does not respond";
   } else if (response.result->status == kHttpOk) {
     part.message = std::move(response.result->body);
-  } else if (response.result->status == kHttpNotFound) {
+  } else if (response.support() == Support::kNo) {
     part.problem = "runs etcd or an older Mainstay";
   } else if (response.result->status == kHttpInternalError && !response.result->body.empty()) {
     part.problem = PrintablePrefix(response.result->body);
@@ -38,29 +38,18 @@ void AdminParts::Ask(std::string_view method,
                      std::string_view request,
                      std::chrono::nanoseconds timeout,
                      absl::AnyInvocable<void(std::vector<AdminPart>)> then) {
-  if (peers_ == nullptr) {
-    return then({});
-  }
   const std::shared_ptr<const membership::View> cluster = server_.Members();
-  std::vector<MemberId> others;
-  for (const auto& [id, member] : cluster->members) {
-    if (id != server_.Header().member_id) {
-      others.push_back(id);
-    }
-  }
-  const transport::Call call{.method = "POST",
-                             .path = std::string(kAdminPartPath) + std::string(method),
-                             .content_type = "application/protobuf",
-                             .body = std::string(request)};
-  QueryMembers(*peers_, others, call, timeout,
-               [cluster, then = std::move(then)](std::vector<MemberResponse> responses) mutable {
-                 std::vector<AdminPart> parts;
-                 parts.reserve(responses.size());
-                 for (MemberResponse& response : responses) {
-                   parts.push_back(PartFrom(*cluster, std::move(response)));
-                 }
-                 then(std::move(parts));
-               });
+  transport::Call call = CallOf(kAdminPartRoute, std::string(request));
+  call.path += method;
+  FanOut(peers_, cluster->Others(server_.Header().member_id), call, timeout,
+         [cluster, then = std::move(then)](MemberResponses responses) mutable {
+           std::vector<AdminPart> parts;
+           parts.reserve(responses.size());
+           for (MemberResponse& response : responses) {
+             parts.push_back(PartFrom(*cluster, std::move(response)));
+           }
+           then(std::move(parts));
+         });
 }
 
 void AdminParts::SetHandler(AdminPartHandler handler) {
@@ -81,8 +70,8 @@ void AdminParts::Serve(const transport::Call& call,
   if (handler_ == nullptr) {
     return respond(absl::UnavailableError("is starting or stopping"));
   }
-  handler_(std::string_view(call.path).substr(kAdminPartPath.size()), call.body,
-           std::move(respond));
+  handler_(std::string_view(call.path).substr(std::string_view(kAdminPartRoute.path).size()),
+           call.body, std::move(respond));
 }
 
 }  // namespace mainstay::server

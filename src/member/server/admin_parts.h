@@ -19,15 +19,15 @@
 namespace mainstay::server {
 
 // A POST to this peer path, followed by the name of an Admin method, returns the member's part.
-inline constexpr std::string_view kAdminPartPath = "/mainstay/admin/";
+inline constexpr transport::Route kAdminPartRoute{"POST", "/mainstay/admin/",
+                                                  transport::kProtobufBody};
 
 // Returns the name of the member `id` in printable ASCII, or its ID in hexadecimal if it has no name.
 std::string DisplayName(const membership::View& cluster, MemberId id);
 
 class AdminParts {
  public:
-  // `peers` is null if the member runs without a peer transport.
-  AdminParts(const Server& server, transport::Peers* peers) : server_(server), peers_(peers) {}
+  AdminParts(const Server& server, transport::Peers& peers) : server_(server), peers_(peers) {}
 
   // Implements Server::AskOtherMembers().
   void Ask(std::string_view method,
@@ -36,12 +36,12 @@ class AdminParts {
            absl::AnyInvocable<void(std::vector<AdminPart>)> then);
   // Implements Server::SetAdminPartHandler().
   void SetHandler(AdminPartHandler handler);
-  // Responds to another member's request. REQUIRES: call.path starts with kAdminPartPath.
+  // Responds to another member's request. REQUIRES: call.path matches kAdminPartRoute.
   void Serve(const transport::Call& call, absl::AnyInvocable<void(transport::CallResponse)> done);
 
  private:
   const Server& server_;
-  transport::Peers* const peers_;
+  transport::Peers& peers_;
   Mutex mu_;
   AdminPartHandler handler_ ABSL_GUARDED_BY(mu_);
 };

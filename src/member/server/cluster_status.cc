@@ -16,7 +16,6 @@
 #include "member/repair/lineage_claim.h"
 #include "member/request/alarms.h"
 #include "member/server/admin_parts.h"
-#include "member/server/peer_calls.h"
 #include "member/state/version.h"
 #include "proto/mainstay/status.pb.h"
 
@@ -33,16 +32,12 @@ constexpr uint64_t kHealthyLagEntriesMax = 10'000;
 // The other members' responses to the four queries of a round, each sorted by member ID. An etcd
 // member has no report.
 struct StatusRound {
-  std::vector<MemberResponse> reports, versions, probes, claims;
+  MemberResponses reports, versions, probes, claims;
   std::atomic<int> outstanding = 4;
 };
 
 int64_t UnixSeconds(WallTime time) {
   return std::chrono::duration_cast<std::chrono::seconds>(time).count();
-}
-
-int QuorumOf(int voters) {
-  return voters / 2 + 1;
 }
 
 std::string_view ProblemOf(const HealthInfo& health) {
@@ -55,10 +50,6 @@ std::string_view ProblemOf(const HealthInfo& health) {
                                  : "";
 }
 
-bool IsOk(const MemberResponse& response) {
-  return response.result.ok() && response.result->status == kHttpOk;
-}
-
 // Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster
 // by the words "belongs to another".
 std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage) {
@@ -68,7 +59,7 @@ std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage
     return "belongs to another cluster";
   }
   const std::optional<LineageClaim> claim =
-      IsOk(round.claims[i]) ? DecodeClaim(claimed->body) : std::nullopt;
+      round.claims[i].ok() ? DecodeClaim(claimed->body) : std::nullopt;
   if (claim && claim->lineage.id != 0 && own_lineage != 0 && claim->lineage.id != own_lineage) {
     return fmt::format("belongs to another lineage: {:016x} instead of {:016x}", claim->lineage.id,
                        own_lineage);
@@ -83,11 +74,11 @@ std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage
 MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_lineage) {
   MemberReport report;
   const StatusOr<transport::CallResponse>& response = round.reports[i].result;
-  if (response.ok() && response->status == kHttpNotFound && IsOk(round.versions[i])) {
+  if (round.reports[i].support() == Support::kNo && round.versions[i].ok()) {
     const std::optional<Version> version =
         ParseServerVersion(Json(round.versions[i].result->body)["etcdserver"].String());
     report.set_version(version ? "etcd " + version->Short() : "unknown");
-  } else if (!IsOk(round.reports[i]) || !wire::Parse(response->body, &report)) {
+  } else if (!round.reports[i].ok() || !wire::Parse(response->body, &report)) {
     report.Clear();
     report.set_problem(WhyNoReport(round, i, own_lineage));
   } else if (report.id() != round.reports[i].member.value()) {
@@ -96,7 +87,7 @@ MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_lineage) 
   }
   // A member that is cut off from the leader notices it only after an election timeout. The probe is a
   // linearizable read, which fails at once.
-  if (report.problem().empty() && !IsOk(round.probes[i])) {
+  if (report.problem().empty() && !round.probes[i].ok()) {
     report.set_problem(kNotInSync);
   }
   report.set_id(round.reports[i].member.value());
@@ -145,7 +136,7 @@ void JudgeQuorum(ClusterStatusResponse& status) {
       }
     }
   }
-  const int quorum = QuorumOf(status.voters());
+  const int quorum = membership::QuorumOf(status.voters());
   status.set_healthy_voters(status.voters() - static_cast<int>(problems.size()));
   status.set_failure_tolerance(status.healthy_voters() - quorum);
   for (MemberReport& report : *status.mutable_members()) {
@@ -216,10 +207,9 @@ StatusCollector::StatusCollector(Params params)
 void StatusCollector::UpdateMetrics() {
   const std::vector<MemberId> voters = p_.server.Members()->Voters();
   const auto connected = std::ranges::count_if(voters, [this](MemberId id) {
-    return id == p_.server.Header().member_id ||
-           (p_.peers != nullptr && p_.peers->ActiveSince(id) != kNever);
+    return id == p_.server.Header().member_id || p_.peers.ActiveSince(id) != kNever;
   });
-  const int quorum = QuorumOf(static_cast<int>(voters.size()));
+  const int quorum = membership::QuorumOf(static_cast<int>(voters.size()));
   tolerance_.Set(static_cast<double>(connected - quorum));
   full_tolerance_.Set(static_cast<double>(std::ssize(voters) - quorum));
 }
@@ -309,12 +299,7 @@ Sequence StatusCollector::RunRounds() {
 void StatusCollector::StartRound(Step& step) {
   const std::shared_ptr<const membership::View> cluster = p_.server.Members();
   const MemberId self = p_.server.Header().member_id;
-  std::vector<MemberId> others;
-  for (const auto& [id, member] : cluster->members) {
-    if (id != self && p_.peers != nullptr) {
-      others.push_back(id);
-    }
-  }
+  const std::vector<MemberId> others = cluster->Others(self);
   const auto round = std::make_shared<StatusRound>();
   // Take this member's own report now, so that it is as old as the others and shows no false lag.
   const auto finish = [this, &step, cluster, round, own = OwnReport()] {
@@ -339,17 +324,17 @@ void StatusCollector::StartRound(Step& step) {
     return finish();
   }
   for (const auto& [path, into] :
-       {std::pair<const char*, std::vector<MemberResponse>*>{kReportPath, &round->reports},
-        {"/version", &round->versions},
-        {transport::kLineagePath, &round->claims},
-        {kDowngradeEnabledPath, &round->probes}}) {
-    QueryMembers(*p_.peers, others, {"GET", path}, kReportTimeout,
-                 [round, finish, responses = into](std::vector<MemberResponse> received) {
-                   *responses = std::move(received);
-                   if (--round->outstanding == 0) {
-                     finish();
-                   }
-                 });
+       {std::pair<const char*, MemberResponses*>{kReportRoute.path, &round->reports},
+        {transport::kVersionRoute.path, &round->versions},
+        {transport::kLineageRoute.path, &round->claims},
+        {transport::kDowngradeEnabledRoute.path, &round->probes}}) {
+    FanOut(p_.peers, others, {"GET", path}, kReportTimeout,
+           [round, finish, responses = into](MemberResponses received) {
+             *responses = std::move(received);
+             if (--round->outstanding == 0) {
+               finish();
+             }
+           });
   }
 }
 

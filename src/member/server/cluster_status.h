@@ -13,15 +13,15 @@
 
 #include "base/common/metrics.h"
 #include "base/common/mutex.h"
-#include "member/repair/query_members.h"
+#include "member/context/fan_out.h"
+#include "member/context/sequence.h"
 #include "member/replication/leader_log.h"
-#include "member/server/sequence.h"
 #include "member/server/server.h"
 
 namespace mainstay::server {
 
 // A GET on this peer path returns the member's mainstay.MemberReport in protobuf encoding.
-inline constexpr char kReportPath[] = "/mainstay/report";
+inline constexpr transport::Route kReportRoute{"GET", "/mainstay/report"};
 
 class StatusCollector {
  public:
@@ -31,7 +31,7 @@ class StatusCollector {
     MetricRegistry& metrics;
     const SharedState& shared;
     const LeaderLog& leader_log;
-    transport::Peers* peers;  // Null if the member runs without a peer transport.
+    transport::Peers& peers;
   };
   explicit StatusCollector(Params params);
 

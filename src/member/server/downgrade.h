@@ -6,8 +6,8 @@
 
 #include <string>
 
+#include "member/context/sequence.h"
 #include "member/replication/consensus.h"
-#include "member/server/sequence.h"
 #include "member/server/server.h"
 #include "store/membership/cluster.h"
 

@@ -27,12 +27,18 @@ constexpr uint64_t kSegmentsMax = 1024;
 
 }  // namespace
 
-FlushScheduler::FlushScheduler(Params params, const raft::InitialState& log, MonoTime now)
-    : p_(std::move(params)),
-      snapshot_record_index_(p_.release_at_start ? Index(0) : log.compacted.index),
+FlushScheduler::FlushScheduler(const Context& context,
+                               Host& host,
+                               StoreRegistry& stores,
+                               const raft::InitialState& log,
+                               bool release_at_start)
+    : c_(context),
+      host_(host),
+      stores_(stores),
+      snapshot_record_index_(release_at_start ? Index(0) : log.compacted.index),
       released_(snapshot_record_index_),
       flush_requested_(log.applied),
-      flush_at_(now),
+      flush_at_(c_.clock.Now()),
       samples_{{log.compacted.index, 0}} {
   const uint64_t unloaded = std::max(log.unloaded_to, log.applied) - log.applied;
   if (!log.entries.empty() &&
@@ -44,22 +50,22 @@ FlushScheduler::FlushScheduler(Params params, const raft::InitialState& log, Mon
     if (unloaded > 0 && entry.index <= log.unloaded_to) {
       // The size of these entries is unknown. Assume one segment, which is when a flush becomes
       // due.
-      recovered_bytes_ += p_.options.wal_segment_bytes / unloaded;
+      recovered_bytes_ += c_.options.wal_segment_bytes / unloaded;
     }
     Sample({entry.index, recovered_bytes_});
   }
 }
 
 void FlushScheduler::Tick(MonoTime now) {
-  const Index last = p_.last_index();
-  Sample({last, recovered_bytes_ + p_.log_bytes()});
+  const Index last = Index(c_.shared.wal_last_index.load());
+  Sample({last, recovered_bytes_ + c_.shared.wal_bytes.load()});
   MaybeFlush(now);
   MaybeReleaseLog();
 }
 
 void FlushScheduler::Sample(LogPosition end) {
   bytes_ = end.bytes;
-  if (bytes_ - samples_.back().bytes > p_.options.wal_segment_bytes / kSamplesPerSegment) {
+  if (bytes_ - samples_.back().bytes > c_.options.wal_segment_bytes / kSamplesPerSegment) {
     samples_.push_back(end);
   }
   while (samples_.size() > 1 && bytes_ - samples_[1].bytes >= CatchUpBytesMax()) {
@@ -79,7 +85,7 @@ Index FlushScheduler::IndexBefore(uint64_t bytes) const {
 // Returns the minimum number of WAL bytes to retain for slow followers, regardless of
 // --snapshot-catchup-entries.
 uint64_t FlushScheduler::CatchUpBytesMin() const {
-  const int64_t store_bytes = p_.shared.store_used_bytes.load();
+  const int64_t store_bytes = c_.shared.store_used_bytes.load();
   return store_bytes < kLargeStoreBytesMin ? 0
                                            : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
 }
@@ -88,13 +94,13 @@ uint64_t FlushScheduler::CatchUpBytesMin() const {
 // what --max-wals allows. The other half leaves space for new entries until the next cleanup.
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
-      p_.options.max_wals == 0 ? kSegmentsMax : std::min(p_.options.max_wals, kSegmentsMax);
-  return std::max(CatchUpBytesMin(), segments * p_.options.wal_segment_bytes / 2);
+      c_.options.max_wals == 0 ? kSegmentsMax : std::min(c_.options.max_wals, kSegmentsMax);
+  return std::max(CatchUpBytesMin(), segments * c_.options.wal_segment_bytes / 2);
 }
 
 void FlushScheduler::MaybeFlush(MonoTime now) {
-  const Index applied(p_.shared.applied_index.load());
-  const std::shared_ptr<backend::Backend> backend = p_.stores.backend();
+  const Index applied(c_.shared.applied_index.load());
+  const std::shared_ptr<backend::Backend> backend = stores_.backend();
   const Index flushed = backend->flushed_applied_index();
   if (applied <= flushed) {
     flush_at_ = now;
@@ -108,7 +114,7 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   // the last flush. The second test is needed because rejected and no-op requests fill the WAL
   // without writing to the store, and the WAL cannot shrink without a flush.
   const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
-                    IndexBefore(p_.options.wal_segment_bytes) > flushed;
+                    IndexBefore(c_.options.wal_segment_bytes) > flushed;
   if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
     flush_at_ = now;
     flush_requested_ = applied;
@@ -121,12 +127,12 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
 // record is written to the WAL. As in etcd, the record holds no data, and only says up to which
 // index the store is durable.
 void FlushScheduler::MaybeReleaseLog() {
-  const Options& options = p_.options;
-  const Index flushed = p_.stores.backend()->flushed_applied_index();
+  const Options& options = c_.options;
+  const Index flushed = stores_.backend()->flushed_applied_index();
   // Keep the entries whose effects the store has not flushed to disk, because a restart must replay
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
   // because the follower will need them next.
-  const Index releasable = std::min(flushed, p_.hold_from().value_or(flushed));
+  const Index releasable = std::min(flushed, host_.HoldFrom().value_or(flushed));
   const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
   const bool due = flushed >= snapshot_record_index_ + options.snapshot_count ||
                    by_bytes > released_ ||
@@ -136,7 +142,7 @@ void FlushScheduler::MaybeReleaseLog() {
   }
   WalItem item;
   if (flushed > snapshot_record_index_) {
-    item.snapshot_record = p_.meta_at(flushed);
+    item.snapshot_record = host_.MetaAt(flushed);
     if (!item.snapshot_record) {
       // Try again at the next tick. A snapshot from another member has just replaced the store, so
       // `flushed` is out of date.
@@ -149,12 +155,12 @@ void FlushScheduler::MaybeReleaseLog() {
     by_count = std::min(by_count, IndexBefore(bytes_min));
   }
   item.release_below = std::max(by_bytes, std::min(releasable, by_count));
-  p_.compact_log(item.release_below);
+  host_.CompactLog(item.release_below);
   snapshot_record_index_ = std::max(snapshot_record_index_, flushed);
   released_ = item.release_below;
   bytes_at_release_ = bytes_;
-  p_.shared.wal_queue.Push(std::move(item));
-  p_.shared.wal.Wake();
+  c_.shared.wal_queue.Push(std::move(item));
+  c_.shared.wal.Wake();
 }
 
 }  // namespace mainstay::server

@@ -13,39 +13,33 @@
 
 #include <cstdint>
 #include <deque>
-#include <functional>
 #include <optional>
 
-#include "base/env/clock.h"
+#include "member/context/context.h"
 #include "member/datadir/store_registry.h"
-#include "member/state/options.h"
-#include "member/state/shared_state.h"
 
 namespace mainstay::server {
 
 class FlushScheduler {
  public:
-  struct Params {
-    const Options& options;
-    SharedState& shared;
-    StoreRegistry& stores;
-    // Returns the term and the Raft configuration at the given Raft index. See Applier::MetaAt().
-    std::function<std::optional<raft::SnapshotMeta>(Index)> meta_at;
+  // The rest of the member, as the scheduler sees it.
+  class Host {
+   public:
+    virtual ~Host() = default;
+    // Returns the term and the Raft configuration at `index`. See Applier::MetaAt().
+    virtual std::optional<raft::SnapshotMeta> MetaAt(Index index) = 0;
     // Returns the index from which the WAL must be kept for a follower that is installing a
     // snapshot, or nullopt if there is no such follower.
-    std::function<std::optional<Index>()> hold_from;
-    // Tells the Raft core that the WAL entries up to the given index are no longer available.
-    std::function<void(Index)> compact_log;
-    // Returns the total size in bytes of the entries written to the WAL since startup.
-    std::function<uint64_t()> log_bytes;
-    // Returns the index of the last entry written to the WAL since startup, or 0.
-    std::function<Index()> last_index;
-    // If true, the WAL may delete old entries right after startup, instead of only after many
-    // writes. Without this, a member that restarts often might never delete any.
-    bool release_at_start = false;
+    virtual std::optional<Index> HoldFrom() = 0;
+    // Tells the Raft core that the WAL entries up to `index` are no longer available.
+    virtual void CompactLog(Index index) = 0;
   };
-  // `log` is the Raft log that startup recovered.
-  FlushScheduler(Params params, const raft::InitialState& log, MonoTime now);
+  // `log` is the Raft log that startup recovered. See BootResult for `release_at_start`.
+  FlushScheduler(const Context& context,
+                 Host& host,
+                 StoreRegistry& stores,
+                 const raft::InitialState& log,
+                 bool release_at_start);
   // Requests a flush of the store and allows the WAL to delete old entries. Each step happens only
   // if it is due. Does not wait for the disk.
   void Tick(MonoTime now);
@@ -63,7 +57,9 @@ class FlushScheduler {
   void MaybeFlush(MonoTime now);
   void MaybeReleaseLog();
 
-  const Params p_;
+  const Context& c_;
+  Host& host_;
+  StoreRegistry& stores_;
   Index snapshot_record_index_;  // Index of the newest snapshot record in the WAL.
   Index released_;               // The WAL may delete the entries below this index.
   Index flush_requested_;        // The applied index at the time of the last flush request.

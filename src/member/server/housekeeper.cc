@@ -27,7 +27,6 @@ constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 // defragment, disarm) and expect the alarm to still exist at the last step.
 constexpr int64_t kLowPercent = 90;
 constexpr std::chrono::nanoseconds kLowFor = seconds(60);
-constexpr size_t kResultsMax = 65536;
 
 // A removed member keeps running for this long, so that it can still tell the other members that
 // its removal is committed. etcd uses the same delay.
@@ -57,25 +56,26 @@ Buffer AttributesRequest(MemberId self, const Options& options) {
 
 }  // namespace
 
-Housekeeper::Housekeeper(Params params)
-    : p_(std::move(params)),
-      results_(kResultsMax),
-      compactor_(p_.options, p_.clock.Now()),
-      versions_({p_.options, p_.shared, p_.peers, p_.self}),
-      leases_expired_(p_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
+Housekeeper::Housekeeper(const Context& context,
+                         Host& host,
+                         Consensus& consensus,
+                         lease::Lessor& lessor,
+                         const Alarms& alarms,
+                         LeaderCalls& leader_calls,
+                         LineageGuard& lineage)
+    : c_(context),
+      host_(host),
+      consensus_(consensus),
+      lessor_(lessor),
+      alarms_(alarms),
+      leader_calls_(leader_calls),
+      lineage_(lineage),
+      compactor_(c_.options, c_.clock.Now()),
+      versions_(context),
+      leases_expired_(c_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
                                             "The total number of expired leases.")) {}
 
 // ---- Results of proposals
-
-bool Housekeeper::DrainResults(MonoTime now) {
-  if (!results_.PopAll(&popped_)) {
-    return false;
-  }
-  for (const ProposalResult& result : popped_) {
-    OnProposalDone(result, now);
-  }
-  return true;
-}
 
 void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
   const auto slot = static_cast<size_t>(result.task);
@@ -99,9 +99,9 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
   }
   if (result.task == PeriodicTask::kPublish && result.error == Error::kOk && !ready()) {
     MS_LOG(kInfo, "published local member to cluster through raft")
-        .Hex("local-member-id", p_.self.value())
-        .Hex("cluster-id", p_.cluster.view()->cluster_id.value())
-        .Duration("publish-timeout", p_.options.request_timeout());
+        .Hex("local-member-id", c_.self.value())
+        .Hex("cluster-id", c_.cluster.view()->cluster_id.value())
+        .Duration("publish-timeout", c_.options.request_timeout());
     std::vector<absl::AnyInvocable<void()>> then;
     {
       MutexLock lock(mu_);
@@ -143,32 +143,25 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
     outstanding_[slot] = true;
   }
   const auto done = [this, task, revision](const Reply& reply) {
-    // Push without a capacity check. The queue cannot grow beyond the number of outstanding
-    // proposals.
-    results_.Push({task, revision, reply.error});
-    p_.shared.timer.Wake();
+    const ProposalResult result{task, revision, reply.error};
+    c_.mailbox.Post([this, result] { OnProposalDone(result, c_.clock.Now()); });
   };
-  p_.consensus.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
-                          Responder::Calling(done));
+  consensus_.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
+                        Responder::Calling(done));
   return true;
 }
 
 void Housekeeper::OnRemoved() {
   MonoTime never = kNever;
-  if (shutdown_at_.compare_exchange_strong(never, p_.clock.Now() + kShutdownDelayAfterRemoval)) {
+  if (shutdown_at_.compare_exchange_strong(never, c_.clock.Now() + kShutdownDelayAfterRemoval)) {
     MS_LOG(kWarn, "this member was removed from the cluster and will shut down")
-        .Hex("local-member-id", p_.self.value());
+        .Hex("local-member-id", c_.self.value());
   }
 }
 
-void Housekeeper::OnLogGrowth() {
-  log_grew_.store(true);
-  p_.shared.timer.Wake();
-}
-
 void Housekeeper::Maintain() {
-  p_.maintain();
-  const HealthInfo health = p_.health();
+  host_.Maintain();
+  const HealthInfo health = host_.Health();
   if (std::exchange(was_serving_, health.serving) && !health.serving) {
     MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
         .Bool("has-leader", health.has_leader)
@@ -192,30 +185,30 @@ bool Housekeeper::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now
 }
 
 bool Housekeeper::IsActiveLeader(MonoTime now) const {
-  return p_.shared.leadership.leads() && p_.shared.leadership.Ticking(now);
+  return c_.shared.leadership.leads() && c_.shared.leadership.Ticking(now);
 }
 
 bool Housekeeper::RunOnce() {
-  if (p_.shared.fatal.raised()) {
+  if (c_.shared.fatal.raised()) {
     return false;
   }
-  const MonoTime now = p_.clock.Now();
+  const MonoTime now = c_.clock.Now();
   if (now >= shutdown_at_.load()) {
-    p_.shared.fatal.Raise(RemovedFromCluster());
+    c_.shared.fatal.Raise(RemovedFromCluster());
     return false;
   }
-  bool any = DrainResults(now);
-  any = p_.leader_calls.Run(now) || any;
-  p_.lineage.Tick(now, ready());
+  bool any = c_.mailbox.Drain();
+  any = leader_calls_.Run(now) || any;
+  lineage_.Tick(now, ready());
   Publish(now);
-  if (p_.shared.leadership.has_leader()) {
+  if (c_.shared.leadership.has_leader()) {
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, lease::kExpiryRound, now)) {
     RevokeExpiredLeases(now);
     any = true;
   }
-  if (p_.options.lease_checkpoint && Due(&next_checkpoint_, kCheckpointRound, now)) {
+  if (c_.options.lease_checkpoint && Due(&next_checkpoint_, kCheckpointRound, now)) {
     CheckpointLeases(now);
     any = true;
   }
@@ -231,21 +224,20 @@ bool Housekeeper::RunOnce() {
     Maintain();
     any = true;
   }
-  if (log_grew_.exchange(false)) {
-    p_.free_space();
+  if (c_.shared.wal_grew.exchange(false)) {
+    host_.FreeSpace();
     any = true;
   }
   return any;
 }
 
 MonoTime Housekeeper::NextWake() const {
-  if (p_.shared.fatal.raised()) {
+  if (c_.shared.fatal.raised()) {
     return kNever;
   }
-  MonoTime next =
-      std::min({next_lease_round_, next_space_check_, next_maintenance_, compactor_.next_tick(),
-                p_.leader_calls.NextWake(), publish_.repeat_at});
-  if (p_.options.lease_checkpoint) {
+  MonoTime next = std::min({next_lease_round_, next_space_check_, next_maintenance_,
+                            compactor_.next_tick(), leader_calls_.NextWake(), publish_.repeat_at});
+  if (c_.options.lease_checkpoint) {
     next = std::min(next, next_checkpoint_);
   }
   return next;
@@ -255,37 +247,37 @@ MonoTime Housekeeper::NextWake() const {
 // proposal until it has applied such an entry, because a proposal or its result can get lost.
 // Publishing twice is harmless.
 void Housekeeper::Publish(MonoTime now) {
-  if (ready() || !p_.shared.leadership.has_leader() || !p_.may_publish() ||
-      !p_.lineage.MayPublish()) {
+  if (ready() || !c_.shared.leadership.has_leader() || !host_.MayPublish() ||
+      !lineage_.MayPublish()) {
     publish_ = {};
     return;
   }
-  const uint64_t term = p_.shared.leadership.term().value();
-  const uint64_t installs = p_.shared.installs.load(std::memory_order_acquire);
+  const uint64_t term = c_.shared.leadership.term().value();
+  const uint64_t installs = c_.shared.installs.load(std::memory_order_acquire);
   if (term != publish_.term || installs != publish_.installs) {
     publish_ = {
-        .term = term, .installs = installs, .repeat_at = now, .pause = p_.options.heartbeat};
+        .term = term, .installs = installs, .repeat_at = now, .pause = c_.options.heartbeat};
   }
   if (now < publish_.repeat_at) {
     return;
   }
   MS_FAILPOINT(beforePublishing);
   ProposeForTask(PeriodicTask::kPublish, RequestKind::kClusterMemberAttrSet,
-                 AttributesRequest(p_.self, p_.options), 0, now, Term(0));
+                 AttributesRequest(c_.self, c_.options), 0, now, Term(0));
   publish_.pause =
-      std::min<std::chrono::nanoseconds>(2 * publish_.pause, p_.options.election_timeout);
-  publish_.repeat_at = p_.shared.leadership.leads() ? kNever : now + publish_.pause;
+      std::min<std::chrono::nanoseconds>(2 * publish_.pause, c_.options.election_timeout);
+  publish_.repeat_at = c_.shared.leadership.leads() ? kNever : now + publish_.pause;
 }
 
 void Housekeeper::DecideVersion(MonoTime now) {
-  const uint64_t applied_term = p_.shared.applied_term.load();
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const uint64_t applied_term = c_.shared.applied_term.load();
+  const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   versions_.Observe(*cluster);
   // Only the leader sets the cluster version, and only after it has applied an entry of its own
   // term. Until then, the Raft log may contain an unapplied version change, so the leader could
   // decide based on an outdated version.
-  if (!p_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
-      Term(applied_term) != p_.shared.leadership.term() || cluster->Find(p_.self) == nullptr) {
+  if (!c_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
+      Term(applied_term) != c_.shared.leadership.term() || cluster->Find(c_.self) == nullptr) {
     return;
   }
   const std::optional<std::string> next = versions_.Next(*cluster, now);
@@ -295,7 +287,7 @@ void Housekeeper::DecideVersion(MonoTime now) {
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
   if (ProposeForTask(PeriodicTask::kVersion, RequestKind::kClusterVersionSet,
-                     wire::Serialize(request), 0, now, p_.shared.leadership.term())) {
+                     wire::Serialize(request), 0, now, c_.shared.leadership.term())) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
                       ? "setting up initial cluster version using v3 API"
                       : "updating cluster version using v3 API")
@@ -305,11 +297,11 @@ void Housekeeper::DecideVersion(MonoTime now) {
 }
 
 void Housekeeper::RevokeExpiredLeases(MonoTime now) {
-  const std::optional<Term> term = p_.lessor.primary_term();
+  const std::optional<Term> term = lessor_.primary_term();
   if (!term || !(IsActiveLeader(now) || MS_FAULT(kRevokeUnfenced))) {
     return;
   }
-  const std::vector<LeaseId> expired = p_.lessor.ExpiredLeases(now, p_.lessor.expired_batch_max());
+  const std::vector<LeaseId> expired = lessor_.ExpiredLeases(now, lessor_.expired_batch_max());
   for (const LeaseId id : expired) {
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id.value());
@@ -319,11 +311,11 @@ void Housekeeper::RevokeExpiredLeases(MonoTime now) {
 }
 
 void Housekeeper::CheckpointLeases(MonoTime now) {
-  const std::optional<Term> term = p_.lessor.primary_term();
+  const std::optional<Term> term = lessor_.primary_term();
   if (!term || !IsActiveLeader(now) || Outstanding(PeriodicTask::kCheckpoint)) {
     return;
   }
-  const std::vector<lease::Checkpoint> due = p_.lessor.DueCheckpoints(now, kCheckpointsMax);
+  const std::vector<lease::Checkpoint> due = lessor_.DueCheckpoints(now, kCheckpointsMax);
   if (due.empty()) {
     return;
   }
@@ -335,12 +327,12 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
   }
   ProposeForTask(PeriodicTask::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request),
                  0, now, *term);
-  p_.lessor.OnCheckpointsProposed();
+  lessor_.OnCheckpointsProposed();
 }
 
 void Housekeeper::Compact(MonoTime now) {
   const std::optional<int64_t> target =
-      compactor_.Tick(now, p_.shared.revision.load(), p_.shared.leadership.leads());
+      compactor_.Tick(now, c_.shared.revision.load(), c_.shared.leadership.leads());
   if (!target) {
     return;
   }
@@ -357,14 +349,14 @@ void Housekeeper::Compact(MonoTime now) {
 // etcd, an operator must defragment and then disarm the alarm. Mainstay frees space automatically,
 // so it also clears the alarm automatically.
 void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
-  const int64_t quota = p_.options.quota_bytes();
-  AlarmMember own{p_.self, AlarmType::kNoSpace};
-  if (!p_.alarms.Has(own)) {
+  const int64_t quota = c_.options.quota_bytes();
+  AlarmMember own{c_.self, AlarmType::kNoSpace};
+  if (!alarms_.Has(own)) {
     own.type = AlarmType::kNoSpaceWithReserve;
   }
-  const int64_t used = p_.shared.store_used_bytes.load();
+  const int64_t used = c_.shared.store_used_bytes.load();
   const bool low = quota < 0 || used < quota / 100 * kLowPercent;
-  if (!p_.alarms.Has(own) || !low) {
+  if (!alarms_.Has(own) || !low) {
     low_since_ = kNever;
     return;
   }

@@ -1,7 +1,7 @@
 // server::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
 // entries: publishing the member's name and client URLs, setting the cluster version, revoking
 // expired leases, checkpointing leases, auto compaction, and clearing the member's own NOSPACE
-// alarm. It also drives the timers of other components, such as LeaderCalls and LineageGuard.
+// alarm. It also drains the Mailbox, and drives the timers of other components.
 //
 // Role        The housekeeper changes replicated state only by proposing Raft entries.
 // Threads     RunOnce() and NextWake() run on the timer thread. OnNotServing() must be called
@@ -12,15 +12,13 @@
 #pragma once
 
 #include <atomic>
-#include <functional>
 #include <string>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
 
 #include "base/common/mutex.h"
-#include "base/common/queue.h"
-#include "base/env/executor.h"
+#include "member/context/context.h"
 #include "member/repair/lineage_guard.h"
 #include "member/replication/consensus.h"
 #include "member/request/alarms.h"
@@ -29,34 +27,31 @@
 #include "member/server/server.h"
 #include "member/server/version_monitor.h"
 #include "store/lease/lessor.h"
-#include "store/membership/cluster.h"
 
 namespace mainstay::server {
 
 class Housekeeper : public Task {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    MetricRegistry& metrics;
-    SharedState& shared;
-    Consensus& consensus;
-    lease::Lessor& lessor;
-    membership::Cluster& cluster;
-    Alarms& alarms;
-    LeaderCalls& leader_calls;
-    LineageGuard& lineage;
-    transport::Peers* peers;
-    MemberId self;
-    std::function<HealthInfo()> health;
-    // Runs the member's maintenance, such as flushing the store. Called about once per second.
-    std::function<void()> maintain;
-    std::function<void()> free_space;  // Frees disk space. Called soon after each OnLogGrowth().
-    // Returns true once the startup checks allow the member to publish its name and client URLs
-    // through Raft.
-    std::function<bool()> may_publish;
+  // The rest of the member, as the housekeeper sees it. All methods run on the timer thread.
+  class Host {
+   public:
+    virtual ~Host() = default;
+    virtual HealthInfo Health() const = 0;
+    // Returns true once the startup checks allow the member to publish its name and client URLs.
+    virtual bool MayPublish() const = 0;
+    // Advances the checks and repairs, and calls FreeSpace(). Called about once per second.
+    virtual void Maintain() = 0;
+    // Flushes the store, deletes old WAL entries and collects the garbage of the value log. Each
+    // step starts only if it is due. Called whenever SharedState::wal_grew is set.
+    virtual void FreeSpace() = 0;
   };
-  explicit Housekeeper(Params params);
+  Housekeeper(const Context& context,
+              Host& host,
+              Consensus& consensus,
+              lease::Lessor& lessor,
+              const Alarms& alarms,
+              LeaderCalls& leader_calls,
+              LineageGuard& lineage);
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
@@ -69,10 +64,6 @@ class Housekeeper : public Task {
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
   // Reports that this member was removed from the cluster. The member shuts down a second later.
   void OnRemoved();
-  // Reports that the WAL has grown, and schedules a call of Params::free_space. Freeing space only
-  // once per second would not be enough, because large requests can write hundreds of megabytes in
-  // that time.
-  void OnLogGrowth();
 
  private:
   // The periodic tasks that propose Raft entries.
@@ -102,7 +93,6 @@ class Housekeeper : public Task {
     std::chrono::nanoseconds pause{0};
   };
 
-  bool DrainResults(MonoTime now);
   void OnProposalDone(const ProposalResult& result, MonoTime now);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
   void Maintain();
@@ -125,10 +115,14 @@ class Housekeeper : public Task {
   // Returns true if this member is the leader and its Raft thread is not stalled.
   bool IsActiveLeader(MonoTime now) const;
 
-  Params p_;
-  BoundedQueue<ProposalResult> results_;
+  const Context& c_;
+  Host& host_;
+  Consensus& consensus_;
+  lease::Lessor& lessor_;
+  const Alarms& alarms_;
+  LeaderCalls& leader_calls_;
+  LineageGuard& lineage_;
   std::atomic<bool> ready_{false};
-  std::atomic<bool> log_grew_{false};
   std::atomic<MonoTime> shutdown_at_{kNever};
   Mutex mu_;
   std::vector<absl::AnyInvocable<void()>> on_ready_ ABSL_GUARDED_BY(mu_);
@@ -146,7 +140,6 @@ class Housekeeper : public Task {
   // The time at which the store's size fell below kLowPercent of the quota. kNever unless this
   // member has a NOSPACE alarm and the size is still that low.
   MonoTime low_since_ = kNever;
-  std::vector<ProposalResult> popped_;
   absl::AnyInvocable<void()> not_serving_;
   // The value of HealthInfo::serving at the last check. When that value changes to false,
   // `not_serving_` is called. The initial value is true, so that `not_serving_` is also called on a

@@ -17,11 +17,11 @@ constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 }  // namespace
 
 void LeaderCalls::SendCall(Request request, Responder responder) {
-  if (!p_.shared.accepting.load() || p_.peers == nullptr) {
-    return responder.Send(p_.shared.accepting.load() ? Error::kNoLeader : Error::kStopped);
+  if (!c_.shared.accepting.load()) {
+    return responder.Send(Error::kStopped);
   }
-  const MonoTime now = p_.clock.Now();
-  const MemberId leader = p_.shared.leadership.leader();
+  const MonoTime now = c_.clock.Now();
+  const MemberId leader = c_.shared.leadership.leader();
   Due due{};
   {
     MutexLock lock(mu_);
@@ -30,8 +30,8 @@ void LeaderCalls::SendCall(Request request, Responder responder) {
       Open& open = open_[due.id];
       open.request = std::make_shared<Request>(std::move(request));
       open.responder = std::move(responder);
-      open.deadline = now + p_.options.request_timeout();
-      if (leader != raft::kNoMember && leader != p_.self) {
+      open.deadline = now + c_.options.request_timeout();
+      if (leader != raft::kNoMember && leader != c_.self) {
         due = MarkSent(due.id, open, leader, now);
       }
     }
@@ -41,23 +41,22 @@ void LeaderCalls::SendCall(Request request, Responder responder) {
     responder.Send(Error::kTooManyRequests);
   } else if (due.request != nullptr) {
     Send(due, leader);
-  } else if (leader == p_.self) {
-    p_.shared.timer.Wake();
+  } else if (leader == c_.self) {
+    c_.shared.timer.Wake();
   }
 }
 
 LeaderCalls::Due LeaderCalls::MarkSent(uint64_t id, Open& open, MemberId leader, MonoTime now) {
   open.sent_to = leader;
-  open.retry_at = now + kApplyWaitMax + p_.options.election_timeout;
+  open.retry_at = now + kApplyWaitMax + c_.options.election_timeout;
   return {id, open.request};
 }
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
-  p_.peers->SendCall(
-      leader, due.request->call, kApplyWaitMax + p_.options.election_timeout,
-      [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
-        OnResponse(id, leader, response);
-      });
+  c_.peers.SendCall(leader, due.request->call, kApplyWaitMax + c_.options.election_timeout,
+                    [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
+                      OnResponse(id, leader, response);
+                    });
 }
 
 void LeaderCalls::OnResponse(uint64_t id,
@@ -84,25 +83,25 @@ void LeaderCalls::OnResponse(uint64_t id,
       responder = std::move(at->second.responder);
       open_.erase(at);
     } else if (at->second.sent_to == from) {
-      at->second.retry_at = p_.clock.Now() + kPause;
+      at->second.retry_at = c_.clock.Now() + kPause;
     }
   }
   if (reply) {
     responder.Send(*std::move(reply));
   } else {
-    p_.shared.timer.Wake();
+    c_.shared.timer.Wake();
   }
 }
 
 bool LeaderCalls::Run(MonoTime now) {
-  const MemberId leader = p_.shared.leadership.leader();
+  const MemberId leader = c_.shared.leadership.leader();
   std::vector<Due> to_send;
   std::vector<Responder> ended;
   {
     MutexLock lock(mu_);
     for (auto at = open_.begin(); at != open_.end();) {
       Open& open = at->second;
-      if (open.deadline <= now || leader == p_.self) {
+      if (open.deadline <= now || leader == c_.self) {
         ended.push_back(std::move(open.responder));
         at = open_.erase(at);
         continue;
@@ -122,13 +121,13 @@ bool LeaderCalls::Run(MonoTime now) {
   }
   const Error late = leader == raft::kNoMember ? Error::kNoLeader : Error::kTimeout;
   for (Responder& responder : ended) {
-    responder.Send(leader == p_.self ? Error::kLeaderChanged : late);
+    responder.Send(leader == c_.self ? Error::kLeaderChanged : late);
   }
   return !to_send.empty() || !ended.empty();
 }
 
 MonoTime LeaderCalls::NextWake() const {
-  const bool leader_known = p_.shared.leadership.has_leader();
+  const bool leader_known = c_.shared.leadership.has_leader();
   MonoTime next = kNever;
   MutexLock lock(mu_);
   for (const auto& [id, open] : open_) {

@@ -22,24 +22,14 @@
 #include <vector>
 
 #include "base/common/mutex.h"
-#include "base/env/clock.h"
+#include "member/context/context.h"
 #include "member/request/reply.h"
-#include "member/state/options.h"
-#include "member/state/shared_state.h"
-#include "member/transport/peers.h"
 
 namespace mainstay::server {
 
 class LeaderCalls {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    SharedState& shared;
-    transport::Peers* peers;
-    MemberId self;
-  };
-  explicit LeaderCalls(Params params) : p_(params) {}
+  explicit LeaderCalls(const Context& context) : c_(context) {}
 
   // An HTTP call to the leader, together with the parser for its response.
   struct Request {
@@ -77,7 +67,7 @@ class LeaderCalls {
   void Send(const Due& due, MemberId leader);
   void OnResponse(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& response);
 
-  const Params p_;
+  const Context& c_;
   mutable Mutex mu_;
   uint64_t next_id_ ABSL_GUARDED_BY(mu_) = 1;
   std::map<uint64_t, Open> open_ ABSL_GUARDED_BY(mu_);

@@ -19,7 +19,7 @@ constexpr size_t kDeadlineWordBytes = 8;
 transport::Call DeadlinesCall(Term term,
                               std::span<const lease::TimeLeft> leases,
                               lease::Time least) {
-  transport::Call call{"POST", kLeaseDeadlinesPath, "application/octet-stream"};
+  transport::Call call = CallOf(transport::kLeaseDeadlinesRoute);
   AppendBE64(&call.body, term.value());
   for (const auto& [id, left] : leases.first(std::min(leases.size(), kDeadlinesPerCall))) {
     AppendBE64(&call.body, static_cast<uint64_t>(id.value()));
@@ -31,19 +31,19 @@ transport::Call DeadlinesCall(Term term,
 }  // namespace
 
 Sequence LeaseHandover::Send(Term term, absl::AnyInvocable<void()> done) {
-  if (p_.peers == nullptr || p_.lessor.size() == 0) {
+  if (lessor_.size() == 0) {
     co_return done();
   }
   // Apply all entries of `term` first. They may have revoked a lease and granted its ID again.
   Step step;
-  p_.consensus.ReadBarrier(step.responder());
+  consensus_.ReadBarrier(step.responder());
   Error error = (co_await step).error;
-  const std::vector<lease::TimeLeft> leases = p_.lessor.FormerDeadlines(term, p_.clock.Now());
-  const lease::Time least = stopping_.load() ? 2 * p_.options.election_timeout : lease::Time(0);
+  const std::vector<lease::TimeLeft> leases = lessor_.FormerDeadlines(term, c_.clock.Now());
+  const lease::Time least = stopping_.load() ? 2 * c_.options.election_timeout : lease::Time(0);
   for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
-    p_.peers->SendCall(
-        p_.shared.leadership.leader(), DeadlinesCall(term, std::span(leases).subspan(at), least),
-        p_.options.election_timeout, [&step](const StatusOr<transport::CallResponse>& response) {
+    c_.peers.SendCall(
+        c_.shared.leadership.leader(), DeadlinesCall(term, std::span(leases).subspan(at), least),
+        c_.options.election_timeout, [&step](const StatusOr<transport::CallResponse>& response) {
           const bool taken = response.ok() && response->status == kHttpOk;
           step.Complete({.error = taken ? Error::kOk : Error::kNotPrimaryLessor});
         });
@@ -62,7 +62,7 @@ Sequence LeaseHandover::Receive(std::string body,
   }
   // The lessor becomes the primary only when this member has applied an entry of its own term.
   Step step;
-  p_.consensus.ReadBarrier(step.responder());
+  consensus_.ReadBarrier(step.responder());
   const Error error = (co_await step).error;
   if (error != Error::kOk) {
     co_return done({kHttpUnavailable});
@@ -72,7 +72,7 @@ Sequence LeaseHandover::Receive(std::string body,
   for (size_t at = kDeadlineWordBytes; at < body.size(); at += 2 * kDeadlineWordBytes) {
     leases.push_back({LeaseId(word(at)), lease::Time(word(at + kDeadlineWordBytes))});
   }
-  p_.lessor.InheritDeadlines(Term(LoadBE64(body.data())), leases, p_.clock.Now());
+  lessor_.InheritDeadlines(Term(LoadBE64(body.data())), leases, c_.clock.Now());
   done({kHttpOk});
 }
 

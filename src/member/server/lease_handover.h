@@ -14,27 +14,17 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "member/context/context.h"
+#include "member/context/sequence.h"
 #include "member/replication/consensus.h"
-#include "member/server/sequence.h"
-#include "member/state/options.h"
-#include "member/transport/peers.h"
 #include "store/lease/lessor.h"
 
 namespace mainstay::server {
 
-inline constexpr char kLeaseDeadlinesPath[] = "/mainstay/lease-deadlines";
-
 class LeaseHandover {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    const SharedState& shared;
-    lease::Lessor& lessor;
-    Consensus& consensus;
-    transport::Peers* peers;
-  };
-  explicit LeaseHandover(Params params) : p_(params) {}
+  LeaseHandover(const Context& context, lease::Lessor& lessor, Consensus& consensus)
+      : c_(context), lessor_(lessor), consensus_(consensus) {}
 
   // Reports that this member is shutting down. Send() then leaves every lease enough time for its
   // client to connect to another member.
@@ -46,7 +36,9 @@ class LeaseHandover {
   Sequence Receive(std::string body, absl::AnyInvocable<void(transport::CallResponse)> done);
 
  private:
-  const Params p_;
+  const Context& c_;
+  lease::Lessor& lessor_;
+  Consensus& consensus_;
   std::atomic<bool> stopping_{false};
 };
 

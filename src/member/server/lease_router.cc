@@ -12,8 +12,6 @@
 namespace mainstay::server {
 namespace {
 
-constexpr char kLeaseCallType[] = "application/protobuf";
-
 // Builds the HTTP request with which a follower forwards a lease keep-alive to the leader. An etcd
 // follower sends the same request.
 LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
@@ -31,7 +29,7 @@ LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
     }
     return CurrentReply(shared, LeaseRenewResult{response.ttl()});
   };
-  return {{"POST", "/leases", kLeaseCallType, request.SerializeAsString()}, read};
+  return {CallOf(transport::kLeaseRenewRoute, request.SerializeAsString()), read};
 }
 
 // Builds the HTTP request with which a follower forwards a time-to-live query to the leader. An
@@ -54,7 +52,7 @@ LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool 
     return CurrentReply(
         shared, LeaseTimeToLiveResult{r.ttl(), r.grantedttl(), {r.keys().begin(), r.keys().end()}});
   };
-  return {{"POST", "/leases/internal", kLeaseCallType, request.SerializeAsString()}, read};
+  return {CallOf(transport::kLeaseTimeToLiveRoute, request.SerializeAsString()), read};
 }
 
 Buffer ClearCheckpointRequest(LeaseId id) {
@@ -66,22 +64,22 @@ Buffer ClearCheckpointRequest(LeaseId id) {
 }  // namespace
 
 bool LeaseRouter::ApplyLags() const {
-  const uint64_t applied = p_.shared.applied_index.load(std::memory_order_acquire);
-  return p_.shared.commit_index.load(std::memory_order_acquire) > applied;
+  const uint64_t applied = c_.shared.applied_index.load(std::memory_order_acquire);
+  return c_.shared.commit_index.load(std::memory_order_acquire) > applied;
 }
 
 // Returns true if this member must confirm with a quorum that it is still the leader before it
 // responds to a lease request. For example, a leader whose process was paused may have been
 // replaced. It could then renew a lease that the new leader has long since revoked.
 bool LeaseRouter::MustConfirmLeadership() const {
-  return p_.shared.leadership.InDoubt(p_.clock.Now()) && !p_.shared.ViewIsLinearizable();
+  return c_.shared.leadership.InDoubt(c_.clock.Now()) && !c_.shared.ViewIsLinearizable();
 }
 
 // Renews the lease locally on the leader, or forwards the request to the leader. Each iteration of
 // the loop either responds, or waits for one asynchronous operation and tries again.
 Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   using enum lease::RenewResult::Outcome;
-  const Leadership& leadership = p_.shared.leadership;
+  const Leadership& leadership = c_.shared.leadership;
   Step step;
   bool waited = false;
   // A renewal must clear the lease's checkpoint, or a new leader would expire the lease too early.
@@ -91,7 +89,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
-      p_.leader_calls.SendCall(RenewCall(p_.shared, id), step.responder());
+      leader_calls_.SendCall(RenewCall(c_.shared, id), step.responder());
       Reply from_leader = co_await step;
       if (from_leader.error != Error::kLeaderChanged) {
         co_return responder.Send(std::move(from_leader));
@@ -103,10 +101,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     // Read the store's revision for the response header before renewing the lease. A revision that
     // is read afterward could already include the lease's revocation. The response would then
     // report a live lease at a revision where its keys are deleted.
-    Reply reply = CurrentReply(p_.shared);
+    Reply reply = CurrentReply(c_.shared);
     lease::RenewResult result{kNotPrimary};
     if (!leads || waited || !MustConfirmLeadership()) {
-      result = p_.lessor.Renew(id, p_.clock.Now(), cleared_round);
+      result = lessor_.Renew(id, c_.clock.Now(), cleared_round);
     }
     if (result.outcome == kRenewed || (result.outcome == kNotFound && (waited || !ApplyLags()))) {
       reply.body = LeaseRenewResult{result.granted_ttl_seconds};
@@ -119,19 +117,19 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       // The lease has expired and is about to be revoked. Wait until the revocation is applied or
       // this member loses leadership, and then try again. The client thus learns of the expiry only
       // after the lease's keys are deleted.
-      if (!p_.lessor.WaitSettled(id, [&step] { step.Complete({}); })) {
+      if (!lessor_.WaitSettled(id, [&step] { step.Complete({}); })) {
         co_return responder.Send(Error::kTooManyRequests);
       }
     } else if (result.outcome == kClearCheckpoint) {
       cleared_round = result.checkpoint_round;
-      p_.consensus.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
-                              leadership.term(), step.responder());
+      consensus_.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
+                            leadership.term(), step.responder());
     } else {
       // The renewal has no reliable result yet. This member may no longer be the leader, or may
       // have unapplied entries, such as the one that grants this lease. Run a read barrier and try
       // again. The barrier confirms the leadership and waits until all committed entries are
       // applied.
-      p_.consensus.ReadBarrier(step.responder());
+      consensus_.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
     if (error == Error::kStopped || error == Error::kStoreFault ||
@@ -151,31 +149,31 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
 
 Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder responder) {
   Step step;
-  while (!p_.shared.leadership.leads()) {
+  while (!c_.shared.leadership.leads()) {
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
-    p_.leader_calls.SendCall(TimeToLiveCall(p_.shared, id, keys), step.responder());
+    leader_calls_.SendCall(TimeToLiveCall(c_.shared, id, keys), step.responder());
     Reply from_leader = co_await step;
     if (from_leader.error != Error::kLeaderChanged) {
       co_return responder.Send(std::move(from_leader));
     }
   }
-  if (ApplyLags() || !p_.lessor.primary_term() || MustConfirmLeadership()) {
-    p_.consensus.ReadBarrier(step.responder());
+  if (ApplyLags() || !lessor_.primary_term() || MustConfirmLeadership()) {
+    consensus_.ReadBarrier(step.responder());
     const Error error = (co_await step).error;
     if (error != Error::kOk) {
       co_return responder.Send(error);
     }
   }
-  Reply reply = CurrentReply(p_.shared, LeaseTimeToLiveResult{});
+  Reply reply = CurrentReply(c_.shared, LeaseTimeToLiveResult{});
   MS_FAILPOINT(beforeLookupWhenLeaseTimeToLive);
   bool primary = false;
   std::optional<lease::TimeToLive> found =
-      p_.lessor.GetTimeToLive(id, keys, p_.clock.Now(), &primary);
+      lessor_.GetTimeToLive(id, keys, c_.clock.Now(), &primary);
   // Fail if this member lost leadership in the meantime, because only the leader knows the
   // remaining TTL. The client has to retry, as with etcd.
-  if (!p_.shared.leadership.leads() || (found && !primary)) {
+  if (!c_.shared.leadership.leads() || (found && !primary)) {
     co_return responder.Send(Error::kLeaderChanged);
   }
   if (found) {

@@ -9,25 +9,23 @@
 // Errors      See Server::LeaseRenew() and Server::LeaseTimeToLive().
 #pragma once
 
+#include "member/context/context.h"
+#include "member/context/sequence.h"
 #include "member/replication/consensus.h"
 #include "member/server/leader_calls.h"
-#include "member/server/sequence.h"
 #include "store/lease/lessor.h"
 
 namespace mainstay::server {
 
 class LeaseRouter {
  public:
-  struct Params {
-    Clock& clock;
-    const SharedState& shared;
-    lease::Lessor& lessor;
-    Consensus& consensus;
-    LeaderCalls& leader_calls;
-  };
   // Whether a request came from a client or was forwarded by another member.
   enum class From { kClient, kMember };
-  explicit LeaseRouter(Params params) : p_(params) {}
+  LeaseRouter(const Context& context,
+              lease::Lessor& lessor,
+              Consensus& consensus,
+              LeaderCalls& leader_calls)
+      : c_(context), lessor_(lessor), consensus_(consensus), leader_calls_(leader_calls) {}
 
   // Renews the lease and responds with a LeaseRenewResult, whose TTL is 0 if the lease does not
   // exist.
@@ -39,7 +37,10 @@ class LeaseRouter {
   bool ApplyLags() const;
   bool MustConfirmLeadership() const;
 
-  const Params p_;
+  const Context& c_;
+  lease::Lessor& lessor_;
+  Consensus& consensus_;
+  LeaderCalls& leader_calls_;
 };
 
 }  // namespace mainstay::server

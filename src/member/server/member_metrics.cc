@@ -1,51 +1,59 @@
 #include "member/server/member_metrics.h"
 
-#include <utility>
-
 #include "base/common/coding.h"
+#include "member/server/components.h"
 
 namespace mainstay::server {
 
-MemberMetrics::MemberMetrics(MetricRegistry& r, MemberId self, int64_t quota_bytes, Sources sources)
-    : registry_(r) {
-  r.AddGauge("etcd_server_id",
-             "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-             {{"server_id", HexId(self.value())}})
+template <class Read>
+void MemberMetrics::AddCallbackGauge(const char* name, const char* help, Read read) {
+  registry_.AddGaugeFn(name, help, [read] { return static_cast<double>(read()); });
+  callback_gauge_names_.emplace_back(name);
+}
+
+MemberMetrics::MemberMetrics(const Components& member) : registry_(member.env.metrics) {
+  const mvcc::Store& store = *member.boot.store;
+  registry_
+      .AddGauge(
+          "etcd_server_id",
+          "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+          {{"server_id", HexId(member.boot.self.value())}})
       .Set(1);
-  r.AddGauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
-      .Set(static_cast<double>(quota_bytes));
+  registry_
+      .AddGauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
+      .Set(static_cast<double>(member.options.quota_bytes()));
   AddAlwaysZeroMetrics();
   AddCallbackGauge("etcd_mvcc_db_total_size_in_bytes",
                    "Total size of the underlying database physically allocated in bytes.",
-                   std::move(sources.db_size));
+                   [&member] { return member.DbSize(); });
   AddCallbackGauge("etcd_mvcc_db_total_size_in_use_in_bytes",
                    "Total size of the underlying database logically in use in bytes.",
-                   std::move(sources.db_size_in_use));
+                   [&member] { return member.DbSizeInUse(); });
   AddCallbackGauge("mainstay_store_disk_bytes",
                    "Disk space of the store after compression, including garbage but not the WAL.",
-                   std::move(sources.disk_bytes));
+                   [&member] { return member.DiskBytes(); });
   AddCallbackGauge("etcd_debugging_mvcc_current_revision", "The current revision of store.",
-                   std::move(sources.revision));
+                   [&member] { return member.shared.revision.load(); });
   AddCallbackGauge("etcd_debugging_mvcc_compact_revision",
                    "The revision of the last compaction in store.",
-                   std::move(sources.compact_revision));
+                   [&store] { return store.View().compact_revision(); });
   AddCallbackGauge("etcd_mvcc_db_open_read_transactions",
-                   "The number of currently open read transactions", std::move(sources.open_views));
-  const auto costs = std::move(sources.reader_costs);
+                   "The number of currently open read transactions",
+                   [&store] { return store.open_views(); });
   AddCallbackGauge(
       "mainstay_readers_waiting",
       "The number of reads in progress that are waiting for a slow client or in a queue.",
-      [costs] { return static_cast<double>(costs().held_views); });
+      [&store] { return store.reader_costs().held_views; });
   AddCallbackGauge("mainstay_readers_retained_bytes",
                    "Bytes of memory in outdated key index nodes that reads in progress keep alive.",
-                   [costs] { return static_cast<double>(costs().retained_bytes); });
+                   [&store] { return store.reader_costs().retained_bytes; });
   AddCallbackGauge(
       "mainstay_readers_compaction_wait_bytes",
       "Bytes by which the store has grown since a compaction began to wait for reads in "
       "progress. 0 if no compaction is waiting.",
-      [costs] { return static_cast<double>(costs().compaction_wait_bytes); });
+      [&store] { return store.reader_costs().compaction_wait_bytes; });
   AddCallbackGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
-                   std::move(sources.auth_revision));
+                   [&member] { return member.authorizer.revision(); });
 }
 
 // Registers etcd metrics that always stay at zero in Mainstay, such as those of bbolt and the v2
@@ -98,13 +106,6 @@ void MemberMetrics::AddAlwaysZeroMetrics() {
   registry_.AddHistogram("etcd_snap_db_save_total_duration_seconds",
                          "The total latency distributions of v3 snapshot save",
                          ExponentialBuckets(0.1, 2, 10));
-}
-
-void MemberMetrics::AddCallbackGauge(const char* name,
-                                     const char* help,
-                                     std::function<double()> read) {
-  registry_.AddGaugeFn(name, help, std::move(read));
-  callback_gauge_names_.push_back(name);
 }
 
 // Unregisters the callback gauges, because the registry may be scraped after the member is

@@ -26,10 +26,6 @@ constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
 constexpr std::string_view kNotResponding = "is not responding";
 
-size_t Quorum(size_t voters) {
-  return voters / 2 + 1;
-}
-
 raft::ConfChange ToConfChange(const MemberChange& change) {
   raft::ConfChange out;
   out.node_id = change.id;
@@ -109,9 +105,10 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
 
 }  // namespace
 
-MembershipChanges::MembershipChanges(Params params)
-    : p_(params),
-      promoted_total_(p_.metrics.AddCounter(
+MembershipChanges::MembershipChanges(const Context& context, Consensus& consensus)
+    : c_(context),
+      consensus_(consensus),
+      promoted_total_(c_.metrics.AddCounter(
           "etcd_server_learner_promote_successes",
           "The total number of successful learner promotions through this member.")) {}
 
@@ -135,12 +132,8 @@ void MembershipChanges::Add(MemberChange change, Responder responder) {
   if (!urls.ok()) {
     return responder.Send(Error::kMemberBadUrls);
   }
-  if (p_.peers == nullptr) {
-    MS_LOG(kWarn, "rejecting member add request; this member has no peer transport");
-    return responder.Send(Error::kUnhealthy);
-  }
   change.peer_urls = *std::move(urls);
-  const auto now = std::chrono::duration_cast<std::chrono::seconds>(p_.clock.WallNow());
+  const auto now = std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow());
   change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
   CheckAndPropose(std::move(change), std::move(responder));
 }
@@ -154,7 +147,7 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
       })) {
     return responder.Send(Error::kMemberBadUrls);
   }
-  p_.consensus.ProposeConfChange(ToConfChange(change), Index(0), std::move(responder));
+  consensus_.ProposeConfChange(ToConfChange(change), Index(0), std::move(responder));
 }
 
 // A promotion is always checked. etcd forwards it to the leader, because only the leader knows
@@ -162,27 +155,27 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
 // decide. This also works for clients that authenticate with a certificate and so lack the auth
 // token that forwarding needs.
 bool MembershipChanges::NeedsCheck(const MemberChange& change) const {
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
   const bool removes_learner =
       change.kind == Kind::kRemove && member != nullptr && member->is_learner;
-  return change.kind == Kind::kPromote || (p_.options.strict_reconfig_check && !removes_learner);
+  return change.kind == Kind::kPromote || (c_.options.strict_reconfig_check && !removes_learner);
 }
 
 Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder responder) {
-  const MonoTime deadline = p_.clock.Now() + kMemberChangeTimeMax;
+  const MonoTime deadline = c_.clock.Now() + kMemberChangeTimeMax;
   const bool removes = change.kind == Kind::kRemove;
   Step step;
   Reply reply{.error = Error::kCanceled};
-  while (reply.error == Error::kCanceled && p_.clock.Now() < deadline) {
+  while (reply.error == Error::kCanceled && c_.clock.Now() < deadline) {
     // Read the index first, so that the check sees every change up to it.
-    const Index checked_at(std::max<uint64_t>(p_.shared.applied_index.load(), 1));
+    const Index checked_at(std::max<uint64_t>(c_.shared.applied_index.load(), 1));
     if (NeedsCheck(change)) {
       Check(change, step.responder());
       reply = co_await step;
     } else {
       reply.error =
-          removes && p_.cluster.view()->IsOnlyVoter(change.id) ? Error::kLastVoter : Error::kOk;
+          removes && c_.cluster.view()->IsOnlyVoter(change.id) ? Error::kLastVoter : Error::kOk;
     }
     if (reply.error != Error::kOk) {
       break;
@@ -190,16 +183,16 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
     // If the member to remove is the leader, transfer leadership first, to avoid a period without a
     // leader. If this member is the leader, Raft picks the successor (kNoMember). Otherwise this
     // member becomes the successor. The removal proceeds even if the transfer fails.
-    if (removes && change.id == p_.shared.leadership.leader() &&
-        p_.cluster.view()->Voters().size() > 1) {
-      const MemberId successor = change.id == p_.self ? raft::kNoMember : p_.self;
-      p_.consensus.TransferLeadership(successor, 2 * p_.options.election_timeout, step.responder());
+    if (removes && change.id == c_.shared.leadership.leader() &&
+        c_.cluster.view()->Voters().size() > 1) {
+      const MemberId successor = change.id == c_.self ? raft::kNoMember : c_.self;
+      consensus_.TransferLeadership(successor, 2 * c_.options.election_timeout, step.responder());
       co_await step;
     }
-    if (removes && change.id == p_.self) {
+    if (removes && change.id == c_.self) {
       ProposeOwnRemoval(change, checked_at, step.responder());
     } else {
-      p_.consensus.ProposeConfChange(ToConfChange(change), checked_at, step.responder());
+      consensus_.ProposeConfChange(ToConfChange(change), checked_at, step.responder());
     }
     reply = co_await step;
   }
@@ -221,17 +214,17 @@ void MembershipChanges::ProposeOwnRemoval(const MemberChange& change,
     number = next_removal_++;
     own_removals_.emplace(number, std::move(responder));
   }
-  p_.consensus.ProposeConfChange(ToConfChange(change), checked_at,
-                                 Responder::Calling([this, number](Reply&& reply) {
-                                   Responder waiting;
-                                   {
-                                     MutexLock lock(mu_);
-                                     if (auto node = own_removals_.extract(number)) {
-                                       waiting = std::move(node.mapped());
-                                     }
+  consensus_.ProposeConfChange(ToConfChange(change), checked_at,
+                               Responder::Calling([this, number](Reply&& reply) {
+                                 Responder waiting;
+                                 {
+                                   MutexLock lock(mu_);
+                                   if (auto node = own_removals_.extract(number)) {
+                                     waiting = std::move(node.mapped());
                                    }
-                                   waiting.Send(std::move(reply));
-                                 }));
+                                 }
+                                 waiting.Send(std::move(reply));
+                               }));
 }
 
 void MembershipChanges::OnRemovedByPeers() {
@@ -241,11 +234,11 @@ void MembershipChanges::OnRemovedByPeers() {
     waiting.swap(own_removals_);
   }
   for (auto& [number, responder] : waiting) {
-    auto rest = std::make_shared<membership::View>(*p_.cluster.view());
-    rest->members.erase(p_.self);
-    responder.Send(Reply{.revision = p_.shared.revision.load(),
-                         .raft_term = p_.shared.applied_term.load(),
-                         .body = MembersResult{p_.self, std::move(rest)}});
+    auto rest = std::make_shared<membership::View>(*c_.cluster.view());
+    rest->members.erase(c_.self);
+    responder.Send(Reply{.revision = c_.shared.revision.load(),
+                         .raft_term = c_.shared.applied_term.load(),
+                         .body = MembersResult{c_.self, std::move(rest)}});
   }
 }
 
@@ -253,7 +246,7 @@ void MembershipChanges::CountPromotion(Error outcome) {
   if (outcome == Error::kOk) {
     return promoted_total_.Add();
   }
-  p_.metrics
+  c_.metrics
       .AddCounter("etcd_server_learner_promote_failures",
                   "The total number of failed learner promotions (likely learner not ready) "
                   "through this member.",
@@ -274,28 +267,27 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   if (verdict.error == Error::kOk && !change.is_learner) {
     // The read barrier serves as this member's own health probe. It also brings the local member
     // list up to date.
-    p_.consensus.ReadBarrier(step.responder());
+    consensus_.ReadBarrier(step.responder());
     Error own_read = (co_await step).error;
     if (own_read == Error::kLeaderChanged || own_read == Error::kNoLeader) {
       // Retry once, because an election may be about to finish.
-      p_.consensus.ReadBarrier(step.responder());
+      consensus_.ReadBarrier(step.responder());
       own_read = (co_await step).error;
     }
-    if (!p_.shared.accepting.load()) {
+    if (!c_.shared.accepting.load()) {
       co_return responder.Send(Error::kStopped);
     }
-    std::vector<MemberId> others = RemainingVoters(*p_.cluster.view(), change);
+    std::vector<MemberId> others = RemainingVoters(*c_.cluster.view(), change);
     std::erase_if(others, [this](MemberId id) { return ActiveSince(id) == kNever; });
     Probes probes(std::in_place);
     if (!others.empty()) {
-      const transport::Call probe{"GET", kDowngradeEnabledPath};
-      QueryMembers(*p_.peers, others, probe,
-                   std::clamp<std::chrono::nanoseconds>(p_.options.election_timeout, kProbeTimeMin,
-                                                        kProbeTimeMax),
-                   [&](std::vector<MemberResponse> responses) {
-                     probes = std::move(responses);
-                     step.Complete({});
-                   });
+      FanOut(c_.peers, others, CallOf(transport::kDowngradeEnabledRoute),
+             std::clamp<std::chrono::nanoseconds>(c_.options.election_timeout, kProbeTimeMin,
+                                                  kProbeTimeMax),
+             [&](MemberResponses responses) {
+               probes = std::move(responses);
+               step.Complete({});
+             });
       co_await step;
     }
     verdict = Evaluate(change, probes);
@@ -305,12 +297,12 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
       verdict = {.error = own_read};
     }
   }
-  LogRefusal(change, p_.self, verdict);
+  LogRefusal(change, c_.self, verdict);
   responder.Send(std::move(verdict));
 }
 
 Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& probes) const {
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
+  const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
   if (change.kind == Kind::kAdd) {
     if (!change.is_learner && !cluster->ReadyToAddVoter()) {
@@ -337,7 +329,7 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
   if (const std::string_view reason = UnhealthyReason(change.id, probes); !reason.empty()) {
     return Refusal(Error::kLearnerNotReady, fmt::format("{} {}", NameOf(*member), reason));
   }
-  if (!p_.options.strict_reconfig_check) {
+  if (!c_.options.strict_reconfig_check) {
     return {};
   }
   return cluster->ReadyToPromote(change.id) ? EvaluateQuorum(*cluster, change, probes)
@@ -352,8 +344,8 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
   // promoting a learner or removing a member that is down.
   const bool needs_steady_members =
       change.kind == Kind::kAdd ||
-      (change.kind == Kind::kRemove && (change.id == p_.self || ActiveSince(change.id) != kNever));
-  const MonoTime steady_since = p_.clock.Now() - kHealthyFor;
+      (change.kind == Kind::kRemove && (change.id == c_.self || ActiveSince(change.id) != kNever));
+  const MonoTime steady_since = c_.clock.Now() - kHealthyFor;
   const std::vector<MemberId> voters = RemainingVoters(cluster, change);
   std::vector<std::string> causes;
   bool any_down = false;
@@ -362,7 +354,7 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
     if (const std::string_view reason = UnhealthyReason(id, probes); !reason.empty()) {
       causes.push_back(fmt::format("{} {}", name, reason));
       any_down = true;
-    } else if (needs_steady_members && id != p_.self && ActiveSince(id) >= steady_since) {
+    } else if (needs_steady_members && id != c_.self && ActiveSince(id) >= steady_since) {
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
   }
@@ -370,19 +362,19 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
   // it is a learner, because it will become a voter.
   const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
   const size_t healthy = voters.size() - causes.size();
-  if (healthy >= Quorum(total)) {
+  if (healthy >= membership::QuorumOf(total)) {
     return {};
   }
   return Refusal(
       Error::kUnhealthy,
       fmt::format("{}; the change would leave {} of {} members healthy, and a quorum needs {}; {}",
-                  Join(causes, ", "), healthy, total, Quorum(total),
+                  Join(causes, ", "), healthy, total, membership::QuorumOf(total),
                   any_down ? "first repair or remove the members that are down"
                            : "try again in a few seconds"));
 }
 
 std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& probes) const {
-  if (id == p_.self) {
+  if (id == c_.self) {
     return {};
   }
   if (ActiveSince(id) == kNever) {
@@ -396,25 +388,25 @@ std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& p
   if (probe == probes->end() || !probe->result.ok()) {
     return kNotResponding;
   }
-  return probe->result->status == kHttpOk ? "" : "is not in sync with a leader";
+  return probe->ok() ? "" : "is not in sync with a leader";
 }
 
 MonoTime MembershipChanges::ActiveSince(MemberId id) const {
-  return p_.peers != nullptr && id != p_.self ? p_.peers->ActiveSince(id) : kNever;
+  return id != c_.self ? c_.peers.ActiveSince(id) : kNever;
 }
 
 // ---- Leadership transfer
 
 void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
-  if (!p_.shared.leadership.leads()) {
+  if (!c_.shared.leadership.leads()) {
     return responder.Send(Error::kNotLeader);
   }
-  const std::shared_ptr<const membership::View> view = p_.cluster.view();
+  const std::shared_ptr<const membership::View> view = c_.cluster.view();
   const membership::Member* successor = view->Find(target);
   if (successor == nullptr || successor->is_learner) {
     return responder.Send(Error::kBadLeaderTransferee);
   }
-  if (target == p_.self) {
+  if (target == c_.self) {
     return responder.Send(Error::kOk);
   }
   // Fail early if `target` is not connected. Attempting the transfer would block all writes for an
@@ -423,33 +415,32 @@ void MembershipChanges::MoveLeader(MemberId target, Responder responder) {
     return responder.Send(Refusal(Error::kLeaderTransferTimeout,
                                   fmt::format("{} {}", NameOf(*successor), kNotResponding)));
   }
-  p_.consensus.TransferLeadership(target, p_.options.request_timeout(), std::move(responder));
+  consensus_.TransferLeadership(target, c_.options.request_timeout(), std::move(responder));
 }
 
 Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
-  const bool leads = p_.shared.leadership.leads();
-  if (!leads || p_.cluster.view()->Voters().size() < 2) {
+  const bool leads = c_.shared.leadership.leads();
+  if (!leads || c_.cluster.view()->Voters().size() < 2) {
     MS_LOG(kInfo, leads ? "skipped leadership transfer for single voting member cluster"
                         : "skipped leadership transfer; local server is not leader")
-        .Hex("local-member-id", p_.self.value())
-        .Hex("current-leader-member-id", p_.shared.leadership.leader().value());
+        .Hex("local-member-id", c_.self.value())
+        .Hex("current-leader-member-id", c_.shared.leadership.leader().value());
     co_return done(true);
   }
   Step step;
-  p_.consensus.TransferLeadership(raft::kNoMember, 2 * p_.options.election_timeout,
-                                  step.responder());
+  consensus_.TransferLeadership(raft::kNoMember, 2 * c_.options.election_timeout, step.responder());
   Error error = (co_await step).error;
-  if (error == Error::kLeaderTransferTimeout && p_.shared.leadership.leads()) {
+  if (error == Error::kLeaderTransferTimeout && c_.shared.leadership.leads()) {
     // Try one more transfer, because the chosen successor may have just gone down. Run a read
     // barrier first, so that its heartbeats show the leader which followers still respond.
-    p_.consensus.ReadBarrier(step.responder());
+    consensus_.ReadBarrier(step.responder());
     co_await step;
-    p_.consensus.TransferLeadership(raft::kNoMember, p_.options.election_timeout, step.responder());
+    consensus_.TransferLeadership(raft::kNoMember, c_.options.election_timeout, step.responder());
     error = (co_await step).error;
   }
   const bool handed_over = error == Error::kOk || error == Error::kNotLeader;
   if (!handed_over) {
-    MS_LOG(kWarn, "leadership transfer failed").Hex("local-member-id", p_.self.value());
+    MS_LOG(kWarn, "leadership transfer failed").Hex("local-member-id", c_.self.value());
   }
   done(handed_over);
 }

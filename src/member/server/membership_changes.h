@@ -17,30 +17,17 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "base/common/metrics.h"
 #include "base/common/mutex.h"
-#include "member/repair/query_members.h"
+#include "member/context/context.h"
+#include "member/context/sequence.h"
 #include "member/replication/consensus.h"
-#include "member/server/sequence.h"
 #include "member/server/server.h"
-#include "member/transport/peers.h"
-#include "store/membership/cluster.h"
 
 namespace mainstay::server {
 
 class MembershipChanges {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    MetricRegistry& metrics;
-    const SharedState& shared;
-    const membership::Cluster& cluster;
-    Consensus& consensus;
-    transport::Peers* peers;  // Null if the member runs without a peer transport.
-    MemberId self;
-  };
-  explicit MembershipChanges(Params params);
+  MembershipChanges(const Context& context, Consensus& consensus);
 
   // These implement Server::ChangeMembers(), Server::MoveLeader() and Server::HandOver().
   void Change(MemberChange change, Responder responder);
@@ -53,7 +40,7 @@ class MembershipChanges {
 
  private:
   // The members' responses to the health probe, or nullopt if they have not been probed yet.
-  using Probes = std::optional<std::vector<MemberResponse>>;
+  using Probes = std::optional<MemberResponses>;
 
   void Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
@@ -81,7 +68,8 @@ class MembershipChanges {
   MonoTime ActiveSince(MemberId id) const;
   void CountPromotion(Error outcome);
 
-  const Params p_;
+  const Context& c_;
+  Consensus& consensus_;
   Counter& promoted_total_;
   Mutex mu_;
   // The requests that wait for the removal of this member, by sequence number.

@@ -1,6 +1,6 @@
 #include "member/server/peer_calls.h"
 
-#include <iterator>
+#include <cstring>
 #include <memory>
 #include <string>
 #include <utility>
@@ -11,8 +11,10 @@
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
-#include "member/server/member.h"
+#include "member/server/components.h"
+#include "member/state/version.h"
 #include "proto/leasepb/lease.pb.h"
+#include "proto/mainstay/peer.pb.h"
 #include "store/membership/member.h"
 
 namespace mainstay::server {
@@ -23,17 +25,12 @@ using transport::CallResponse;
 // Maximum body size of a forwarded lease request. etcd has the same limit.
 constexpr size_t kLeaseBodyMax = 64 << 10;
 
-constexpr char kJson[] = "application/json";
-constexpr char kProtobuf[] = "application/protobuf";
-constexpr char kBinary[] = "application/octet-stream";
-
-// Returns a plain-text error response in the format of Go's http.Error.
-CallResponse TextResponse(int status, std::string_view text) {
-  return {status, "text/plain; charset=utf-8", std::string(text) + "\n"};
-}
-
 CallResponse Unreadable() {
   return TextResponse(kHttpBadRequest, "error unmarshalling request");
+}
+
+CallResponse TooLarge() {
+  return TextResponse(kHttpTooLarge, "request body too large");
 }
 
 struct ErrorResponse {
@@ -62,7 +59,7 @@ CallResponse PromoteError(Error error) {
       return TextResponse(mapping.status, mapping.text);
     }
   }
-  return {kHttpInternalError, kJson, "{\"message\":\"Internal Server Error\"}"};
+  return {kHttpInternalError, transport::kJsonBody, "{\"message\":\"Internal Server Error\"}"};
 }
 
 CallResponse HashError(Error error) {
@@ -119,162 +116,87 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
 }
 
 // Returns a Responder that converts its Reply to an HTTP response by calling `write`, and then
-// passes the response to `done`.
+// passes the response to `respond`.
 template <class Write>
-Responder RespondWith(PeerCalls::Done done, Write write) {
+Responder RespondWith(absl::AnyInvocable<void(CallResponse)> respond, Write write) {
   return Responder::Calling(
-      [done = std::move(done), write](const Reply& reply) mutable { done(write(reply)); });
+      [respond = std::move(respond), write](const Reply& reply) mutable { respond(write(reply)); });
 }
 
-struct Path {
-  std::string_view path;
-  std::string_view method;
-};
-constexpr Path kPaths[] = {
-    {"/members", "GET"},           {transport::kHashKvPath, "GET"},
-    {"/leases", "POST"},           {"/leases/internal", "POST"},
-    {kLeaseDeadlinesPath, "POST"}, {kDowngradeEnabledPath, "GET"},
-    {"/version", "GET"},           {kStateHashPath, "GET"},
-    {kStorePath, "POST"},          {kFeaturesPath, "GET"},
-    {kReportPath, "GET"},          {transport::kLineagePath, "GET"},
-};
-
-}  // namespace
-
-std::string_view PromoteErrorText(Error error) {
-  for (const ErrorResponse& mapping : kPromoteErrors) {
-    if (mapping.error == error) {
-      return mapping.text;
-    }
-  }
-  return error == Error::kOk ? "" : "etcdserver: request timed out";
+void ServeMembers(Components& member, PeerCall call) {
+  call.respond({kHttpOk, transport::kJsonBody, MembersToJson(*member.boot.cluster->view())});
 }
 
-void PeerCalls::Handle(MemberId from, const transport::Call& call, Done done) {
-  const std::string_view path = call.path;
-  std::string_view method;
-  for (const Path& known : kPaths) {
-    if (known.path == path) {
-      method = known.method;
-    }
-  }
-  const bool promote = path.starts_with(kPromotePath);
-  const bool admin = path.starts_with(kAdminPartPath);
-  if (promote || admin) {
-    method = "POST";
-  }
-  if (method.empty()) {
-    return done(TextResponse(kHttpNotFound, "404 page not found"));
-  }
-  if (call.method != method) {
-    return done(TextResponse(kHttpMethodNotAllowed, "Method Not Allowed"));
-  }
-  const bool from_store =
-      path == transport::kHashKvPath || path == kStateHashPath || path == kStorePath;
-  if (from_store && !member_.store_ok()) {
-    return done(TextResponse(kHttpUnavailable, "the store of this member is faulty"));
-  }
-  if (from_store && !member_.store_readable()) {
-    return done(TextResponse(kHttpUnavailable, "the store of this member cannot be read"));
-  }
-  if (promote) {
-    Promote(call.path.substr(std::size(kPromotePath) - 1), call.authorization, std::move(done));
-  } else if (admin) {
-    member_.admin_parts().Serve(call, std::move(done));
-  } else if (path == "/members") {
-    done({kHttpOk, kJson, MembersToJson(*member_.Members())});
-  } else if (path == transport::kHashKvPath) {
-    HashKv(call.body, std::move(done));
-  } else if (path == "/version") {
-    done({kHttpOk, kJson, VersionJson()});
-  } else if (path == kDowngradeEnabledPath) {
-    DowngradeEnabled(std::move(done));
-  } else if (path == transport::kLineagePath) {
-    done({kHttpOk, kJson, member_.lineage_guard().Respond(from)});
-  } else if (path == kStateHashPath) {
-    done({kHttpOk, kBinary, EncodeHashSummary(member_.Facts())});
-  } else if (path == kFeaturesPath) {
-    done({kHttpOk, kJson, std::string(R"({"features":[")") + kSpaceFeature + R"("]})"});
-  } else if (path == kReportPath) {
-    done({kHttpOk, kProtobuf, member_.status().OwnReport()});
-  } else if (path == kStorePath) {
-    done(GiveStore(call.body));
-  } else if (call.body.size() > kLeaseBodyMax) {
-    done(TextResponse(kHttpTooLarge, "request body too large"));
-  } else if (path == kLeaseDeadlinesPath) {
-    member_.lease_handover().Receive(call.body, std::move(done));
-  } else if (path == "/leases") {
-    Renew(call.body, std::move(done));
-  } else {
-    TimeToLive(call.body, std::move(done));
-  }
+void ServeVersion(Components& member, PeerCall call) {
+  // The same Raft entry sets the cluster version and the storage version.
+  const std::string version = member.boot.cluster->view()->cluster_version;
+  call.respond({kHttpOk, transport::kJsonBody,
+                "{\"etcdserver\":\"" + std::string(kServerVersion) + "\",\"etcdcluster\":\"" +
+                    (version.empty() ? "not_decided" : version) + "\",\"storage\":\"" +
+                    (version.empty() ? "unknown" : version) + "\"}"});
 }
 
-std::string PeerCalls::VersionJson() const {
-  const MemberStatus status = member_.GetStatus();
-  const auto or_else = [](const std::string& text, const char* unknown) {
-    return text.empty() ? std::string(unknown) : text;
-  };
-  return "{\"etcdserver\":\"" + status.version + "\",\"etcdcluster\":\"" +
-         or_else(status.cluster_version, "not_decided") + "\",\"storage\":\"" +
-         or_else(status.storage_version, "unknown") + "\"}";
-}
-
-Error PeerCalls::CheckIsAdmin(std::string_view token) {
-  if (!member_.authorizer().enabled()) {
+Error CheckIsAdmin(Components& member, std::string_view token) {
+  if (!member.authorizer.enabled()) {
     return Error::kOk;
   }
   RequestInfo who;
-  const Error error = member_.logins().Identify({token, std::nullopt}, &who);
+  const Error error = member.logins.Identify({token, std::nullopt}, &who);
   const Operation admin{Access::kAdmin};
   return error != Error::kOk
              ? error
-             : member_.authorizer().Check({who.username, who.auth_revision}, {&admin, 1});
+             : member.authorizer.Check({who.username, who.auth_revision}, {&admin, 1});
 }
 
-Sequence PeerCalls::Promote(std::string id_text, std::string token, Done done) {
+Sequence ServePromote(Components& member, PeerCall call) {
+  const std::string id_text = call.request.path.substr(std::strlen(transport::kPromoteRoute.path));
   const std::optional<uint64_t> id = ToInteger<uint64_t>(id_text);
   if (!id) {
-    co_return done(TextResponse(kHttpNotFound, "member " + id_text + " not found in cluster"));
+    co_return call.respond(
+        TextResponse(kHttpNotFound, "member " + id_text + " not found in cluster"));
   }
   // Run a read barrier before checking permissions. A member that lags behind or has a faulty store
   // may not know that authentication is enabled.
   Step step;
-  member_.ReadBarrier(step.responder());
+  member.ReadBarrier(step.responder());
   if (const Error error = (co_await step).error; error != Error::kOk) {
-    co_return done(PromoteError(error));
+    co_return call.respond(PromoteError(error));
   }
-  if (const Error error = CheckIsAdmin(token); error != Error::kOk) {
+  if (const Error error = CheckIsAdmin(member, call.request.authorization); error != Error::kOk) {
     MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token with the root role");
-    co_return done(PromoteError(error));
+    co_return call.respond(PromoteError(error));
   }
   const auto write = [](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return PromoteError(reply.error);
     }
-    return {kHttpOk, kJson, MembersToJson(*std::get<MembersResult>(reply.body).members)};
+    return {kHttpOk, transport::kJsonBody,
+            MembersToJson(*std::get<MembersResult>(reply.body).members)};
   };
-  member_.ChangeMembers({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
-                        RespondWith(std::move(done), write));
+  member.changes.Change({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
+                        RespondWith(std::move(call.respond), write));
 }
 
-void PeerCalls::HashKv(std::string_view body, Done done) {
-  const Json json(body);
+void ServeHashKv(Components& member, PeerCall call) {
+  const Json json(call.request.body);
   const uint64_t revision = json["revision"].Unsigned();
   if (!json.ok()) {
-    return done(Unreadable());
+    return call.respond(Unreadable());
   }
   const auto write = [](const Reply& reply) -> CallResponse {
-    return reply.error == Error::kOk ? CallResponse{kHttpOk, kJson, HashJson(reply)}
+    return reply.error == Error::kOk ? CallResponse{kHttpOk, transport::kJsonBody, HashJson(reply)}
                                      : HashError(reply.error);
   };
-  member_.HashKv(static_cast<int64_t>(revision), RespondWith(std::move(done), write));
+  member.HashKv(static_cast<int64_t>(revision), RespondWith(std::move(call.respond), write));
 }
 
-void PeerCalls::Renew(std::string_view body, Done done) {
+void ServeRenew(Components& member, PeerCall call) {
+  if (call.request.body.size() > kLeaseBodyMax) {
+    return call.respond(TooLarge());
+  }
   etcdserverpb::LeaseKeepAliveRequest request;
-  if (!wire::Parse(body, &request)) {
-    return done(Unreadable());
+  if (!wire::Parse(call.request.body, &request)) {
+    return call.respond(Unreadable());
   }
   const LeaseId id(request.id());
   const auto write = [id](const Reply& reply) -> CallResponse {
@@ -288,16 +210,19 @@ void PeerCalls::Renew(std::string_view body, Done done) {
     etcdserverpb::LeaseKeepAliveResponse response;
     response.set_id(id.value());
     response.set_ttl(ttl_s);
-    return {kHttpOk, kProtobuf, response.SerializeAsString()};
+    return {kHttpOk, transport::kProtobufBody, response.SerializeAsString()};
   };
   MS_FAILPOINT(beforeServeHTTPLeaseRenew);
-  member_.lease_router().Renew(id, LeaseRouter::From::kMember, RespondWith(std::move(done), write));
+  member.leases.Renew(id, LeaseRouter::From::kMember, RespondWith(std::move(call.respond), write));
 }
 
-void PeerCalls::TimeToLive(std::string_view body, Done done) {
+void ServeTimeToLive(Components& member, PeerCall call) {
+  if (call.request.body.size() > kLeaseBodyMax) {
+    return call.respond(TooLarge());
+  }
   leasepb::LeaseInternalRequest request;
-  if (!wire::Parse(body, &request)) {
-    return done(Unreadable());
+  if (!wire::Parse(call.request.body, &request)) {
+    return call.respond(Unreadable());
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
@@ -309,33 +234,98 @@ void PeerCalls::TimeToLive(std::string_view body, Done done) {
       return LeaseError(reply.error);
     }
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-    return result.ttl_s < 0 ? TextResponse(kHttpNotFound, "lease not found")
-                            : CallResponse{kHttpOk, kProtobuf, TimeToLiveBytes(id, result)};
+    return result.ttl_s < 0
+               ? TextResponse(kHttpNotFound, "lease not found")
+               : CallResponse{kHttpOk, transport::kProtobufBody, TimeToLiveBytes(id, result)};
   };
   MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
-  member_.lease_router().TimeToLive(id, keys, LeaseRouter::From::kMember,
-                                    RespondWith(std::move(done), write));
+  member.leases.TimeToLive(id, keys, LeaseRouter::From::kMember,
+                           RespondWith(std::move(call.respond), write));
 }
 
-CallResponse PeerCalls::GiveStore(std::string_view body) {
-  const std::optional<StoreRequest> request = DecodeStoreRequest(body);
-  if (!request || member_.Members()->Find(request->member) == nullptr) {
-    return Unreadable();
-  }
-  return member_.GiveStore(*request)
-             ? CallResponse{kHttpAccepted}
-             : TextResponse(kHttpUnavailable, "this member is behind itself");
-}
-
-void PeerCalls::DowngradeEnabled(Done done) {
-  const auto write = [&member = member_](const Reply& reply) -> CallResponse {
+void ServeDowngradeEnabled(Components& member, PeerCall call) {
+  const auto write = [&member](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return TextResponse(kHttpInternalError,
                           "failed linearized read: etcdserver: request timed out");
     }
-    return {kHttpOk, "text/plain", member.Members()->downgrade.enabled ? "true" : "false"};
+    return {kHttpOk, "text/plain",
+            member.boot.cluster->view()->downgrade.enabled ? "true" : "false"};
   };
-  member_.ReadBarrier(RespondWith(std::move(done), write));
+  member.ReadBarrier(RespondWith(std::move(call.respond), write));
+}
+
+void ServeFeatures(Components& /*member*/, PeerCall call) {
+  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures()});
+}
+
+void ServeLineage(Components& member, PeerCall call) {
+  call.respond({kHttpOk, transport::kJsonBody, member.lineage_guard.Respond(call.from)});
+}
+
+void ServeStateHash(Components& member, PeerCall call) {
+  call.respond({kHttpOk, transport::kBinaryBody, EncodeHashSummary(member.StateHashes())});
+}
+
+void ServeStore(Components& member, PeerCall call) {
+  StoreRequest request;
+  if (!wire::Parse(call.request.body, &request) ||
+      !member.boot.cluster->view()->members.contains(MemberId(request.member_id()))) {
+    return call.respond(Unreadable());
+  }
+  if (member.shared.applied_index.load() < request.applied_index()) {
+    return call.respond(TextResponse(kHttpUnavailable, "this member is behind itself"));
+  }
+  member.snapshot_sender.RequestStore(MemberId(request.member_id()));
+  call.respond({kHttpAccepted});
+}
+
+void ServeLeaseDeadlines(Components& member, PeerCall call) {
+  if (call.request.body.size() > kLeaseBodyMax) {
+    return call.respond(TooLarge());
+  }
+  member.lease_handover.Receive(std::move(call.request.body), std::move(call.respond));
+}
+
+void ServeReport(Components& member, PeerCall call) {
+  call.respond({kHttpOk, transport::kProtobufBody, member.status.OwnReport()});
+}
+
+void ServeAdminPart(Components& member, PeerCall call) {
+  member.admin_parts.Serve(call.request, std::move(call.respond));
+}
+
+}  // namespace
+
+void AddPeerCalls(Components& member) {
+  using enum PeerRoutes::Needs;
+  const auto add = [&member](transport::Route route, PeerRoutes::Needs needs, auto* serve) {
+    member.routes.Add(route, needs,
+                      [&member, serve](PeerCall call) { serve(member, std::move(call)); });
+  };
+  add(transport::kMembersRoute, kNothing, ServeMembers);
+  add(transport::kPromoteRoute, kNothing, ServePromote);
+  add(transport::kHashKvRoute, kHealthyStore, ServeHashKv);
+  add(transport::kLeaseRenewRoute, kNothing, ServeRenew);
+  add(transport::kLeaseTimeToLiveRoute, kNothing, ServeTimeToLive);
+  add(transport::kVersionRoute, kNothing, ServeVersion);
+  add(transport::kDowngradeEnabledRoute, kNothing, ServeDowngradeEnabled);
+  add(transport::kFeaturesRoute, kNothing, ServeFeatures);
+  add(transport::kLineageRoute, kNothing, ServeLineage);
+  add(transport::kStateHashRoute, kHealthyStore, ServeStateHash);
+  add(transport::kStoreRoute, kHealthyStore, ServeStore);
+  add(transport::kLeaseDeadlinesRoute, kNothing, ServeLeaseDeadlines);
+  add(kReportRoute, kNothing, ServeReport);
+  add(kAdminPartRoute, kNothing, ServeAdminPart);
+}
+
+std::string_view PromoteErrorText(Error error) {
+  for (const ErrorResponse& mapping : kPromoteErrors) {
+    if (mapping.error == error) {
+      return mapping.text;
+    }
+  }
+  return error == Error::kOk ? "" : "etcdserver: request timed out";
 }
 
 }  // namespace mainstay::server

@@ -28,7 +28,7 @@ bool PeerHost::OnMessage(raft::Message message) {
     // One message can carry the proposals of many clients, so drop only the invalid entries.
     size_t kept = 0;
     for (raft::Entry& entry : message.entries) {
-      if (Accept(AdmitPeerProposal(p_.cluster, &entry), message.from)) {
+      if (Accept(AdmitPeerProposal(c_.cluster, &entry), message.from)) {
         std::swap(message.entries[kept++], entry);
       }
     }
@@ -80,18 +80,19 @@ void PeerHost::OnRemoved(MemberId by) {
     MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
         .Hex("remote-peer-id", by.value());
   }
-  if (p_.shared.repair.store_ok() &&
-      p_.shared.applied_index.load() < p_.shared.commit_index.load()) {
+  if (c_.shared.repair.store_ok() &&
+      c_.shared.applied_index.load() < c_.shared.commit_index.load()) {
     // This member has unapplied entries, so the list of voters that is used below may be outdated.
     // Decide later, when the peer reports the removal again.
     return;
   }
-  std::vector<MemberId> voters = p_.cluster.view()->Voters();
-  const size_t quorum = voters.size() / 2 + 1;
+  std::vector<MemberId> voters = c_.cluster.view()->Voters();
+  const size_t quorum = membership::QuorumOf(voters.size());
   const size_t refusing =
       std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
-  if (voters.size() < quorum && (refusing > 0 || p_.shared.repair.log() == LogPhase::kComplete)) {
-    p_.removed();
+  if (voters.size() < quorum && (refusing > 0 || c_.shared.repair.log() == LogPhase::kComplete)) {
+    p_.changes.OnRemovedByPeers();
+    p_.housekeeper.OnRemoved();
   }
 }
 

@@ -1,22 +1,23 @@
 // server::PeerHost receives everything that arrives from other members. It implements the callbacks
 // of the peer transport (member/transport/peers.h). It validates Raft messages and passes them to
-// RaftDriver, passes snapshots to SnapshotReceiver, and passes other HTTP requests to PeerCalls.
+// RaftDriver, passes snapshots to SnapshotReceiver, and passes other HTTP requests to PeerRoutes.
 //
 // Threads     The methods run on the threads that transport::Host documents, and never block.
 #pragma once
 
 #include <atomic>
-#include <functional>
 #include <memory>
 #include <set>
 
+#include "member/context/peer_routes.h"
 #include "member/repair/lineage_guard.h"
 #include "member/repair/log_repair.h"
 #include "member/repair/split_guard.h"
 #include "member/replication/raft_driver.h"
 #include "member/replication/snapshot_receiver.h"
 #include "member/replication/snapshot_sender.h"
-#include "member/server/peer_calls.h"
+#include "member/server/housekeeper.h"
+#include "member/server/membership_changes.h"
 #include "member/transport/peers.h"
 #include "store/membership/cluster.h"
 
@@ -28,16 +29,14 @@ class PeerHost : public transport::Host {
     RaftDriver& driver;
     SnapshotSender& snapshots_out;
     SnapshotReceiver& snapshots_in;
-    PeerCalls calls;
+    const PeerRoutes& routes;
     LogRepair& log_repair;
     LineageGuard& lineage;
     SplitGuard& split_guard;
-    const SharedState& shared;
-    const membership::Cluster& cluster;
-    // Called when enough peers report that this member was removed from the cluster.
-    std::function<void()> removed;
+    MembershipChanges& changes;
+    Housekeeper& housekeeper;
   };
-  explicit PeerHost(Params params) : p_(std::move(params)) {}
+  PeerHost(const Context& context, Params params) : c_(context), p_(params) {}
 
   std::string LineageClaimFor(MemberId peer) const override { return p_.lineage.ClaimFor(peer); }
   Status AdmitLineage(MemberId peer, std::string_view claim) override {
@@ -61,7 +60,7 @@ class PeerHost : public transport::Host {
   void OnCall(MemberId from,
               transport::Call call,
               absl::AnyInvocable<void(transport::CallResponse)> done) override {
-    p_.calls.Handle(from, call, std::move(done));
+    p_.routes.Serve({from, std::move(call), std::move(done)});
   }
 
  private:
@@ -69,7 +68,8 @@ class PeerHost : public transport::Host {
   // that the message was dropped. The logging is rate limited.
   bool Accept(const Status& checked, MemberId from);
 
-  Params p_;
+  const Context& c_;
+  const Params p_;
   std::atomic<uint64_t> refused_{0};
   // The peers that have reported this member as removed from the cluster. The set stays small,
   // because only peers that the transport connects to can report.

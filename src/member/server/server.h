@@ -1,6 +1,6 @@
-// server::Server is the interface of one cluster member. A member combines the Raft core, the WAL,
-// the store, leases, membership and watches. The gRPC and HTTP layers (src/api) reach all of these
-// through this interface. server::Member in member.h implements it.
+// server::Server is one cluster member. A member combines the Raft core, the WAL, the store, leases,
+// membership and watches. The gRPC and HTTP layers (src/api) reach all of these through this class.
+// components.h shows how the parts are connected.
 //
 // Role        A write passes from Propose() to RaftDriver (raft thread), WalTask (wal thread) and
 //             Applier (apply thread), which sends the result to the write's Responder.
@@ -58,6 +58,11 @@
 #include "store/watch/hub.h"
 
 namespace mainstay::server {
+
+struct BootResult;
+class Components;
+struct Context;
+class PeerRoutes;
 
 // A request to add, remove, update or promote one member.
 struct MemberChange {
@@ -138,65 +143,77 @@ class Server {
   // Returns FailedPrecondition or DataLoss, with a message for the operator, if the directory is
   // unusable or damaged. Returns Unavailable if another process has locked it.
   static StatusOr<std::unique_ptr<Server>> Open(Options options, Environment env);
-  virtual ~Server() = default;
+  // Builds a member from the state that Boot() recovered. Nothing runs until Start() is called.
+  Server(Options options, Environment env, BootResult boot);
+  ~Server();
 
   // Starts the member's four tasks (raft, wal, apply and timer) and returns. The tasks then replay
   // the WAL, take part in elections and publish the member's client URLs.
-  virtual void Start() = 0;
+  void Start();
   // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,
   // flushes the store and closes the WAL. Calling it again has no effect.
   // REQUIRES: No other call is in progress, and the RPC event loops make no further calls.
-  virtual void Stop() = 0;
+  void Stop();
 
   // ---- Member state
   //
   // Returns true once this member has published its name and client URLs through Raft. From then on
   // it may serve clients.
-  virtual bool ready() const = 0;
+  bool ready() const;
   // Calls `then` once when the member becomes ready, on the timer thread. If the member is ready
   // already, calls it immediately. `then` must not block.
-  virtual void OnReady(absl::AnyInvocable<void()> then) = 0;
+  void OnReady(absl::AnyInvocable<void()> then);
   // Calls `then` once, on any of the member's threads, if the member must stop because of a fatal
   // error or its removal from the cluster (see WasRemoved()). `then` must not call the Server.
-  virtual void OnFatal(absl::AnyInvocable<void(const Status&)> then) = 0;
+  void OnFatal(absl::AnyInvocable<void(const Status&)> then);
   // Calls `then` on the timer thread each time HealthInfo::serving becomes false, so that clients
   // can be directed to other members. `then` must not block. Call this method before Start().
-  virtual void OnNotServing(absl::AnyInvocable<void()> then) = 0;
+  void OnNotServing(absl::AnyInvocable<void()> then);
   // Returns the fields for a response header. Cheap enough to call for every request.
-  virtual HeaderInfo Header() const = 0;
+  HeaderInfo Header() const;
   // Returns the data for Maintenance.Status.
-  virtual MemberStatus GetStatus() const = 0;
+  MemberStatus GetStatus() const;
   // Asks all members for their state, and responds with a ClusterStatusResult within about two seconds.
   // It needs no quorum. Fails only with kTooManyRequests or kStopped.
-  virtual void ClusterStatus(Responder responder) = 0;
+  void ClusterStatus(Responder responder);
   // Asks all other members for their part of the Admin method `method`, and calls `then` once on any
   // thread, within `timeout`. `then` must not block. It needs no quorum. `request` may have 64 KiB.
-  virtual void AskOtherMembers(std::string_view method,
-                               std::string_view request,
-                               std::chrono::nanoseconds timeout,
-                               absl::AnyInvocable<void(std::vector<AdminPart>)> then) = 0;
+  void AskOtherMembers(std::string_view method,
+                       std::string_view request,
+                       std::chrono::nanoseconds timeout,
+                       absl::AnyInvocable<void(std::vector<AdminPart>)> then);
   // Sets the function that serves AskOtherMembers() of the other members, or removes it if `handler`
   // is null. Waits until the previous handler has returned.
-  virtual void SetAdminPartHandler(AdminPartHandler handler) = 0;
+  void SetAdminPartHandler(AdminPartHandler handler);
   // Returns the data for the health endpoints.
-  virtual HealthInfo GetHealth() const = 0;
+  HealthInfo GetHealth() const;
   // Returns true if this member knows a leader. Cheap enough to call for every request.
-  virtual bool has_leader() const = 0;
+  bool has_leader() const;
   // Returns true if this member is a learner. Cheap enough to call for every request.
-  virtual bool is_learner() const = 0;
+  bool is_learner() const;
   // Returns false while the store is faulty, that is, damaged or diverged from the other members.
   // The store is then being replaced with a copy from another member. Nothing read from a faulty
   // store may be sent to a client, and writes and read barriers fail with kStoreFault. Cheap enough
   // to call for every request.
-  virtual bool store_ok() const = 0;
+  bool store_ok() const;
   // Returns how many times a snapshot from another member has replaced the store since startup.
-  virtual uint64_t stores_installed() const = 0;
+  uint64_t stores_installed() const;
   // Returns the options with which the member runs.
-  virtual const Options& options() const = 0;
+  const Options& options() const;
+
+  // ---- For the libraries beside the core
+  //
+  // Returns the member's context (member/context/context.h), through which it reaches its peers.
+  const Context& context() const;
+  // Returns the table to which a library adds the calls that it serves for other members.
+  // REQUIRES: Start() has not been called.
+  PeerRoutes& peer_routes();
 
   // Checks the invariants of the store, the lessor and watch::Hub. Used only by tests.
   // REQUIRES: None of the member's background tasks is running.
-  virtual void CheckInvariants() const = 0;
+  void CheckInvariants() const;
+  // Returns the parts of the member. Used only by tests.
+  Components& components() { return *parts_; }
 
   // ---- Writes
   //
@@ -214,38 +231,38 @@ class Server {
   // A proposal that Raft has accepted but not committed in time fails with kTimeout,
   // kTimeoutDueToLeaderFail or kTimeoutDueToConnectionLost. Such a write may still be applied
   // later.
-  virtual void Propose(std::span<Proposal> batch) = 0;
+  void Propose(std::span<Proposal> batch);
   // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
   // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
   // validates a request, because etcd checks the quota first.
   // While the store has a reserve, the result is always kOk, and Propose() checks the quota instead.
-  virtual Error CheckQuota(RequestKind kind, std::string_view request) = 0;
+  Error CheckQuota(RequestKind kind, std::string_view request);
   // Returns the prefix quotas and the state of the reserve.
-  virtual const SpaceState& space() const = 0;
+  const SpaceState& space() const;
 
   // ---- Reads
   //
   // Returns the newest view of the store. Serializable reads use it without a read barrier.
-  virtual mvcc::ReadView View() const = 0;
+  mvcc::ReadView View() const;
   // Returns true if a linearizable read can skip ReadBarrier(), because View() already shows every
   // acknowledged write. That is the case while this member is the only voter and has applied an
   // entry of its own term.
-  virtual bool ReadBarrierInline() const = 0;
+  bool ReadBarrierInline() const;
   // Responds with kOk once this member has applied every write that was committed before the call.
   // A read from a View() taken after that is linearizable. Fails with kTooManyRequests, kTimeout,
   // kNoLeader, kLeaderChanged, kStoreFault or kStopped. This is the ReadIndex protocol (Raft thesis
   // 6.4).
-  virtual void ReadBarrier(Responder responder) = 0;
+  void ReadBarrier(Responder responder);
 
   // ---- Authentication and authorization
   //
   // Returns the object that makes all permission checks, both for reads and when a write is
   // applied. It allows everything while authentication is disabled.
-  virtual const Authorizer& authorizer() const = 0;
+  const Authorizer& authorizer() const;
   // Returns the object that identifies the user of a request from its token or certificate.
-  virtual Logins& logins() = 0;
+  Logins& logins();
   // Returns an immutable view of the current users and roles.
-  virtual std::shared_ptr<const auth::View> Users() const = 0;
+  std::shared_ptr<const auth::View> Users() const;
   // Returns kOk if the user in `who` may perform all `operations`. Otherwise returns the error to
   // send to the client.
   Error Authorize(const RequestInfo& who, std::span<const Operation> operations) const {
@@ -257,34 +274,34 @@ class Server {
   // Renews a lease on the leader and responds with a LeaseRenewResult, whose TTL is 0 if the lease
   // does not exist. Fails with kNoLeader, kTimeout, kNotPrimaryLessor, kTooManyRequests,
   // kStoreFault or kStopped.
-  virtual void LeaseRenew(LeaseId id, Responder responder) = 0;
+  void LeaseRenew(LeaseId id, Responder responder);
   // Queries the leader for a lease's remaining time and, if `keys` is true, its keys. Responds with
   // a LeaseTimeToLiveResult, whose TTL is in seconds, or -1 if the lease does not exist. Fails with
   // the errors of ReadBarrier().
-  virtual void LeaseTimeToLive(LeaseId id, bool keys, Responder responder) = 0;
+  void LeaseTimeToLive(LeaseId id, bool keys, Responder responder);
   // Returns the IDs of all leases from local state, so the result is not linearizable. On the
   // leader they are sorted by remaining time.
-  virtual std::vector<LeaseId> Leases() const = 0;
+  std::vector<LeaseId> Leases() const;
   // Returns the keys that are attached to a lease, for permission checks. Returns no keys if the
   // lease does not exist.
-  virtual std::vector<std::string> LeaseKeys(LeaseId id) const = 0;
+  std::vector<std::string> LeaseKeys(LeaseId id) const;
   // Returns this member's copy of the leases, for commands that inspect them.
-  virtual const lease::Lessor& lessor() const = 0;
+  const lease::Lessor& lessor() const;
 
   // ---- Watches
   //
   // Returns the object that serves all watch streams of this member. It matches each new event
   // against the watches and sends the event to their clients.
-  virtual watch::Hub& hub() = 0;
+  watch::Hub& hub();
 
   // ---- Cluster membership
   //
   // Returns an immutable view of the member list and the cluster version, as applied on this
   // member.
-  virtual std::shared_ptr<const membership::View> Members() const = 0;
+  std::shared_ptr<const membership::View> Members() const;
   // Returns this member's lineage (see member/repair/lineage_guard.h). The lineage ID is 0 until
   // the member has learned it, and never changes afterward.
-  virtual Lineage lineage() const = 0;
+  Lineage lineage() const;
   // Adds, removes, updates or promotes a member. Responds with a MembersResult once this member has
   // applied the change. The proposal waits for at most kMemberChangeTimeMax. Before the leader is
   // removed, leadership is transferred to another member.
@@ -292,48 +309,54 @@ class Server {
   // kPeerUrlExist, kTooManyLearners, kMemberNotLearner, kLearnerNotReady or kLastVoter. With
   // Options::strict_reconfig_check it can also fail with kMemberNotEnoughStarted or kUnhealthy,
   // whose ErrorDetail names the members at fault.
-  virtual void ChangeMembers(MemberChange change, Responder responder) = 0;
+  void ChangeMembers(MemberChange change, Responder responder);
 
   // ---- Maintenance (long operations run on Environment::maintenance_pool)
   //
   // Frees the disk space of all compacted data while the member keeps serving, and responds with
   // kOk when that is done. Fails with kTooManyRequests if the maintenance pool is full, with
   // kInternal if the work fails, or with kStoreFault or kStopped.
-  virtual void Defragment(Responder responder) = 0;
+  void Defragment(Responder responder);
   // Hashes the whole store for Maintenance.Hash and responds with a HashResult. Fails with the
   // errors of Defragment().
-  virtual void Hash(Responder responder) = 0;
+  void Hash(Responder responder);
   // Hashes the key-values up to `revision` and responds with a HashKvResult. Revision 0 means the
   // current revision. Fails with kCompacted or kFutureRev if `revision` is not available, or with
   // the errors of Defragment().
-  virtual void HashKv(int64_t revision, Responder responder) = 0;
+  void HashKv(int64_t revision, Responder responder);
   // Returns a consistent view of the whole applied state, from which a snapshot can be written.
-  virtual PinnedState PinState() const = 0;
+  PinnedState PinState() const;
   // Reads the entries in [from, to) from the WAL files, whether or not they are committed. Returns
   // at least one entry, and beyond that at most `bytes_max` bytes. Blocks on the disk. Returns
   // NotFound or DataLoss if the entries are not written yet or have been deleted.
   // REQUIRES: ready().
-  virtual StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
-                                                     Index to,
-                                                     size_t bytes_max) const = 0;
+  StatusOr<std::vector<raft::Entry>> ReadLog(Index from, Index to, size_t bytes_max) const;
   // Transfers leadership to `target` and responds with kOk once `target` is the leader. Fails with
   // kNotLeader if this member is not the leader, with kBadLeaderTransferee if `target` is not a
   // voter, and with kLeaderTransferTimeout if `target` is unreachable or does not take over within
   // an election timeout. Source: Raft thesis 3.10.
-  virtual void MoveLeader(MemberId target, Responder responder) = 0;
+  void MoveLeader(MemberId target, Responder responder);
   // Transfers leadership to the most suitable voter before a graceful shutdown. Does nothing unless
   // this member is the leader and the cluster has other voters. If the successor does not take over
   // within an election timeout, tries once more. In any case, ClusterStatus() on all members shows this
   // member as stopping from now on.
   // Calls `done` once, possibly before returning. The argument is false only if the transfer
   // failed. `done` must not block.
-  virtual void HandOver(absl::AnyInvocable<void(bool handed_over)> done) = 0;
+  void HandOver(absl::AnyInvocable<void(bool handed_over)> done);
   enum class DowngradeAction : uint8_t { kValidate = 0, kEnable = 1, kCancel = 2 };
   // Implements Maintenance.Downgrade, and responds with a DowngradeResult. The target `version`
   // must be one minor version below the cluster version. kCancel ignores `version`. Fails with
   // kWrongDowngradeVersionFormat, kInvalidDowngradeTargetVersion, kDowngradeInProcess or
   // kClusterVersionUnavailable, or with the errors of ReadBarrier() or of a write.
-  virtual void Downgrade(DowngradeAction action, std::string_view version, Responder responder) = 0;
+  void Downgrade(DowngradeAction action, std::string_view version, Responder responder);
+
+ private:
+  // The parts lie behind a pointer, so that the users of this header need not compile theirs.
+  const std::unique_ptr<Components> parts_;
+  // The two fields below are used only by the thread that calls Start() and Stop(). `tasks_` is
+  // empty before Start() and after Stop().
+  std::vector<std::unique_ptr<TaskHandle>> tasks_;
+  bool stopped_ = false;
 };
 
 }  // namespace mainstay::server

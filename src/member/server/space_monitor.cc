@@ -6,7 +6,6 @@
 #include "fmt/format.h"
 
 #include "base/common/go_text.h"
-#include "base/common/json.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
@@ -16,8 +15,6 @@
 namespace mainstay::server {
 namespace {
 
-constexpr std::chrono::seconds kFeaturePollInterval{5};
-constexpr std::chrono::seconds kFeaturePollTimeout{3};
 constexpr std::chrono::seconds kQuotaExportInterval{5};
 constexpr std::chrono::minutes kAlmostFullWarningInterval{5};
 constexpr size_t kPrefixesInWarning = 3;
@@ -32,103 +29,78 @@ constexpr char kQuotaFullnessMetric[] = "mainstay_prefix_quota_used_ratio";
 
 }  // namespace
 
-SpaceMonitor::SpaceMonitor(Params params)
-    : p_(params),
-      compactions_(p_.metrics.AddCounter(
+SpaceMonitor::SpaceMonitor(const Context& context,
+                           SpaceState& space,
+                           const mvcc::Store& store,
+                           Consensus& consensus,
+                           const PeerFeatures& features)
+    : c_(context),
+      space_(space),
+      store_(store),
+      consensus_(consensus),
+      features_(features),
+      compactions_(c_.metrics.AddCounter(
           "mainstay_emergency_compactions_total",
           "Compactions that this member ran as the leader because the store was almost full.")),
-      live_bytes_(p_.metrics.AddGauge("mainstay_store_live_bytes",
+      live_bytes_(c_.metrics.AddGauge("mainstay_store_live_bytes",
                                       "Size of the current versions of all keys.")),
-      history_bytes_(p_.metrics.AddGauge(
+      history_bytes_(c_.metrics.AddGauge(
           "mainstay_store_history_bytes",
           "Size of the old versions and deleted keys, which a compaction can free.")),
       unsupported_members_(
-          p_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
+          c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
                               "Members that run etcd or an older Mainstay. The reserve, pacing and "
                               "prefix quotas are off unless this is 0.")) {}
 
 void SpaceMonitor::Tick(MonoTime now) {
-  PollMembers(now);
-  if (!p_.shared.repair.store_ok()) {
+  NoticeUnsupportedMembers();
+  if (!c_.shared.repair.store_ok()) {
     samples_.clear();  // The revisions of a diverged store mean nothing to the other members.
     return;
   }
-  const mvcc::ReadView view = p_.store.View();
+  const mvcc::ReadView view = store_.View();
   const mvcc::Usage total = view.UsageOfPrefix("");
   live_bytes_.Set(static_cast<double>(total.live_bytes));
   history_bytes_.Set(static_cast<double>(total.history_bytes));
   WarnIfAlmostFull(view, total, now);
-  if (p_.options.emergency_compaction && p_.options.manages_space()) {
+  if (c_.options.emergency_compaction && c_.options.manages_space()) {
     CompactIfAlmostFull(view, total, now);
   }
   if (now >= next_export_ && !exporting_.load() &&
-      !(p_.space.quotas()->empty() && exported_.empty())) {
+      !(space_.quotas()->empty() && exported_.empty())) {
     next_export_ = now + kQuotaExportInterval;
     exporting_.store(true);
-    if (!p_.pool.TrySubmit([this] { ExportQuotas(); })) {
+    if (!c_.maintenance_pool.TrySubmit([this] { ExportQuotas(); })) {
       exporting_.store(false);
     }
   }
 }
 
 void SpaceMonitor::SampleUsage(MonoTime now) {
-  const mvcc::ReadView view = p_.store.View();
-  p_.space.samples().AddTotal(view, now);
+  const mvcc::ReadView view = store_.View();
+  space_.samples().AddTotal(view, now);
   if (now < next_sample_ || sampling_.exchange(true)) {
     return;
   }
   const auto sample = [this] {
-    p_.space.samples().AddGroups(p_.store.View(), p_.clock.Now());
+    space_.samples().AddGroups(store_.View(), c_.clock.Now());
     sampling_.store(false);
   };
   // The pool has a low priority, so the first sample of a new cluster could miss its first writes there.
   if (view.UsageOfPrefix("").bytes() <= kInlineSampleBytesMax) {
     sample();
-  } else if (!p_.pool.TrySubmit(sample)) {
+  } else if (!c_.maintenance_pool.TrySubmit(sample)) {
     sampling_.store(false);
     return;
   }
   next_sample_ = now + kGroupSampleInterval;
 }
 
-void SpaceMonitor::PollMembers(MonoTime now) {
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
-  std::vector<MemberId> others;
-  for (const auto& [id, member] : cluster->members) {
-    if (id != p_.self) {
-      others.push_back(id);
-    }
-  }
-  if (p_.peers == nullptr || (now < next_poll_ && others == polled_) || polling_.exchange(true)) {
-    return;
-  }
-  next_poll_ = now + kFeaturePollInterval;
-  polled_ = others;
-  QueryMembers(*p_.peers, others, {"GET", kFeaturesPath}, kFeaturePollTimeout,
-               [this](const std::vector<MemberResponse>& responses) { OnFeatures(responses); });
-}
-
-// A member that does not respond keeps its previous classification, and a member that has never
-// responded counts as supporting the rules. The reserve must stay open while a member is down. The
-// guess is safe, because the rules never affect how an entry is applied.
-void SpaceMonitor::OnFeatures(const std::vector<MemberResponse>& responses) {
-  const std::vector<MemberId> before = p_.space.unsupported_members();
-  std::vector<MemberId> unsupported;
-  for (const auto& [member, result] : responses) {
-    bool supports = std::ranges::count(before, member) == 0;
-    if (result.ok() && (result->status == kHttpOk || result->status == kHttpNotFound)) {
-      supports = std::ranges::count(Json(result->body)["features"].Strings(), kSpaceFeature) > 0;
-      MutexLock lock(mu_);
-      if (supports) {
-        confirmed_.insert(member);
-      } else {
-        confirmed_.erase(member);
-      }
-    }
-    if (!supports) {
-      unsupported.push_back(member);
-    }
-  }
+// This member checks its own clients' writes until some member is known to lack the space rules.
+// Those checks need no support from the others, because they never affect how an entry is applied.
+void SpaceMonitor::NoticeUnsupportedMembers() {
+  const std::vector<MemberId> before = space_.unsupported_members();
+  std::vector<MemberId> unsupported = features_.Lacking(Feature::kSpaceRules);
   if (before.empty() && !unsupported.empty()) {
     MS_LOG(kInfo, "the reserve, pacing and prefix quotas are off until all members support them")
         .Hex("unsupported-member-id", unsupported.front().value());
@@ -136,21 +108,13 @@ void SpaceMonitor::OnFeatures(const std::vector<MemberResponse>& responses) {
     MS_LOG(kInfo, "all members now support the reserve, pacing and prefix quotas");
   }
   unsupported_members_.Set(static_cast<double>(unsupported.size()));
-  p_.space.SetUnsupportedMembers(std::move(unsupported));
-  polling_.store(false);
-}
-
-bool SpaceMonitor::AllMembersRunMainstay() {
-  const std::shared_ptr<const membership::View> cluster = p_.cluster.view();
-  MutexLock lock(mu_);
-  std::erase_if(confirmed_, [&](MemberId id) { return cluster->Find(id) == nullptr; });
-  return confirmed_.size() + 1 == cluster->members.size();
+  space_.SetUnsupportedMembers(std::move(unsupported));
 }
 
 void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                     const mvcc::Usage& total,
                                     MonoTime now) {
-  const int64_t quota = p_.options.quota_bytes();
+  const int64_t quota = c_.options.quota_bytes();
   if (quota < 0 || total.bytes() <= PercentOf(quota, kAlmostFullPercent) || now < next_warning_) {
     return;
   }
@@ -172,25 +136,25 @@ void SpaceMonitor::CompactIfAlmostFull(const mvcc::ReadView& view,
                                        const mvcc::Usage& total,
                                        MonoTime now) {
   // Followers take samples too, so that a new leader can compact at once.
-  const MonoTime old_enough = now - p_.options.emergency_retention;
+  const MonoTime old_enough = now - c_.options.emergency_retention;
   samples_.push_back({now, view.revision()});
   while (samples_.size() > 1 && samples_[1].time <= old_enough) {
     samples_.pop_front();
   }
-  const int64_t quota = p_.options.quota_bytes();
+  const int64_t quota = c_.options.quota_bytes();
   const int64_t compacted = std::max<int64_t>(view.compact_revision(), 0);
   const int64_t newest = samples_.front().revision;
   // A compaction cannot be undone. So it ignores alarms, which can be stale, and it never erases
   // the history of an etcd member, whose operator relies on the configured retention.
-  if (!HistoryFillsStore(quota, total) || !AllMembersRunMainstay() || total.history_bytes == 0 ||
-      samples_.front().time > old_enough || newest <= compacted || now < next_compaction_ ||
-      !p_.shared.leadership.leads() || p_.cluster.migrating() || p_.store.published_compacting() ||
-      compacting_.exchange(true)) {
+  if (!HistoryFillsStore(quota, total) || features_.OfAll(Feature::kSpaceRules) != Support::kYes ||
+      total.history_bytes == 0 || samples_.front().time > old_enough || newest <= compacted ||
+      now < next_compaction_ || !c_.shared.leadership.leads() || c_.cluster.migrating() ||
+      store_.published_compacting() || compacting_.exchange(true)) {
     return;
   }
   const bool worthwhile = total.history_bytes >= PercentOf(quota, 1);
   next_compaction_ =
-      now + p_.options.emergency_retention / (worthwhile ? kCompactionsPerRetention : 1);
+      now + c_.options.emergency_retention / (worthwhile ? kCompactionsPerRetention : 1);
   const bool urgent = total.bytes() >= PercentOf(quota, kUrgentPercent);
   etcdserverpb::CompactionRequest request;
   request.set_revision(urgent ? newest : newest - (newest - compacted) / 2);
@@ -207,17 +171,17 @@ void SpaceMonitor::CompactIfAlmostFull(const mvcc::ReadView& view,
         .Num("quota-size-bytes", quota);
     compacting_.store(false);
   };
-  p_.consensus.ProposeOwn(RequestKind::kCompaction, wire::Serialize(request),
-                          p_.shared.leadership.term(), Responder::Calling(done));
+  consensus_.ProposeOwn(RequestKind::kCompaction, wire::Serialize(request),
+                        c_.shared.leadership.term(), Responder::Calling(done));
 }
 
 void SpaceMonitor::ExportQuotas() {
   std::set<MetricLabels> current;
-  for (const QuotaUsage& measured : MeasureQuotas(p_.store.View(), *p_.space.quotas())) {
+  for (const QuotaUsage& measured : MeasureQuotas(store_.View(), *space_.quotas())) {
     for (const auto& [prefix, usage] : measured.fullest) {
       const MetricLabels labels{{"quota", measured.quota.pattern},
                                 {"prefix", PrintablePrefix(prefix)}};
-      p_.metrics
+      c_.metrics
           .AddGauge(kQuotaFullnessMetric,
                     "Used fraction of the nearer limit of a prefix quota, for the 20 fullest "
                     "prefixes of each quota.",
@@ -228,7 +192,7 @@ void SpaceMonitor::ExportQuotas() {
   }
   for (const MetricLabels& labels : exported_) {
     if (!current.contains(labels)) {
-      p_.metrics.Remove(kQuotaFullnessMetric, labels);
+      c_.metrics.Remove(kQuotaFullnessMetric, labels);
     }
   }
   exported_ = std::move(current);

@@ -6,7 +6,7 @@
 
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
-#include "member/server/sequence.h"
+#include "member/context/sequence.h"
 
 namespace mainstay::server {
 namespace {
@@ -31,28 +31,30 @@ constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
 
-StoreJobs::StoreJobs(Params params)
-    : p_(params),
-      defrag_inflight_(p_.metrics.AddGauge(
+StoreJobs::StoreJobs(const Context& context, StoreRegistry& stores, const mvcc::Store& store)
+    : c_(context),
+      stores_(stores),
+      store_(store),
+      defrag_inflight_(c_.metrics.AddGauge(
           "etcd_disk_defrag_inflight",
           "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
       defrag_seconds_(
-          p_.metrics.AddHistogram("etcd_disk_backend_defrag_duration_seconds",
+          c_.metrics.AddHistogram("etcd_disk_backend_defrag_duration_seconds",
                                   "The latency distribution of backend defragmentation.",
                                   ExponentialBuckets(0.1, 2, 13))),
-      hash_seconds_(p_.metrics.AddHistogram("etcd_mvcc_hash_duration_seconds",
+      hash_seconds_(c_.metrics.AddHistogram("etcd_mvcc_hash_duration_seconds",
                                             "The latency distribution of storage hash operation.",
                                             ExponentialBuckets(0.01, 2, 15))),
       hash_rev_seconds_(
-          p_.metrics.AddHistogram("etcd_mvcc_hash_rev_duration_seconds",
+          c_.metrics.AddHistogram("etcd_mvcc_hash_rev_duration_seconds",
                                   "The latency distribution of storage hash by revision operation.",
                                   ExponentialBuckets(0.01, 2, 15))),
-      pool_(p_.pool) {}
+      pool_(c_.maintenance_pool) {}
 
 std::shared_ptr<StoreJobs::Canceled> StoreJobs::FollowStore() {
   MutexLock lock(mu_);
-  const uint64_t installs = p_.shared.installs.load();
-  const bool usable = !stopping_.load() && p_.shared.repair.store_ok();
+  const uint64_t installs = c_.shared.installs.load();
+  const bool usable = !stopping_.load() && c_.shared.repair.store_ok();
   if (std::exchange(installs_, installs) != installs || !usable) {
     canceled_->store(true);  // Cancel the jobs that use the old or faulty store.
   }
@@ -128,7 +130,7 @@ void StoreJobs::StartBackgroundJob(std::atomic<MonoTime>& next,
     if (failed) {
       MS_LOG(kWarn, failure).Error(Message(status));
     }
-    next = failed ? p_.clock.Now() + kBackgroundJobRetry : MonoTime(0);
+    next = failed ? c_.clock.Now() + kBackgroundJobRetry : MonoTime(0);
   });
   if (!taken) {
     next = now;
@@ -139,37 +141,37 @@ void StoreJobs::Tick(MonoTime now) {
   if (FollowStore()->load()) {
     return;
   }
-  if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
-      lag.changes >= std::max(p_.options.index_changes_min, lag.size / kIndexPart)) {
+  if (const mvcc::Store::IndexLag lag = store_.index_lag();
+      lag.changes >= std::max(c_.options.index_changes_min, lag.size / kIndexPart)) {
     StartBackgroundJob(next_index_checkpoint_, now,
                        "failed to write the index checkpoint; startup will be slower",
                        [this](Canceled& canceled) {
-                         return p_.store.WriteIndexCheckpoint(WorkControl(canceled), p_.random);
+                         return store_.WriteIndexCheckpoint(WorkControl(canceled), c_.random);
                        });
   }
   // Garbage collect the value log when its garbage reaches half the size of the live data. During a
   // compaction, raise the threshold to three quarters. Collecting earlier would needlessly copy
   // values that the compaction is about to delete.
-  const auto stored = static_cast<int64_t>(p_.stores.backend()->ValueLogBytes());
-  const int64_t live = p_.store.published_logical_bytes();
-  if (stored - live >= std::max(p_.options.garbage_bytes_min,
-                                live / 4 * (p_.store.published_compacting() ? 3 : 2))) {
+  const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
+  const int64_t live = store_.published_logical_bytes();
+  if (stored - live >=
+      std::max(c_.options.garbage_bytes_min, live / 4 * (store_.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
                        [this](Canceled& canceled) {
-                         return mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/false,
+                         return mvcc::CollectGarbage(*stores_.backend(), /*everything=*/false,
                                                      WorkControl(canceled));
                        });
   }
 }
 
 void StoreJobs::CheckpointIndexAtShutdown() {
-  if (const mvcc::Store::IndexLag lag = p_.store.index_lag();
+  if (const mvcc::Store::IndexLag lag = store_.index_lag();
       lag.changes <= lag.size / kIndexPartAtStop) {
     return;
   }
-  const MonoTime end = p_.clock.Now() + kShutdownCheckpointTimeMax;
-  const WorkControl in_time = WorkControl::While([&] { return p_.clock.Now() < end; });
-  if (const Status saved = p_.store.WriteIndexCheckpoint(in_time, p_.random); !saved.ok()) {
+  const MonoTime end = c_.clock.Now() + kShutdownCheckpointTimeMax;
+  const WorkControl in_time = WorkControl::While([&] { return c_.clock.Now() < end; });
+  if (const Status saved = store_.WriteIndexCheckpoint(in_time, c_.random); !saved.ok()) {
     MS_LOG(kInfo, "did not write the index checkpoint; the next startup will be slower")
         .Error(Message(saved));
   }
@@ -185,22 +187,22 @@ Reply StoreJobs::HashFailed(const Status& status) const {
 
 void StoreJobs::Defragment(Responder responder) {
   Run(std::move(responder), [this](Canceled& canceled) {
-    const MonoTime start = p_.clock.Now();
+    const MonoTime start = c_.clock.Now();
     defragmenting_.fetch_add(1);
     defrag_inflight_.Set(1);
-    const std::string dir = p_.stores.dir();
+    const std::string dir = stores_.dir();
     MS_LOG(kInfo, "defragmenting").Str("path", dir);
     MS_FAILPOINT(defragBeforeCopy);
     const Status status =
-        mvcc::CollectGarbage(*p_.stores.backend(), /*everything=*/true, WorkControl(canceled));
+        mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
-    const auto took = p_.clock.Now() - start;
+    const auto took = c_.clock.Now() - start;
     defrag_seconds_.Observe(Seconds(took));
     if (status.ok()) {
       MS_LOG(kInfo, "finished defragmenting directory").Str("path", dir).Duration("took", took);
-      return CurrentReply(p_.shared);
+      return CurrentReply(c_.shared);
     }
     if (canceled.load()) {
       MS_LOG(kInfo, "stopped defragmenting: this store is no longer in use").Str("path", dir);
@@ -213,13 +215,13 @@ void StoreJobs::Defragment(Responder responder) {
 
 void StoreJobs::Hash(Responder responder) {
   Run(std::move(responder), [this](Canceled& canceled) {
-    const MonoTime start = p_.clock.Now();
-    StatusOr<uint32_t> hash = p_.store.View().HashAll(WorkControl(canceled));
-    hash_seconds_.Observe(Seconds(p_.clock.Now() - start));
+    const MonoTime start = c_.clock.Now();
+    StatusOr<uint32_t> hash = store_.View().HashAll(WorkControl(canceled));
+    hash_seconds_.Observe(Seconds(c_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());
     }
-    Reply reply = CurrentReply(p_.shared);
+    Reply reply = CurrentReply(c_.shared);
     reply.body = HashResult{*hash};
     return reply;
   });
@@ -236,11 +238,11 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
     return;
   }
   const uint64_t generation = compaction_hashes_.generation();
-  const int64_t entries = p_.store.index_lag().size;
+  const int64_t entries = store_.index_lag().size;
   entries_to_hash_ += entries;
   // Suspend the read view with Hold() while the job is queued, possibly behind long client jobs. An
   // active ReadView would keep outdated parts of the key index in memory for that whole time.
-  const bool taken = p_.pool.TrySubmit(
+  const bool taken = c_.maintenance_pool.TrySubmit(
       [this, generation, entries, canceled = FollowStore(), held = begun.after.Hold(begun.previous),
        revision = begun.revision, previous = begun.previous]() mutable {
         StatusOr<mvcc::ReadView> view = std::exchange(held, {}).Resume();
@@ -273,17 +275,17 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
 void StoreJobs::HashKv(int64_t revision, Responder responder) {
   Run(std::move(responder), [this, revision](Canceled& canceled) {
     if (const auto stored = compaction_hashes_.Find(revision)) {
-      Reply reply = CurrentReply(p_.shared);
-      reply.revision = p_.store.View().revision();
+      Reply reply = CurrentReply(c_.shared);
+      reply.revision = store_.View().revision();
       reply.body = HashKvResult{stored->hash, stored->compact_revision, stored->hash_revision};
       return reply;
     }
-    const MonoTime start = p_.clock.Now();
-    mvcc::ReadView view = p_.store.View();
+    const MonoTime start = c_.clock.Now();
+    mvcc::ReadView view = store_.View();
     const int64_t newest = view.revision();
     StatusOr<ErrorOr<mvcc::ReadView::KvHash>> hash =
         std::move(view).HashKv(revision, WorkControl(canceled));
-    hash_rev_seconds_.Observe(Seconds(p_.clock.Now() - start));
+    hash_rev_seconds_.Observe(Seconds(c_.clock.Now() - start));
     if (!hash.ok()) {
       return HashFailed(hash.status());
     }

@@ -5,7 +5,7 @@
 // Invariants  I1 A job is canceled when the store is found damaged or diverged ("faulty"), or when
 //                a snapshot replaces the store. A client's job then restarts on the new store, if
 //                there is one.
-// Threads     The jobs run on Params::pool. Tick() runs on the timer thread, and only the owner
+// Threads     The jobs run on a worker pool. Tick() runs on the timer thread, and only the owner
 //             calls Stop(). The other methods are thread-safe.
 // Errors      A client's job fails with kTooManyRequests if the pool is full, with kStopped during
 //             shutdown, with kStoreFault if the store is faulty, and with kInternal if the backend
@@ -20,30 +20,17 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "base/common/metrics.h"
 #include "member/apply/compaction_hashes.h"
+#include "member/context/context.h"
 #include "member/datadir/store_registry.h"
 #include "member/request/reply.h"
-#include "member/state/options.h"
-#include "member/state/shared_state.h"
 #include "member/state/tracked_pool.h"
 
 namespace mainstay::server {
 
 class StoreJobs {
  public:
-  struct Params {
-    const Options& options;
-    Clock& clock;
-    Random& random;
-    MetricRegistry& metrics;
-    const SharedState& shared;
-    StoreRegistry& stores;
-    const mvcc::Store& store;
-    // Runs jobs that use this object. Close the pool before destroying this object.
-    WorkPool& pool;
-  };
-  explicit StoreJobs(Params params);
+  StoreJobs(const Context& context, StoreRegistry& stores, const mvcc::Store& store);
 
   // These implement the Server methods of the same names.
   void Defragment(Responder responder);
@@ -85,7 +72,9 @@ class StoreJobs {
   Reply RunOnHealthyStore(ClientJob& work);
   Responder TakeResponder(uint64_t job);
 
-  const Params p_;
+  const Context& c_;
+  StoreRegistry& stores_;
+  const mvcc::Store& store_;
   Gauge& defrag_inflight_;
   Histogram& defrag_seconds_;
   Histogram& hash_seconds_;

@@ -22,68 +22,23 @@ constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
 // version. etcd falls back immediately and raises the version later.
 constexpr int kUnknownRoundsMax = 5;
 
-std::optional<Version> ReadVersion(const transport::CallResponse& response) {
-  const std::string text = Json(response.body)["etcdserver"].String();
-  return response.status == kHttpOk ? ParseServerVersion(text) : std::nullopt;
-}
-
 }  // namespace
 
-void VersionMonitor::Begin(const membership::View& cluster, MonoTime now) {
-  next_round_ = now + (cluster.cluster_version.empty() ? kFirstPeriod : kPeriod);
-  Round round;
-  round.began = now;
-  uint64_t number = 0;
-  std::vector<MemberId> others;
-  round.responses[p_.self] = ParseServerVersion(kServerVersion);
-  for (const auto& [id, member] : cluster.members) {
-    if (id == p_.self) {
-      continue;
+Round VersionMonitor::Poll(MonoTime now) {
+  Pending asked = c_.Ask(c_.Others(), CallOf(transport::kVersionRoute), kVersionCallTimeout);
+  const MemberResponses responses = co_await asked;
+  std::optional<Version> lowest = ParseServerVersion(kServerVersion);
+  for (const MemberResponse& one : responses) {
+    const std::optional<Version> version =
+        ParseServerVersion(Json(one.body())["etcdserver"].String());
+    if (!version) {
+      MS_LOG(kWarn, "failed to get version")
+          .Hex("remote-member-id", one.member.value())
+          .Error(one.result.ok() ? "the response has no version" : Message(one.result.status()));
     }
-    if (p_.peers == nullptr) {
-      round.responses[id] = std::nullopt;
-    } else {
-      others.push_back(id);
-    }
+    lowest = version && lowest ? std::min(lowest, version) : std::nullopt;
   }
-  round.expected = round.responses.size() + others.size();
-  {
-    MutexLock lock(mu_);
-    number = ++round_;
-    open_ = std::move(round);
-  }
-  for (const MemberId id : others) {
-    p_.peers->SendCall(id, {"GET", "/version"}, kVersionCallTimeout,
-                       [this, number, id](const StatusOr<transport::CallResponse>& response) {
-                         OnResponse(number, id, response);
-                       });
-  }
-}
-
-void VersionMonitor::OnResponse(uint64_t round,
-                                MemberId from,
-                                const StatusOr<transport::CallResponse>& response) {
-  const std::optional<Version> version = response.ok() ? ReadVersion(*response) : std::nullopt;
-  if (!version) {
-    MS_LOG(kWarn, "failed to get version")
-        .Hex("remote-member-id", from.value())
-        .Error(response.ok() ? "the response has no version" : Message(response.status()));
-  }
-  MutexLock lock(mu_);
-  if (round == round_ && open_) {
-    open_->responses[from] = version;
-    if (open_->responses.size() == open_->expected) {
-      p_.shared.timer.Wake();
-    }
-  }
-}
-
-// Returns true if a poll of the members' versions is in progress. A poll older than kRoundAgeMax
-// does not count. Only a leader collects the results, so such a poll was abandoned when this member
-// lost leadership, and its results are outdated.
-bool VersionMonitor::RoundRuns(MonoTime now) const {
-  MutexLock lock(mu_);
-  return open_ && now - open_->began < kRoundAgeMax;
+  polled_ = {now, lowest};
 }
 
 void VersionMonitor::Observe(const membership::View& cluster) {
@@ -100,7 +55,7 @@ void VersionMonitor::Observe(const membership::View& cluster) {
 // older etcd roll back to that etcd (decision D57).
 Version VersionMonitor::HoldBack(Version current, Version possible) {
   const Version found = std::max(current, before_downgrade_);
-  if (p_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
+  if (c_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
     return possible;
   }
   if (!std::exchange(logged_holding_, true)) {
@@ -112,21 +67,16 @@ Version VersionMonitor::HoldBack(Version current, Version possible) {
 }
 
 std::optional<std::string> VersionMonitor::Next(const membership::View& cluster, MonoTime now) {
-  if (now >= next_round_ && !RoundRuns(now)) {
-    Begin(cluster, now);
-  }
-  std::optional<Round> done;
-  {
-    MutexLock lock(mu_);
-    if (!open_ || open_->responses.size() < open_->expected) {
-      return std::nullopt;
+  // Only a leader collects the result, so an old result is from an earlier time as the leader.
+  const std::optional<Polled> polled = std::exchange(polled_, std::nullopt);
+  if (!polled || now - polled->began >= kRoundAgeMax) {
+    if (now >= next_round_ && !poll_.running()) {
+      next_round_ = now + (cluster.cluster_version.empty() ? kFirstPeriod : kPeriod);
+      poll_ = Poll(now);
     }
-    done.swap(open_);
+    return std::nullopt;
   }
-  std::optional<Version> lowest = ParseServerVersion(kServerVersion);
-  for (const auto& [id, version] : done->responses) {
-    lowest = version && lowest ? std::min(lowest, version) : std::nullopt;
-  }
+  std::optional<Version> lowest = polled->lowest;
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
   if (!current && !lowest && ++unknown_rounds_ < kUnknownRoundsMax) {
     return std::nullopt;

@@ -138,7 +138,7 @@ SpaceGate::Verdict SpaceGate::Decide(Write write, MonoTime now) {
   if (!NeedsCheck(write)) {
     return {};
   }
-  const mvcc::ReadView view = p_.view();
+  const mvcc::ReadView view = p_.store.View();
   const std::vector<Put> puts = EffectsOf(write, view);
   if (puts.empty() && write.kind != RequestKind::kLeaseGrant) {
     return {};
@@ -220,7 +220,7 @@ SpaceGate::Verdict SpaceGate::CheckStore(const Write& write,
   const bool fits_quota = excess < 0;
   if (write.kind == RequestKind::kLeaseGrant && (!fits_quota || p_.alarms.on_reserve())) {
     excess =
-        std::max<int64_t>(excess, 0) + kLeaseReserveBytes * static_cast<int64_t>(p_.lease_count());
+        std::max<int64_t>(excess, 0) + kLeaseReserveBytes * static_cast<int64_t>(p_.lessor.size());
   }
   if (excess < excess_max && excess + write.bytes_in_flight >= excess_max) {
     return {.action = Action::kWait, .queue = fmt::format("store {}", excess_max)};

@@ -32,6 +32,7 @@
 #include "member/space/pacer.h"
 #include "member/space/space_state.h"
 #include "member/state/shared_state.h"
+#include "store/lease/lessor.h"
 
 namespace mainstay::server {
 
@@ -43,8 +44,8 @@ class SpaceGate {
     const SharedState& shared;
     const SpaceState& space;
     const Alarms& alarms;
-    std::function<mvcc::ReadView()> view;
-    std::function<size_t()> lease_count;
+    const mvcc::Store& store;
+    const lease::Lessor& lessor;
     std::function<void()> raise_no_space;  // Proposes the NOSPACE alarm. Must not block.
   };
   explicit SpaceGate(Params params);

@@ -215,8 +215,7 @@ struct Environment {
   WorkPool& maintenance_pool;
   MetricRegistry& metrics;
   BackendFactory open_backend;
-  // The transport to the other members. If null, the cluster can only ever have this one member.
-  transport::Peers* peers = nullptr;
+  transport::Peers& peers;  // The transport to the other members.
   // Called on the apply thread when the membership changes. Also called when `mainstayctl migrate`
   // starts or finishes copying another cluster into this one. Must not block.
   std::function<void()> cluster_changed = nullptr;

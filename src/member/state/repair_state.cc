@@ -4,7 +4,7 @@
 
 namespace mainstay::server {
 
-bool RepairState::Advance(RepairEvent event) {
+void RepairState::Advance(RepairEvent event) {
   using enum RepairEvent;
   using enum StorePhase;
   using enum LogPhase;
@@ -15,12 +15,12 @@ bool RepairState::Advance(RepairEvent event) {
   switch (event) {
     case kStoreDiverged:
     case kStoreUnreadable:
-      if (store_ok()) {
-        diverged_.store(event == kStoreDiverged);
-      }
-      return move(store_, kServing, kFenced);
+      diverged_.store(event == kStoreDiverged);
+      MS_CHECK(move(store_, kServing, kFenced));
+      break;
     case kLeadershipEnded:
-      return move(store_, kFenced, kParking);
+      MS_CHECK(store_ok() || move(store_, kFenced, kParking));
+      break;
     case kApplyStopped:
       MS_CHECK(move(store_, kParking, kParked));
       break;
@@ -35,7 +35,8 @@ bool RepairState::Advance(RepairEvent event) {
       store_.store(kServing);
       break;
     case kLogLost:
-      return move(log_, kComplete, kMissing);
+      MS_CHECK(move(log_, kComplete, kMissing));
+      break;
     case kLogCaughtUp:
       MS_CHECK(move(log_, kMissing, kCaughtUp));
       break;
@@ -43,7 +44,6 @@ bool RepairState::Advance(RepairEvent event) {
       MS_CHECK(move(log_, kCaughtUp, kComplete));
       break;
   }
-  return true;
 }
 
 }  // namespace mainstay::server

@@ -51,11 +51,9 @@ enum class RepairEvent : uint8_t {
 
 class RepairState {
  public:
-  // Records `event`, moves the repair to its next phase, and returns true. In two cases it changes
-  // nothing and returns false:
-  //   - The event reports a fault that is already being repaired.
-  //   - The event is kLeadershipEnded, but the store phase is not kFenced.
-  bool Advance(RepairEvent event);
+  // Moves the repair to its next phase. kLeadershipEnded has no effect if a snapshot has replaced
+  // the store in the meantime.
+  void Advance(RepairEvent event);
 
   StorePhase store() const { return store_.load(std::memory_order_acquire); }
   LogPhase log() const { return log_.load(std::memory_order_acquire); }

@@ -110,6 +110,11 @@ struct SharedState {
   std::atomic<uint64_t> commit_index{0};
   // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};
+  std::atomic<uint64_t> wal_bytes{0};       // The size of the entries written since startup.
+  std::atomic<uint64_t> wal_last_index{0};  // The last entry written since startup, or 0.
+  // Set whenever the WAL has grown by a quarter of a segment. The timer thread then frees disk space.
+  // Doing so once per second is not enough, because large requests write hundreds of megabytes.
+  std::atomic<bool> wal_grew{false};
   // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};

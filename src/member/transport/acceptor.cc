@@ -123,7 +123,7 @@ class Acceptor::CallSink : public net::StreamSink {
     call_.path = head.path;
     call_.content_type = head.headers.Get("content-type");
     call_.authorization = head.headers.Get("authorization");
-    deadline_.Set(head.path == kHashKvPath ? kHashCallTimeout : kCallTimeout,
+    deadline_.Set(head.path == kHashKvRoute.path ? kHashCallTimeout : kCallTimeout,
                   [this] { Fail(kHttpUnavailable, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
         SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallResponse response) {

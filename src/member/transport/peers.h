@@ -23,6 +23,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
@@ -33,23 +34,14 @@
 #include "base/common/types.h"
 #include "base/env/byte_stream.h"
 #include "base/env/clock.h"
+#include "member/transport/routes.h"
 #include "raft/types.h"
 
 namespace mainstay::transport {
 
-// The HTTP path that returns the hash of a member's key-value store. Hashing reads the whole store,
-// so this request has a longer timeout than other requests between members.
-inline constexpr char kHashKvPath[] = "/members/hashkv";
-// The HTTP path at which a member reports its lineage. The path is fixed by the peer protocol.
-inline constexpr char kLineagePath[] = "/mainstay/history";
 // The start of the error text with which a member rejects a peer of another lineage. Peers match
 // this text, so it must not change.
 inline constexpr char kLineageMismatch[] = "history mismatch";
-// Returns true if any peer may request `path`. Other paths are closed to a peer of another lineage.
-// These two stay open because members need them to compare their lineages.
-inline bool IsServedToAnyLineage(std::string_view path) {
-  return path == kLineagePath || path == "/members";
-}
 
 // An HTTP request to another member, such as "GET /members/hashkv" with a JSON body or "POST
 // /leases" with a protobuf body.
@@ -62,6 +54,10 @@ struct Call {
   // omitted.
   std::string authorization{};
 };
+// Returns a call of `route` with the given body.
+inline Call CallOf(const Route& route, std::string body = {}) {
+  return {route.method, route.path, route.content_type, std::move(body)};
+}
 struct CallResponse {
   int status = kHttpOk;  // The HTTP status code.
   std::string content_type{};

@@ -75,10 +75,6 @@ Error ValidateAdd(const View& view,
   return Error::kOk;
 }
 
-size_t Quorum(size_t voters) {
-  return voters / 2 + 1;
-}
-
 size_t Started(const View& view, const std::vector<MemberId>& ids) {
   return static_cast<size_t>(std::count_if(
       ids.begin(), ids.end(), [&](MemberId id) { return view.Find(id)->IsStarted(); }));
@@ -101,6 +97,20 @@ std::vector<MemberId> View::Voters() const {
   return out;
 }
 
+size_t View::Quorum() const {
+  return QuorumOf(Voters().size());
+}
+
+std::vector<MemberId> View::Others(MemberId self) const {
+  std::vector<MemberId> out;
+  for (const auto& [id, member] : members) {
+    if (id != self) {
+      out.push_back(id);
+    }
+  }
+  return out;
+}
+
 std::vector<MemberId> View::Learners() const {
   std::vector<MemberId> out;
   for (const auto& [id, member] : members) {
@@ -116,21 +126,21 @@ bool View::ReadyToAddVoter() const {
   const size_t started = Started(*this, voters);
   // A single-member cluster may always add a second member. Without this exception it could never
   // grow, because one started member is not a quorum of two.
-  return (started == 1 && voters.size() == 1) || started >= Quorum(voters.size() + 1);
+  return (started == 1 && voters.size() == 1) || started >= QuorumOf(voters.size() + 1);
 }
 
 bool View::ReadyToRemoveVoter(MemberId id) const {
   std::vector<MemberId> rest = Voters();
   std::erase(rest, id);
   // The last member cannot be removed.
-  return !rest.empty() && Started(*this, rest) >= Quorum(rest.size());
+  return !rest.empty() && Started(*this, rest) >= QuorumOf(rest.size());
 }
 
 bool View::ReadyToPromote(MemberId) const {
   const std::vector<MemberId> voters = Voters();
   // Count the learner as a started voter (hence Started() + 1), because it is already replicating
   // the Raft log.
-  return Started(*this, voters) + 1 >= Quorum(voters.size() + 1);
+  return Started(*this, voters) + 1 >= QuorumOf(voters.size() + 1);
 }
 
 Cluster::Cluster(Options options) : options_(options), view_(std::make_shared<const View>()) {}

@@ -37,6 +37,12 @@ class WriteBatch;
 
 namespace mainstay::membership {
 
+// Returns the size of the smallest majority of `voters` voters.
+template <class Count>
+constexpr Count QuorumOf(Count voters) {
+  return voters / 2 + 1;
+}
+
 // The state of a cluster downgrade, as in etcd.
 struct DowngradeInfo {
   bool enabled = false;
@@ -63,6 +69,10 @@ struct View {
   const Member* Find(MemberId id) const;
   // Returns the IDs of the voting members, in ascending order.
   std::vector<MemberId> Voters() const;
+  // Returns how many voters form a quorum.
+  size_t Quorum() const;
+  // Returns the IDs of all members except `self`, in ascending order.
+  std::vector<MemberId> Others(MemberId self) const;
   // Returns the IDs of the learners, in ascending order.
   std::vector<MemberId> Learners() const;
   // Returns true if `id` is the only voting member. Callers use this to reject the removal of the

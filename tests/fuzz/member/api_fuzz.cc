@@ -19,7 +19,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/text.h"
-#include "member/server/member.h"
+#include "member/server/components.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "tests/fuzz/member/api_client.h"
 #include "tests/fuzz/member/requests.h"
@@ -275,9 +275,7 @@ class Scenario {
     server().CheckInvariants();
   }
 
-  server::HashSamples StateHashes() {
-    return static_cast<server::Member&>(server()).Facts().samples;
-  }
+  server::HashSamples StateHashes() { return server().components().StateHashes().samples; }
 
   Input& in_;
   const bool verbose_ = std::getenv("FUZZ_LOG") != nullptr;

@@ -161,9 +161,9 @@ Status MemberRig::Start() {
     }
     return *peer_document;
   };
-  MS_ASSIGN_OR_RETURN(
-      server_, server::Server::Open(options_, {clock, disk_, random_, executor_, pool, pool,
-                                               *metrics_, open_store, &peers, nullptr, get}));
+  MS_ASSIGN_OR_RETURN(server_,
+                      server::Server::Open(options_, {clock, disk_, random_, executor_, pool, pool,
+                                                      *metrics_, open_store, peers, nullptr, get}));
   server_->OnFatal([this](const Status& status) { fatal_ = status; });
   server_->Start();
   return absl::OkStatus();

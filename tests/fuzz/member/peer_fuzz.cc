@@ -207,7 +207,7 @@ class Scenario {
                            in_.Edited(transport::ProbeResponse(rig_.clock.WallNow())));
     } else {
       const transport::CallResponse response =
-          OwnResponse({.path = in_.Pick({"/members", transport::kLineagePath})});
+          OwnResponse({.path = in_.Pick({"/members", transport::kLineageRoute.path})});
       rig_.peer_document = {response.status,
                             ClusterId(in_.OneIn(4) ? 1 : rig_.server().Header().cluster_id.value()),
                             in_.Edited(response.body)};

@@ -7,6 +7,7 @@
 #include "member/replication/snapshot_file.h"
 #include "member/request/entry_codec.h"
 #include "member/transport/compression.h"
+#include "proto/mainstay/peer.pb.h"
 #include "raft/codec.h"
 #include "tests/fuzz/member/api_client.h"
 #include "tests/fuzz/member/requests.h"
@@ -199,9 +200,12 @@ transport::Call PeerTraffic::Call() {
     case 6:
       return {"POST", "/mainstay/lease-deadlines", "",
               words({server.GetStatus().raft_term - 1, 1, 1'000'000'000})};
-    case 7:
-      return {"POST", "/mainstay/store", "",
-              server::EncodeStoreRequest({Sender(), Index(Near(1))})};
+    case 7: {
+      StoreRequest request;
+      request.set_member_id(Sender().value());
+      request.set_applied_index(Near(1));
+      return {"POST", "/mainstay/store", "", request.SerializeAsString()};
+    }
     default:
       const std::string name = in_.Pick({"Clients", "KillClient", "Watchers", "SlowRequests",
                                          "Diagnostics", "KeyHistory", "RevisionAtTime",

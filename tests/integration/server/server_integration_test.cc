@@ -13,6 +13,7 @@
 #include "member/server/server.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
+#include "tests/support/silent_peers.h"
 
 namespace mainstay::server {
 namespace {
@@ -68,7 +69,8 @@ class ServerIntegrationTest : public ::testing::Test {
                     *metrics_,
                     [](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
                       return backend::OpenRocks(dir, {});
-                    }};
+                    },
+                    peers_};
     StatusOr<std::unique_ptr<Server>> opened = Server::Open(options_, env);
     ASSERT_TRUE(opened.ok()) << opened.status();
     server_ = *std::move(opened);
@@ -116,6 +118,7 @@ class ServerIntegrationTest : public ::testing::Test {
   std::unique_ptr<WorkPool> pool_ = NewThreadPool("bg", 2, 1000);
   std::unique_ptr<MetricRegistry> metrics_;
   WaitingSink sink_;
+  testing::SilentPeers peers_;
   std::unique_ptr<Server> server_;
 };
 

@@ -57,7 +57,7 @@ Status Host::Start() {
   StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
       p_.options, {clock_, disk_.environment().files, process.random, process.tasks, process.tasks,
                    process.tasks, process.metrics,
-                   [this](const std::string& dir) { return OpenStore(dir); }, process.peers.get()});
+                   [this](const std::string& dir) { return OpenStore(dir); }, *process.peers});
   if (!opened.ok()) {
     process_.reset();
     return opened.status();

@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "member/server/member.h"
+#include "member/server/components.h"
 #include "store/backend/backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/memory_network.h"
@@ -117,7 +117,7 @@ class ClusterTest : public ::testing::Test {
                       node.backend = made.get();
                       return made;
                     },
-                    node.peers.get()};
+                    *node.peers};
     StatusOr<std::unique_ptr<Server>> opened = OpenWithLog(
         node.options, env,
         [&node](const std::string& dir, std::optional<LogIdentity> create,

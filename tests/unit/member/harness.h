@@ -11,12 +11,13 @@
 #include <utility>
 #include <vector>
 
-#include "member/server/member.h"
+#include "member/server/components.h"
 #include "member/server/server.h"
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 #include "tests/support/manual_executor.h"
+#include "tests/support/silent_peers.h"
 #include "tests/unit/member/memory_log.h"
 
 namespace mainstay::server {
@@ -247,7 +248,7 @@ class MemberTest : public ::testing::Test {
   testing::ManualExecutor executor_;
   testing::ManualPool pool_;
   std::unique_ptr<MetricRegistry> metrics_;
-  transport::Peers* peers_ = nullptr;
+  testing::SilentPeers peers_;
   LogDisk disk_;
   std::unique_ptr<backend::MemoryBackend> next_backend_;
   backend::MemoryBackend* backend_ = nullptr;

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-#include "member/server/member.h"
+#include "member/server/components.h"
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "tests/sim/disk.h"
@@ -327,7 +327,7 @@ class DiskClusterTest : public ::testing::Test {
                     [&disk = node.disk](const std::string& dir) {
                       return testing::FileBackend::Open(disk, dir);
                     },
-                    node.links.get()};
+                    *node.links};
     MS_ASSIGN_OR_RETURN(node.server, Server::Open(options, std::move(env)));
     node.server->OnFatal([&node](const Status& status) { node.fatal = status; });
     node.server->Start();

@@ -145,7 +145,7 @@ Status Survivors::CheckQuorumIsLost() const {
       surviving += std::ranges::any_of(found, can_vote) ? 1 : 0;
     }
   }
-  if (surviving > voters / 2) {
+  if (surviving >= membership::QuorumOf(voters)) {
     return FailedPrecondition(
         fmt::format("{} of {} voters have survived, which is a quorum. Start them and let them "
                     "reach each other, and no write is lost",

@@ -13,10 +13,7 @@ using std::chrono::seconds;
 
 class BootTest : public MemberTest {
  protected:
-  void SetUp() override {
-    MemberTest::SetUp();
-    peers_ = &links_;
-  }
+  void SetUp() override { MemberTest::SetUp(); }
   // Appends a configuration change to the member's WAL, as if the member had received it from a
   // leader.
   void AppendConf(raft::ConfChangeType type, uint64_t id, std::string context) {
@@ -45,8 +42,6 @@ class BootTest : public MemberTest {
                                      .peer_urls = {"http://10.0.0." + std::to_string(id) + ":2380"},
                                      .is_learner = is_learner});
   }
-
-  testing::SilentPeers links_;
 };
 
 TEST_F(BootTest, InitialMembersHaveEtcdsIdsAndWaitForAQuorum) {
@@ -54,13 +49,13 @@ TEST_F(BootTest, InitialMembersHaveEtcdsIdsAndWaitForAQuorum) {
                               {"m2", {"http://127.0.0.1:22380"}},
                               {"m3", {"http://127.0.0.1:32380"}}};
   Start();
-  EXPECT_EQ(links_.cluster, ClusterId(0x73841b4a9097c907));
+  EXPECT_EQ(peers_.cluster, ClusterId(0x73841b4a9097c907));
   EXPECT_EQ(server_->Header().member_id, MemberId(0xddd67b312462fd7b));
   Pass(seconds(5));
   EXPECT_FALSE(server_->ready());
   EXPECT_FALSE(server_->has_leader());
   EXPECT_EQ(server_->Members()->members.size(), 3u);
-  EXPECT_GT(links_.sent, 0u) << "the member requests votes";
+  EXPECT_GT(peers_.sent, 0u) << "the member requests votes";
 }
 
 TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
@@ -71,11 +66,11 @@ TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
                                  {MemberId(2), {"http://10.0.0.2:2380"}},
                                  {MemberId(3), {"http://10.0.0.3:2380"}}}};
   Start();
-  EXPECT_EQ(links_.cluster, ClusterId(0xC1));
+  EXPECT_EQ(peers_.cluster, ClusterId(0xC1));
   EXPECT_EQ(server_->Header().member_id, MemberId(3));
-  EXPECT_EQ(links_.known.members.size(), 3u);
+  EXPECT_EQ(peers_.known.members.size(), 3u);
   Pass(seconds(10));
-  EXPECT_EQ(links_.sent, 0u)
+  EXPECT_EQ(peers_.sent, 0u)
       << "the member's log does not make it a voter yet, so it must not campaign";
   EXPECT_TRUE(disk_.written.entries.empty());
 
@@ -86,7 +81,7 @@ TEST_F(BootTest, JoiningMemberStartsEmptyAndKnowsItsPeers) {
   options_.initial_cluster = {{"m1", {"http://10.0.0.3:2380"}}};
   Start();
   EXPECT_EQ(server_->Header().member_id, MemberId(3));
-  EXPECT_EQ(links_.cluster, ClusterId(0xC1));
+  EXPECT_EQ(peers_.cluster, ClusterId(0xC1));
   Pass(seconds(10));
   EXPECT_FALSE(server_->has_leader()) << "the member must not form a second cluster";
   EXPECT_TRUE(disk_.written.entries.empty());
@@ -155,7 +150,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   ASSERT_TRUE(server_->ready());
   ASSERT_EQ(server_->Members()->members.size(), 1u);
   EXPECT_EQ(server_->Members()->members.begin()->first, self);
-  EXPECT_EQ(links_.known.members.size(), 1u);
+  EXPECT_EQ(peers_.known.members.size(), 1u);
   EXPECT_EQ(Revision(), revision) << "the entry that was not committed is gone";
   EXPECT_EQ(Get("a"), "2");
   EXPECT_EQ(Put("b", "3").error, Error::kOk);
@@ -183,8 +178,8 @@ TEST_F(BootTest, ForcedEntriesGetANewTerm) {
   // startup, before any entry is applied.
   server_->Start();
   EXPECT_GT(disk_.synced.entries.back().term, before);
-  EXPECT_EQ(links_.known.members.size(), 1u);
-  EXPECT_EQ(links_.known.removed, std::vector{MemberId(2)});
+  EXPECT_EQ(peers_.known.members.size(), 1u);
+  EXPECT_EQ(peers_.known.removed, std::vector{MemberId(2)});
 }
 
 TEST_F(BootTest, ForcedLearnerBecomesTheVoter) {

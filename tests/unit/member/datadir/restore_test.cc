@@ -76,11 +76,11 @@ class RestoreTest : public ::testing::Test {
     return backend::OpenRocks(dir, {});
   }
 
-  void Start(transport::Peers* peers = nullptr) {
+  void Start() {
     Options member = options_.member;
     member.initial_cluster.clear();  // The member reads its identity from the data directory.
     StatusOr<std::unique_ptr<Server>> opened = Server::Open(
-        member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore, peers});
+        member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore, peers_});
     ASSERT_TRUE(opened.ok()) << opened.status();
     server_ = *std::move(opened);
     server_->Start();
@@ -102,6 +102,7 @@ class RestoreTest : public ::testing::Test {
   testing::ManualExecutor executor_;
   testing::ManualPool pool_;
   MetricRegistry metrics_;
+  testing::SilentPeers peers_;
   std::unique_ptr<Server> server_;
 };
 
@@ -160,8 +161,7 @@ TEST_F(RestoreTest, ThreeMembersKnowEachOther) {
   options_.member.name = "m2";
   options_.member.wal_dir = root_ + "/wal";
   ASSERT_EQ(RestoreError(), "");
-  testing::SilentPeers peers;
-  Start(&peers);
+  Start();
   EXPECT_EQ(server_->Header().member_id, MemberId(0x9e737febb6b99eee));
   EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x73841b4a9097c907));
   EXPECT_EQ(server_->Members()->members.size(), 3u);
@@ -207,7 +207,7 @@ TEST_F(RestoreTest, ARestoreThatHitsADiskErrorLeavesNoFilesAndCanBeRunAgain) {
     testing::LoseUnsyncedData(disk);
     MetricRegistry unused;
     const auto member = Server::Open(
-        options_.member, {clock_, disk, random_, executor_, pool_, pool_, unused, stores});
+        options_.member, {clock_, disk, random_, executor_, pool_, pool_, unused, stores, peers_});
     ASSERT_EQ(member.status(), Status());
     EXPECT_EQ((*member)->View().revision(), 4);
   });
@@ -242,7 +242,7 @@ TEST_F(RestoreTest, AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
     }
     MetricRegistry metrics;
     const auto server = Server::Open(
-        options_.member, {clock_, disk, random_, executor_, pool_, pool_, metrics, open});
+        options_.member, {clock_, disk, random_, executor_, pool_, pool_, metrics, open, peers_});
     ASSERT_TRUE(server.ok()) << server.status();
     EXPECT_EQ((*server)->View().revision(), 4);
   }
@@ -252,8 +252,8 @@ TEST_F(RestoreTest, RestoredMemberWithAnEmptiedStoreFailsToStart) {
   ASSERT_EQ(RestoreError(), "");
   const std::string store = root_ + "/m1/member/store";
   ASSERT_TRUE(files_.RemoveTree(store).ok() && files_.MakeDirs(store).ok());
-  const auto server = Server::Open(
-      options_.member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore});
+  const auto server = Server::Open(options_.member, {clock_, files_, random_, executor_, pool_,
+                                                     pool_, metrics_, OpenStore, peers_});
   EXPECT_THAT(server.status().ToString(), HasSubstr("is at index 0, but has been at 1"));
 }
 

@@ -9,6 +9,7 @@
 
 #include "store/membership/cluster.h"
 #include "tests/support/manual_executor.h"
+#include "tests/unit/member/context_fixture.h"
 
 namespace mainstay::server {
 namespace {
@@ -26,14 +27,8 @@ struct Peer {
   std::chrono::nanoseconds takes{0};
 };
 
-class FakePeers : public transport::Peers {
+class FakePeers : public testing::SilentPeers {
  public:
-  void Start(transport::Host&, ClusterId, MemberId, transport::Members) override {}
-  void Stop() override {}
-  void SetMembers(transport::Members) override {}
-  void Send(std::vector<raft::Message>) override {}
-  void SendSnapshot(raft::Message, transport::SnapshotSource) override {}
-  MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
   void SendCall(MemberId to,
                 transport::Call call,
                 std::chrono::nanoseconds timeout,
@@ -59,7 +54,7 @@ class FakePeers : public transport::Peers {
   std::vector<std::string> requests;
 };
 
-class CorruptionMonitorTest : public ::testing::Test {
+class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHost {
  protected:
   void SetUp() override {
     shared_.accepting.store(true);
@@ -77,34 +72,37 @@ class CorruptionMonitorTest : public ::testing::Test {
     }
   }
   CorruptionMonitor Make(bool was_initialized = false) {
-    return CorruptionMonitor(
-        {.options = options_,
-         .clock = clock_,
-         .shared = shared_,
-         .cluster = cluster_,
-         .peers = &peers_,
-         .self = kSelf,
-         .was_initialized = was_initialized,
-         .hash =
-             [this](int64_t, CorruptionMonitor::HashThen then) {
-               clock_.Advance(own_takes_);
-               then(own_);
-             },
-         .compactions = [this] { return compactions_; },
-         .barrier = [this](absl::AnyInvocable<void(bool)> then) { then(caught_up_); },
-         .raise_alarm = [this](MemberId id) { alarms_.push_back(id); },
-         .diverged = [this](const std::string& reason) { diverged_ = reason; }});
+    return CorruptionMonitor(context_, *this, was_initialized);
+  }
+
+  bool IsReady() const override { return true; }
+  bool HoldsData() const override { return true; }
+  bool IsReceivingSnapshot() const override { return false; }
+  bool HasCorruptAlarm() const override { return !alarms_.empty(); }
+  HashSummary StateHashes() override { return {.compactions = compactions_}; }
+  void ReadBarrier(Responder responder) override {
+    responder.Send(caught_up_ ? Error::kOk : Error::kTimeout);
+  }
+  void HashKv(int64_t, Responder responder) override {
+    clock_.Advance(own_takes_);
+    responder.Send(Reply{.revision = own_.revision,
+                         .body = HashKvResult{.hash = own_.hash.hash,
+                                              .compact_revision = own_.hash.compact_revision,
+                                              .hash_revision = own_.hash.hash_revision}});
+  }
+  void HandOver(absl::AnyInvocable<void(bool)>) override { ADD_FAILURE(); }
+  void RaiseCorruptAlarm(MemberId id) override { alarms_.push_back(id); }
+  void OnDiverged(const std::string& reason) override { diverged_ = reason; }
+
+  void Tick(CorruptionMonitor& monitor) {
+    monitor.Tick(clock_.Now());
+    DrainMailbox();
   }
   void Later(CorruptionMonitor& monitor) {
     clock_.Advance(seconds(61));
-    monitor.Tick(clock_.Now());
+    Tick(monitor);
   }
 
-  Options options_;
-  testing::FakeClock clock_;
-  SharedState shared_;
-  membership::Cluster cluster_{{}};
-  FakePeers peers_;
   PeerHashResponse own_{Error::kOk, {77, 5, 20}, 20};
   std::chrono::nanoseconds own_takes_{0};
   std::vector<ReadView::KvHash> compactions_;
@@ -116,7 +114,7 @@ class CorruptionMonitorTest : public ::testing::Test {
 TEST_F(CorruptionMonitorTest, PeriodicCheckReportsThePeerThatDiffers) {
   options_.corrupt_check_time = seconds(60);
   CorruptionMonitor monitor = Make();
-  monitor.Tick(clock_.Now());
+  Tick(monitor);
   EXPECT_TRUE(peers_.requests.empty());  // The check interval has not elapsed yet.
   Later(monitor);
   EXPECT_EQ(peers_.requests, (std::vector<std::string>{"{\"revision\":20}", "{\"revision\":20}"}));
@@ -189,7 +187,7 @@ TEST_F(CorruptionMonitorTest, StartupWaitsForTheComparison) {
   EXPECT_FALSE(monitor.start_checked());
   // Status 0 simulates a peer that is down. The startup check must finish without that peer.
   peers_.peers[MemberId(2)].status = 0;
-  monitor.Tick(clock_.Now());
+  Tick(monitor);
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
 }
@@ -218,7 +216,7 @@ TEST_F(CorruptionMonitorTest, StartupFailsOnAMismatchWithoutAMajority) {
   shared_.fatal.OnRaise([&](const Status& status) { fatal = status; });
   for (int round = 0; round < CorruptionMonitor::kStartRoundsMax; ++round) {
     EXPECT_EQ(fatal, Status()) << "the third member may still come";
-    monitor.Tick(clock_.Now());
+    Tick(monitor);
   }
   EXPECT_FALSE(monitor.start_checked());
   EXPECT_EQ(Message(fatal), "checkInitialHashKV failed: m1 found data inconsistency with peers");
@@ -229,7 +227,7 @@ TEST_F(CorruptionMonitorTest, StartupMismatchWithAMajorityTriggersARepair) {
   options_.initial_corrupt_check = true;
   CorruptionMonitor monitor = Make(/*was_initialized=*/true);
   own_.hash.hash = 1;
-  monitor.Tick(clock_.Now());
+  Tick(monitor);
   EXPECT_TRUE(monitor.start_checked());
   EXPECT_FALSE(shared_.fatal.raised());
   EXPECT_EQ(diverged_, "another history than the majority's at revision 20");

@@ -7,6 +7,7 @@
 #include "member/repair/store_repair.h"
 
 #include "member/datadir/data_dir.h"
+#include "proto/mainstay/peer.pb.h"
 #include "store/mvcc/entries.h"
 #include "tests/unit/member/install_harness.h"
 
@@ -227,8 +228,9 @@ TEST_F(StoreRepairTest, SnapshotFromADivergedStoreIsAborted) {
   Lose(bad, "a");
   Pass(seconds(3));
   net_.pause_snapshots = true;
-  transport::Call call{.method = "POST", .path = kStorePath};
-  call.body = EncodeStoreRequest({Id(requester), Index(0)});
+  StoreRequest request;
+  request.set_member_id(Id(requester).value());
+  const transport::Call call = CallOf(transport::kStoreRoute, request.SerializeAsString());
   int status = 0;
   nodes_[requester]->links->SendCall(Id(bad), call, seconds(1),
                                      [&](const StatusOr<transport::CallResponse>& response) {

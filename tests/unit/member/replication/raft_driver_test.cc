@@ -13,6 +13,7 @@
 #include "member/request/reply.h"
 #include "raft/codec.h"
 #include "tests/support/manual_executor.h"
+#include "tests/unit/member/context_fixture.h"
 #include "tests/unit/member/memory_log.h"
 
 namespace mainstay::server {
@@ -36,8 +37,21 @@ class RecordingSink : public ReplySink {
   int flushes = 0;
 };
 
-class RaftDriverTest : public ::testing::Test {
+class ConnectedPeers : public testing::SilentPeers {
+ public:
+  MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
+};
+
+class RaftDriverTest : public ContextFixture<ConnectedPeers>, public ReplicationHost {
  protected:
+  void OnSnapshotNeeded(MemberId peer) override {
+    driver_->Report({PeerReport::Kind::kSnapshotFailed, peer});
+  }
+  Status OnConflict(raft::Conflict) override { return DataLoss("conflict"); }
+  void OnHandedOver(Term) override {}
+  PinnedState PinState() override { std::abort(); }
+  Status AdmitSnapshot(MemberId, Index, int64_t) override { std::abort(); }
+
   void Make(std::vector<MemberId> voters) {
     raft::CoreOptions core;
     core.id = kDriven;
@@ -46,8 +60,7 @@ class RaftDriverTest : public ::testing::Test {
     core.apply_bytes_max = apply_bytes_max_;
     raft::InitialState initial;
     initial.conf_state.voters = std::move(voters);
-    driver_ = std::make_unique<RaftDriver>(RaftDriver::Params{options_, clock_, metrics_, shared_,
-                                                              log_, pool_, nullptr, core, initial});
+    driver_ = std::make_unique<RaftDriver>(context_, *this, log_, core, initial, nullptr);
   }
 
   void Run() {
@@ -116,15 +129,10 @@ class RaftDriverTest : public ::testing::Test {
     }
   }
 
-  Options options_;
-  testing::FakeClock clock_;
-  MetricRegistry metrics_;
-  SharedState shared_;
   RecordingSink replies_;
   std::unique_ptr<RaftDriver> driver_;
   LogDisk disk_;
   MemoryLog log_{disk_};
-  testing::ManualPool pool_;
   size_t tail_bytes_max_ = 32 << 20;
   size_t apply_bytes_max_ = 64 << 20;
 };
@@ -413,23 +421,23 @@ TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
   EXPECT_TRUE(driver_->Step(forwarded));
 }
 
-// Passes `item` to the WalTask of a member whose store has applied index 20 and flushed index 10.
-bool WriteToWal(WalItem item) {
-  SharedState shared;
-  shared.applied_index.store(20);
-  LogDisk disk;
-  MemoryLog log(disk);
-  WalTask task({.shared = shared,
-                .log = log,
-                .files = PosixFileSystem(),
-                .member_dir = "/nonexistent",
-                .on_growth = [] {},
-                .flushed_index = [] { return Index(10); }});
-  shared.wal_queue.Push(std::move(item));
-  return task.RunOnce();
-}
+class WalTaskTest : public ContextFixture<> {
+ protected:
+  // Passes `item` to the WalTask of a member whose store has applied index 20 and flushed index 10.
+  bool WriteToWal(WalItem item) {
+    const StoreRegistry stores(PosixFileSystem(), {"", backend::NewMemoryBackend(), nullptr});
+    backend::WriteBatch batch;
+    EXPECT_EQ(stores.backend()->Write(batch, {Index(10), Term(1), {}}), Status());
+    EXPECT_EQ(stores.backend()->Flush(), Status());
+    shared_.applied_index.store(20);
+    LogDisk disk;
+    MemoryLog log(disk);
+    shared_.wal_queue.Push(std::move(item));
+    return WalTask(context_, log, stores).RunOnce();
+  }
+};
 
-TEST(WalTaskTest, ReleasingEntriesThatTheStoreHasNotFlushedAborts) {
+TEST_F(WalTaskTest, ReleasingEntriesThatTheStoreHasNotFlushedAborts) {
   WalItem item;
   item.release_below = Index(10);
   EXPECT_TRUE(WriteToWal(item));
@@ -437,7 +445,7 @@ TEST(WalTaskTest, ReleasingEntriesThatTheStoreHasNotFlushedAborts) {
   EXPECT_DEATH(WriteToWal(item), "11 vs 10");
 }
 
-TEST(WalTaskTest, InstallingAStoreThatIsBehindTheCurrentStoreAborts) {
+TEST_F(WalTaskTest, InstallingAStoreThatIsBehindTheCurrentStoreAborts) {
   WalItem item;
   item.install = WalItem::Install{{{}, Index(19), Term(1)}, "/nonexistent/store", true};
   EXPECT_DEATH(WriteToWal(item), "19 vs 20");

@@ -395,9 +395,8 @@ class PeerCallsTest : public ClusterMembersTest {
  protected:
   transport::CallResponse Call(int i, transport::Call call) {
     std::optional<transport::CallResponse> response;
-    PeerCalls calls(static_cast<Member&>(At(i)));
-    calls.Handle(raft::kNoMember, call,
-                 [&](transport::CallResponse a) { response = std::move(a); });
+    At(i).components().peer_host.OnCall(
+        raft::kNoMember, call, [&](transport::CallResponse a) { response = std::move(a); });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return response.has_value(); }));
     return *std::move(response);
   }

@@ -20,6 +20,7 @@
 #include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
+#include "tests/unit/member/context_fixture.h"
 
 namespace mainstay::server {
 namespace {
@@ -79,7 +80,18 @@ class InterruptedBackend : public testing::FileBackend {
   const std::function<void()> meanwhile_;
 };
 
-class MemberComponentsTest : public ::testing::Test {
+struct FakeLogOwner : FlushScheduler::Host {
+  std::optional<raft::SnapshotMeta> MetaAt(Index index) override {
+    return raft::SnapshotMeta{{}, index, Term(2)};
+  }
+  std::optional<Index> HoldFrom() override { return held; }
+  void CompactLog(Index index) override { released = index; }
+
+  std::optional<Index> held;
+  Index released;
+};
+
+class MemberComponentsTest : public ContextFixture<> {
  protected:
   static constexpr MemberId kThis{1}, kOther{2};
   static constexpr LeaseId kLease{7};
@@ -108,24 +120,15 @@ class MemberComponentsTest : public ::testing::Test {
   Error Outcome() const { return reply_.value().error; }
   int64_t RenewedTtl() const { return std::get<LeaseRenewResult>(reply_.value().body).ttl_s; }
 
-  Options options_;
-  testing::FakeClock clock_;
-  SeededRandom random_{1};
   sim::Disk disk_;
-  testing::SilentPeers peers_;
-  testing::ManualPool pool_;
-  MetricRegistry metrics_;
-  SharedState shared_;
   ScriptedConsensus raft_;
   backend::WriteBatch batch_;
-  membership::Cluster cluster_{{}};
   lease::Lessor lessor_{{}, metrics_};
   StoreRegistry stores_{PosixFileSystem(), {"", backend::NewMemoryBackend(), nullptr}};
   std::unique_ptr<mvcc::Store> store_ = mvcc::Store::Open(*stores_.backend(), {}).value();
-  LeaderCalls calls_{{options_, clock_, shared_, &peers_, kThis}};
-  LeaseRouter leases_{{clock_, shared_, lessor_, raft_, calls_}};
-  MembershipChanges changes_{
-      {options_, clock_, metrics_, shared_, cluster_, raft_, &peers_, kThis}};
+  LeaderCalls calls_{context_};
+  LeaseRouter leases_{context_, lessor_, raft_, calls_};
+  MembershipChanges changes_{context_, raft_};
   std::optional<Reply> reply_;
 };
 
@@ -193,7 +196,7 @@ TEST_F(MemberComponentsTest, DowngradeIsProposedOnlyToThePreviousVersion) {
 }
 
 TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
-  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs(context_, stores_, *store_);
   jobs.HashKv(99, Client());
   pool_.Run();
   EXPECT_EQ(Outcome(), Error::kFutureRev);
@@ -204,7 +207,7 @@ TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
 }
 
 TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
-  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs(context_, stores_, *store_);
   int collections_of_next = 0;
   const auto next = std::make_shared<InterruptedBackend>(disk_, [&] { ++collections_of_next; });
   const auto old = std::make_shared<InterruptedBackend>(disk_, [&] {
@@ -222,7 +225,7 @@ TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
 }
 
 TEST_F(MemberComponentsTest, JobsFailWhenTheStoreBecomesFaulty) {
-  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs(context_, stores_, *store_);
   const auto faulty = std::make_shared<InterruptedBackend>(disk_, [&] {
     shared_.repair.Advance(RepairEvent::kStoreDiverged);
     jobs.Tick(clock_.Now());
@@ -240,21 +243,17 @@ TEST_F(MemberComponentsTest, JobsFailWhenTheStoreBecomesFaulty) {
 TEST_F(MemberComponentsTest, WalIsReleasedOnlyIfFlushedAndNotNeededByAFollower) {
   options_.snapshot_count = 100;
   options_.snapshot_catchup_entries = 10;
-  Index released;
-  std::optional<Index> held = Index(50);
-  FlushScheduler scheduler(
-      {options_, shared_, stores_,
-       [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; }, [&] { return held; },
-       [&](Index index) { released = index; }, [] { return uint64_t{0}; }, [] { return Index(0); }},
-      {}, clock_.Now());
+  FakeLogOwner log;
+  FlushScheduler scheduler(context_, log, stores_, {}, /*release_at_start=*/false);
+  log.held = Index(50);
   for (const auto& [applied, expected] : {std::pair{200u, 50u}, {400u, 390u}}) {
     ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
     scheduler.Tick(clock_.Now());
-    EXPECT_LT(released.value(), expected) << "not flushed yet";
+    EXPECT_LT(log.released.value(), expected) << "not flushed yet";
     ASSERT_TRUE(stores_.backend()->Flush().ok());
     scheduler.Tick(clock_.Now());
-    EXPECT_EQ(released.value(), expected);
-    held.reset();
+    EXPECT_EQ(log.released.value(), expected);
+    log.held.reset();
   }
 }
 
@@ -262,21 +261,19 @@ TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   constexpr uint64_t kEntryBytes = 1 << 20;
   options_.snapshot_count = 100;
   options_.snapshot_catchup_entries = 10;
-  Index released;
+  FakeLogOwner log;
+  FlushScheduler scheduler(context_, log, stores_, {}, /*release_at_start=*/false);
   uint64_t applied = 0;
-  FlushScheduler scheduler({options_, shared_, stores_,
-                            [](Index index) { return raft::SnapshotMeta{{}, index, Term(2)}; },
-                            [] { return std::nullopt; }, [&](Index index) { released = index; },
-                            [&] { return applied * kEntryBytes; }, [&] { return Index(applied); }},
-                           {}, clock_.Now());
   const auto kept_after = [&](uint64_t entries) {
     for (const uint64_t end = applied + entries; applied < end;) {
       applied += 100;
+      shared_.wal_bytes = applied * kEntryBytes;
+      shared_.wal_last_index = applied;
       EXPECT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
       EXPECT_TRUE(stores_.backend()->Flush().ok());
       scheduler.Tick(clock_.Now());
     }
-    return applied - released.value();
+    return applied - log.released.value();
   };
   shared_.store_used_bytes = 16 * 2000 * kEntryBytes;
   EXPECT_EQ(kept_after(1500), 1500U);
@@ -288,7 +285,7 @@ TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
 }
 
 TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
-  StoreJobs jobs({options_, clock_, random_, metrics_, shared_, stores_, *store_, pool_});
+  StoreJobs jobs(context_, stores_, *store_);
   std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
   mvcc::WriteContext context{batch_, leases, changes};

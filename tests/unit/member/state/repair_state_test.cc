@@ -10,17 +10,16 @@ namespace {
 TEST(RepairStateTest, AStoreIsReplacedWhileTheLogIsMissing) {
   using enum RepairEvent;
   RepairState state;
-  EXPECT_TRUE(state.Advance(kLogLost));
-  EXPECT_TRUE(state.Advance(kStoreDiverged));
-  EXPECT_FALSE(state.Advance(kStoreUnreadable));
+  state.Advance(kLogLost);
+  state.Advance(kStoreDiverged);
+  EXPECT_DEATH(state.Advance(kStoreUnreadable), "kServing");
   EXPECT_TRUE(state.store_diverged() && state.may_lead_and_apply());
   for (const RepairEvent event : {kLeadershipEnded, kApplyStopped, kStoreLoaded, kStoreSwitched}) {
-    EXPECT_TRUE(state.Advance(event));
+    state.Advance(event);
     EXPECT_FALSE(state.may_lead_and_apply());
   }
-  EXPECT_TRUE(state.Advance(kStoreInstalled));
-  EXPECT_FALSE(state.Advance(kLeadershipEnded))
-      << "a leadership transfer that finishes late is ignored";
+  state.Advance(kStoreInstalled);
+  state.Advance(kLeadershipEnded);  // A leadership transfer that finishes late is ignored.
   EXPECT_TRUE(state.store_ok());
   EXPECT_EQ(state.log(), LogPhase::kMissing);
 }

@@ -106,7 +106,7 @@ class TakeoverTest : public ::testing::Test {
     testing::SilentPeers peers;
     MetricRegistry metrics;
     const auto member = server::Server::Open(
-        options_, {clock_, *disk_, random_, executor, pool, pool, metrics, Stores(), &peers});
+        options_, {clock_, *disk_, random_, executor, pool, pool, metrics, Stores(), peers});
     ASSERT_EQ(member.status(), Status());
     (*member)->Start();
     for (int i = 0; i < 30 && !(*member)->ready(); ++i) {

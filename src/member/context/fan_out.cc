@@ -1,4 +1,4 @@
-#include "member/repair/query_members.h"
+#include "member/context/fan_out.h"
 
 #include <algorithm>
 #include <memory>
@@ -12,17 +12,17 @@ namespace {
 struct Gather {
   Mutex mu;
   size_t open ABSL_GUARDED_BY(mu) = 0;
-  std::vector<MemberResponse> responses ABSL_GUARDED_BY(mu);
-  absl::AnyInvocable<void(std::vector<MemberResponse>)> then;
+  MemberResponses responses ABSL_GUARDED_BY(mu);
+  absl::AnyInvocable<void(MemberResponses)> then;
 };
 
 }  // namespace
 
-void QueryMembers(transport::Peers& peers,
-                  const std::vector<MemberId>& members,
-                  const transport::Call& call,
-                  std::chrono::nanoseconds timeout,
-                  absl::AnyInvocable<void(std::vector<MemberResponse>)> then) {
+void FanOut(transport::Peers& peers,
+            const std::vector<MemberId>& members,
+            const transport::Call& call,
+            std::chrono::nanoseconds timeout,
+            absl::AnyInvocable<void(MemberResponses)> then) {
   if (members.empty()) {
     return then({});
   }
@@ -35,7 +35,7 @@ void QueryMembers(transport::Peers& peers,
   for (const MemberId member : members) {
     peers.SendCall(member, call, timeout,
                    [gather, member](StatusOr<transport::CallResponse> result) {
-                     std::vector<MemberResponse> all;
+                     MemberResponses all;
                      {
                        MutexLock lock(gather->mu);
                        gather->responses.push_back({member, std::move(result)});

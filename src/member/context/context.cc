@@ -1,0 +1,24 @@
+#include "member/context/context.h"
+
+#include <utility>
+
+namespace mainstay::server {
+
+Pending<MemberResponses> Context::Ask(const std::vector<MemberId>& members,
+                                      const transport::Call& call,
+                                      std::chrono::nanoseconds timeout) const {
+  Pending<MemberResponses> responses(mailbox);
+  FanOut(peers, members, call, timeout, responses.callback());
+  return responses;
+}
+
+Pending<Status> Context::RunOnPool(absl::AnyInvocable<Status()> job) const {
+  Pending<Status> result(mailbox);
+  const auto done = result.callback();
+  if (!pool.TrySubmit([run = std::move(job), done]() mutable { done(run()); })) {
+    done(absl::CancelledError("the worker pool is full"));
+  }
+  return result;
+}
+
+}  // namespace mainstay::server

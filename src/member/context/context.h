@@ -1,0 +1,53 @@
+// Context holds what most components of a member need: the options, the environment, the shared
+// state, the member list and the member's own ID. It holds no components. A component names those
+// that it uses in its constructor.
+//
+// Threads     All methods are thread-safe and do not block.
+// Ownership   The context outlives the components, and everything in it outlives the context.
+#pragma once
+
+#include <chrono>
+#include <string>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+
+#include "base/common/metrics.h"
+#include "base/env/file_system.h"
+#include "base/env/random.h"
+#include "member/context/fan_out.h"
+#include "member/context/round.h"
+#include "member/state/options.h"
+#include "member/state/shared_state.h"
+#include "store/membership/cluster.h"
+
+namespace mainstay::server {
+
+struct Context {
+  // Returns the IDs of all other members, including learners, in ascending order.
+  std::vector<MemberId> Others() const { return cluster.view()->Others(self); }
+  // Starts FanOut() for a Round.
+  Pending<MemberResponses> Ask(const std::vector<MemberId>& members,
+                               const transport::Call& call,
+                               std::chrono::nanoseconds timeout) const;
+  // Starts `job` on `pool` for a Round. The result is Cancelled if the pool is full.
+  Pending<Status> RunOnPool(absl::AnyInvocable<Status()> job) const;
+
+  const Options& options;
+  Clock& clock;
+  FileSystem& files;
+  Random& random;
+  MetricRegistry& metrics;
+  // The pools of the Environment. Both are closed before any component is destroyed, so a job may
+  // use its component.
+  WorkPool& pool;
+  WorkPool& maintenance_pool;
+  transport::Peers& peers;
+  SharedState& shared;
+  Mailbox& mailbox;
+  const membership::Cluster& cluster;
+  MemberId self;
+  std::string member_dir;
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,302 @@
+#include "member/server/components.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/coding.h"
+#include "base/common/limits.h"
+#include "base/common/log.h"
+#include "base/common/log_limit.h"
+#include "base/env/disk_errors.h"
+#include "member/server/peer_calls.h"
+
+namespace mainstay::server {
+namespace {
+
+// A member reports that it is not serving after this many election timeouts without a leader.
+// Streams that require a leader (`hasleader` metadata) are closed after the same time.
+constexpr int kLeaderlessTimeouts = 3;
+// If a member could not read its store or WAL at startup, it needs a copy of the data from the
+// leader. If no leader appears for this long, the member may restart instead. See
+// RestartIfDiskErrorsMayHavePassed().
+constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
+
+watch::HubOptions HubOptionsOf(const Options& options) {
+  watch::HubOptions out;
+  out.progress_interval = options.watch_progress_interval;
+  out.follow_ups = options.watch_follow_ups;
+  out.log_bytes_max = options.watch_log_bytes;
+  out.chunk_bytes_max = options.watch_chunk_bytes;
+  return out;
+}
+
+raft::CoreOptions CoreOptionsOf(const Context& context) {
+  const Options& options = context.options;
+  raft::CoreOptions core;
+  core.id = context.self;
+  core.election_ticks =
+      std::max(2, static_cast<int>(options.election_timeout /
+                                   std::max(options.heartbeat, std::chrono::milliseconds(1))));
+  core.heartbeat_ticks = 1;
+  core.seed = context.random.Next64();
+  core.pre_vote = options.pre_vote;
+  core.message_bytes_max = options.append_bytes_max;
+  core.disk_stall_ticks = core.election_ticks;
+  return core;
+}
+
+constexpr uint64_t kFilesBytesStep = 1 << 20;
+
+// Returns the store's disk space, rounded down to a multiple of kFilesBytesStep. Clients must not
+// see the exact size, because it tells how well a value that they wrote has compressed against the
+// values of other clients (docs/concepts/compression.md).
+uint64_t CoarseFilesBytes(const backend::Backend& backend) {
+  return backend.FilesBytes() / kFilesBytesStep * kFilesBytesStep;
+}
+
+}  // namespace
+
+Components::Components(const Server& server,
+                       Options settings,
+                       Environment environment,
+                       BootResult recovered)
+    : options(std::move(settings)),
+      env(std::move(environment)),
+      stores(env.files, {recovered.dir.store, std::move(recovered.backend), nullptr}),
+      boot(std::move(recovered)),
+      context{.options = options,
+              .clock = env.clock,
+              .files = env.files,
+              .random = env.random,
+              .metrics = env.metrics,
+              .pool = pool,
+              .maintenance_pool = maintenance_pool,
+              .peers = env.peers,
+              .shared = shared,
+              .mailbox = mailbox,
+              .cluster = *boot.cluster,
+              .self = boot.self,
+              .member_dir = boot.dir.member},
+      logins(options, *boot.users, env.clock, env.random),
+      authorizer(*boot.users, *boot.lessor),
+      features(context),
+      routes([this] { return CheckStoreForPeers(); }),
+      lineage_guard(context, boot.lineage),
+      store_history([this] { return boot.store->View(); }),
+      hub({.options = HubOptionsOf(options),
+           .header = *this,
+           .history = store_history,
+           .clock = env.clock,
+           .random = env.random,
+           .metrics = env.metrics,
+           .pool = &pool,
+           .revision = boot.store->revision()}),
+      space(options),
+      space_gate({options, env.metrics, shared, space, *boot.alarms, *boot.store, *boot.lessor,
+                  [this] { OnOverQuota(); }}),
+      driver(context, *this, *boot.log, CoreOptionsOf(context), boot.initial, &space_gate),
+      proposer(context, driver, authorizer, *boot.alarms, space, features),
+      leader_calls(context),
+      wal_task(context, *boot.log, stores),
+      applier(context,
+              *this,
+              {.driver = driver,
+               .stores = stores,
+               .state = {*boot.store, *boot.lessor, *boot.cluster, *boot.alarms, *boot.users,
+                         logins, authorizer, boot.self, options.quota_bytes()},
+               .hub = hub,
+               .applied = boot.applied,
+               .conf_state = boot.initial.conf_state,
+               .space = space}),
+      housekeeper(
+          context, *this, proposer, *boot.lessor, *boot.alarms, leader_calls, lineage_guard),
+      jobs(context, stores, *boot.store),
+      flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
+      space_monitor(context, space, *boot.store, proposer, features),
+      status({server, env.clock, env.metrics, shared, driver.leader_log(), env.peers}),
+      admin_parts(server, env.peers),
+      leases(context, *boot.lessor, proposer, leader_calls),
+      lease_handover(context, *boot.lessor, proposer),
+      changes(context, proposer),
+      snapshot_sender(context, *this, driver),
+      snapshot_receiver(
+          context,
+          *this,
+          driver,
+          stores,
+          {options, env.files, env.metrics, env.open_backend, boot.dir.member, boot.dir.spool}),
+      log_repair(context, boot.log_fault, boot.initial),
+      corruption(context, *this, boot.was_initialized),
+      store_repair(context, *this, stores, boot.store_fault),
+      split_guard(context, *this, lineage_guard, log_repair, env.get_from_peer),
+      peer_host(context,
+                {driver, snapshot_sender, snapshot_receiver, routes, log_repair, lineage_guard,
+                 split_guard, changes, housekeeper}),
+      cluster_id_(boot.cluster->view()->cluster_id),
+      metrics_(*this) {
+  AddPeerCalls(*this);
+  // Free the Raft entries that were read from the WAL at startup. RaftDriver has made its own copy.
+  boot.initial.entries.clear();
+}
+
+Components::~Components() {
+  pool.Close();
+  maintenance_pool.Close();
+}
+
+// ---- Peers
+
+void Components::OnMembersChanged() {
+  env.peers.SetMembers(PeerMembers());
+  if (env.cluster_changed) {
+    env.cluster_changed();
+  }
+}
+
+transport::Members Components::PeerMembers() const {
+  const std::shared_ptr<const membership::View> view = boot.cluster->view();
+  transport::Members out;
+  for (const auto& [id, member] : view->members) {
+    out.members.push_back({id, member.peer_urls});
+  }
+  out.removed.assign(view->removed.begin(), view->removed.end());
+  for (const JoinedCluster::Peer& peer : boot.expected_peers) {
+    if (view->Find(peer.id) == nullptr && !view->removed.contains(peer.id)) {
+      out.members.push_back({peer.id, peer.peer_urls});
+    }
+  }
+  // Treat the members that --force-new-cluster dropped as removed, even if their removal is not
+  // applied yet. Those members may still be running with a leader of their own. If they could
+  // connect, that leader could overwrite this member's Raft log.
+  for (const MemberId id : boot.forced_out) {
+    std::erase_if(out.members, [id](const transport::PeerInfo& member) { return member.id == id; });
+    out.removed.push_back(id);
+  }
+  return out;
+}
+
+Status Components::CheckStoreForPeers() const {
+  if (!shared.repair.store_ok()) {
+    return Unavailable("the store of this member is faulty");
+  }
+  return stores.backend()->read_error().ok()
+             ? absl::OkStatus()
+             : Unavailable("the store of this member cannot be read");
+}
+
+// ---- Maintenance and repair
+
+void Components::Maintain() {
+  const MonoTime now = env.clock.Now();
+  stores.Reap(maintenance_pool);
+  store_repair.Tick(now);
+  log_repair.Tick(now);
+  RestartIfDiskErrorsMayHavePassed(now);
+  if (shared.repair.store_diverged()) {
+    snapshot_sender.CancelSnapshots();
+  }
+  FreeSpace();
+  features.Tick(now);
+  space_monitor.Tick(now);
+  if (IsReady() && shared.repair.store_ok()) {
+    space_monitor.SampleUsage(now);
+  }
+  status.UpdateMetrics();
+  ReportSuppressedLogLines();
+  if (shared.repair.store_ok()) {
+    corruption.Tick(now);
+  }
+}
+
+void Components::FreeSpace() {
+  const MonoTime now = env.clock.Now();
+  jobs.Tick(now);
+  // Skip the flush scheduler while the store is faulty, because the scheduler deletes old WAL
+  // entries. This member is about to get a copy of a peer's store, and may need those entries to
+  // bring the copy up to date.
+  if (shared.repair.store_ok()) {
+    flush_scheduler.Tick(now);
+  }
+}
+
+// Makes the process exit, so that its supervisor restarts it, if a disk error at startup may have
+// been transient. A member that cannot read its store or WAL normally fetches the data from the
+// leader. But no leader can be elected if a majority had such errors. So the member exits once it
+// has been without a leader for a while. The files were left unchanged, so a restart succeeds once
+// the errors have stopped.
+void Components::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
+  if (IsReady() || shared.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
+    return;
+  }
+  for (const std::string* fault : {&boot.store_fault, &boot.log_fault}) {
+    if (IsTransientDiskError(*fault)) {
+      shared.fatal.Raise(RestartNeeded(*fault));
+    }
+  }
+}
+
+void Components::RaiseCorruptAlarm(MemberId member) {
+  const auto done = [member](const Reply& reply) {
+    if (reply.error != Error::kOk) {
+      MS_LOG(kError, "failed to raise the CORRUPT alarm; the next check will find it again")
+          .Hex("corrupted-member-id", member.value());
+    }
+  };
+  proposer.ProposeOwn(RequestKind::kAlarm,
+                      EncodeAlarmRequest({member, AlarmType::kCorrupt}, /*active=*/true), Term(0),
+                      Responder::Calling(done));
+}
+
+bool Components::MayPublish() const {
+  return corruption.start_checked() && !log_repair.looks_new() && split_guard.MayPublish();
+}
+
+bool Components::HoldsData() const {
+  const std::shared_ptr<const auth::View> auth = boot.users->view();
+  return !shared.repair.store_ok() || shared.revision.load() > 1 || boot.lessor->size() > 0 ||
+         !auth->users.empty() || !auth->roles.empty();
+}
+
+// ---- Sizes and health
+
+uint64_t Components::DiskBytes() const {
+  return CoarseFilesBytes(*stores.backend()) + kFilesBytesStep;
+}
+
+int64_t Components::DbSize() const {
+  const auto backend = stores.backend();
+  const uint64_t bytes = std::max(CoarseFilesBytes(*backend), backend->ValueLogBytes());
+  return std::max(static_cast<int64_t>(bytes), DbSizeInUse());
+}
+
+int64_t Components::DbSizeInUse() const {
+  // The size of an etcd database without keys, leases, users or roles.
+  constexpr size_t kEmptyFileBytes = 4 * 4096;
+  constexpr size_t kLeaseEntryBytes = 40;
+  constexpr size_t kAuthEntryBytes = 128;
+  const std::shared_ptr<const auth::View> users = boot.users->view();
+  const size_t other_bytes = kEmptyFileBytes + kLeaseEntryBytes * boot.lessor->size() +
+                             kAuthEntryBytes * (users->users.size() + users->roles.size());
+  return shared.store_used_bytes.load() + static_cast<int64_t>(other_bytes);
+}
+
+HealthInfo Components::Health() const {
+  HealthInfo health;
+  health.ready = IsReady();
+  health.has_leader = shared.leadership.has_leader();
+  health.is_leader = shared.leadership.leads();
+  health.is_learner = applier.is_learner();
+  health.defragmenting = jobs.defragmenting();
+  health.fatal = shared.fatal.raised();
+  health.disk_stalled = driver.disk_stalled();
+  health.migrating = boot.cluster->migrating();
+  health.store_faulty = !shared.repair.store_ok();
+  health.log_incomplete = shared.repair.log() != LogPhase::kComplete;
+  const std::chrono::nanoseconds leaderless = shared.leadership.LeaderlessFor(env.clock.Now());
+  health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
+                   leaderless < kLeaderlessTimeouts * options.election_timeout;
+  health.alarms = boot.alarms->Get(AlarmType::kNone);
+  return health;
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,336 @@
+#include "member/server/server.h"
+
+#include <utility>
+
+#include "base/common/log.h"
+#include "member/repair/start_check.h"
+#include "member/server/components.h"
+#include "member/server/downgrade.h"
+#include "member/state/version.h"
+
+namespace mainstay::server {
+namespace {
+
+// Maximum number of passes that Stop() makes over the Raft, WAL and apply tasks to finish in-flight
+// work.
+constexpr int kDrainRoundsMax = 10000;
+
+}  // namespace
+
+StatusOr<std::unique_ptr<Server>> Server::Open(Options options, Environment env) {
+  MS_ASSIGN_OR_RETURN(BootResult boot, BootWithoutSplit(options, env, WalOpener(options, env)));
+  return std::make_unique<Server>(std::move(options), std::move(env), std::move(boot));
+}
+
+Server::Server(Options options, Environment env, BootResult boot)
+    : parts_(std::make_unique<Components>(
+          *this, std::move(options), std::move(env), std::move(boot))) {}
+
+Server::~Server() {
+  Stop();
+}
+
+// ---- Startup and shutdown
+
+void Server::Start() {
+  MS_CHECK(tasks_.empty() && !stopped_);
+  MS_LOG(kInfo, "starting etcd server")
+      .Hex("local-member-id", parts_->boot.self.value())
+      .Str("local-server-version", kServerVersion)
+      .Hex("cluster-id", parts_->cluster_id());
+  parts_->boot.users->OnChange([this] { parts_->hub.OnAccessChanged(); });
+  parts_->shared.accepting.store(true, std::memory_order_release);
+  parts_->hub.Start(parts_->env.executor);
+  parts_->env.peers.Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
+                          parts_->PeerMembers());
+  parts_->shared.apply.Open(
+      *tasks_.emplace_back(parts_->env.executor.Start("apply", parts_->applier)));
+  parts_->shared.wal.Open(
+      *tasks_.emplace_back(parts_->env.executor.Start("wal", parts_->wal_task)));
+  parts_->shared.raft.Open(
+      *tasks_.emplace_back(parts_->env.executor.Start("raft", parts_->driver)));
+  parts_->shared.timer.Open(
+      *tasks_.emplace_back(parts_->env.executor.Start("timer", parts_->housekeeper)));
+  if (parts_->env.get_from_peer) {
+    parts_->split_guard.waker().Open(
+        *tasks_.emplace_back(parts_->env.executor.Start("split", parts_->split_guard)));
+  }
+  // Wake every task once, because Wake() calls made before the Open() calls above had no effect.
+  parts_->shared.apply.Wake();
+  parts_->shared.wal.Wake();
+  parts_->shared.raft.Wake();
+  parts_->shared.timer.Wake();
+  parts_->split_guard.waker().Wake();
+}
+
+void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
+  parts_->status.OnShutdown();
+  parts_->lease_handover.OnShutdown();
+  parts_->changes.HandOver([this, led = parts_->boot.lessor->primary_term(),
+                            done = std::move(done)](bool handed_over) mutable {
+    if (!handed_over || !led || parts_->shared.leadership.leads()) {
+      return done(handed_over);
+    }
+    // Every transfer sends the deadlines in the background, but the shutdown would cut that
+    // short.
+    parts_->lease_handover.Send(*led, [done = std::move(done)]() mutable { done(true); });
+  });
+}
+
+void Server::Stop() {
+  if (stopped_) {
+    return;
+  }
+  stopped_ = true;
+  parts_->shared.accepting.store(false, std::memory_order_release);
+  const bool started = !tasks_.empty();
+  if (started) {
+    parts_->env.peers.Stop();
+  }
+  for (Waker* waker : {&parts_->split_guard.waker(), &parts_->shared.timer, &parts_->shared.raft,
+                       &parts_->shared.wal, &parts_->shared.apply}) {
+    waker->Close();
+  }
+  while (!tasks_.empty()) {
+    tasks_.pop_back();
+  }
+  // The task threads have exited. Run the tasks on this thread to finish the in-flight work.
+  bool busy = started;
+  for (int round = 0; busy && round < kDrainRoundsMax; ++round) {
+    busy = parts_->driver.RunOnce();
+    busy = parts_->wal_task.RunOnce() || busy;
+    busy = parts_->applier.RunOnce() || busy;
+  }
+  parts_->leader_calls.FailAll(Error::kStopped);
+  // Demote the lessor. This also unblocks any keep-alive request that is waiting for an expired
+  // lease to be revoked.
+  parts_->boot.lessor->Demote();
+  parts_->jobs.Stop();
+  parts_->driver.FailAll(Error::kStopped);
+  parts_->applier.FailAll(Error::kStopped);
+  parts_->split_guard.OnStopped();
+  if (parts_->shared.fatal.raised()) {
+    return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
+  }
+  const Status flushed = parts_->stores.backend()->Flush();
+  if (!flushed.ok()) {
+    MS_LOG(kError, "failed to flush the store; the next startup will replay the WAL")
+        .Error(Message(flushed));
+  }
+  if (const Status status = parts_->boot.log->Close(); !status.ok()) {
+    MS_LOG(kError, "failed to close the WAL").Error(Message(status));
+  }
+  if (flushed.ok() && store_ok()) {
+    // Save the in-memory key index to disk as the last step. Saving can be slow and only speeds up
+    // the next startup, so nothing important is lost if the process is killed here.
+    parts_->jobs.CheckpointIndexAtShutdown();
+  }
+}
+
+// ---- State
+
+HeaderInfo Server::Header() const {
+  return {ClusterId(parts_->cluster_id()), parts_->boot.self, parts_->raft_term()};
+}
+
+MemberStatus Server::GetStatus() const {
+  const std::shared_ptr<const membership::View> cluster = parts_->boot.cluster->view();
+  MemberStatus status;
+  status.version = kServerVersion;
+  status.db_size_in_use_bytes = parts_->DbSizeInUse();
+  status.db_size_bytes = parts_->DbSize();
+  status.db_size_quota_bytes = parts_->options.quota_bytes();
+  status.leader = parts_->shared.leadership.leader();
+  status.raft_index = parts_->shared.commit_index.load();
+  status.raft_applied_index = parts_->shared.applied_index.load();
+  status.raft_term = parts_->shared.applied_term.load();
+  status.is_learner = is_learner();
+  status.cluster_version = cluster->cluster_version;
+  // The same Raft entry sets the storage version and the cluster version, so report one value for
+  // both (see member/apply/state_machine.cc).
+  status.storage_version = cluster->cluster_version;
+  status.downgrade_target = cluster->downgrade.enabled ? cluster->downgrade.target_version : "";
+  status.alarms = parts_->boot.alarms->Get(AlarmType::kNone);
+  status.revision = parts_->shared.revision.load();
+  return status;
+}
+
+StatusOr<std::vector<raft::Entry>> Server::ReadLog(Index from, Index to, size_t bytes_max) const {
+  // Refuse to read until something has been written to the WAL. If startup replaced a damaged WAL,
+  // the new WAL is not open before its first write.
+  if (parts_->shared.persisted_seq.load(std::memory_order_acquire) == 0) {
+    return NotFound("nothing has been written to the WAL yet");
+  }
+  return parts_->boot.log->Read(from, to, bytes_max);
+}
+
+void Server::CheckInvariants() const {
+  parts_->boot.store->CheckInvariants();
+  parts_->boot.lessor->CheckInvariants();
+  parts_->hub.CheckInvariants();
+}
+
+// ---- Calls that one component serves
+
+HealthInfo Server::GetHealth() const {
+  return parts_->Health();
+}
+
+const Context& Server::context() const {
+  return parts_->context;
+}
+
+PeerRoutes& Server::peer_routes() {
+  MS_CHECK(tasks_.empty());
+  return parts_->routes;
+}
+
+bool Server::ready() const {
+  return parts_->housekeeper.ready();
+}
+
+void Server::OnReady(absl::AnyInvocable<void()> then) {
+  parts_->housekeeper.OnReady(std::move(then));
+}
+
+void Server::OnFatal(absl::AnyInvocable<void(const Status&)> then) {
+  parts_->shared.fatal.OnRaise(std::move(then));
+}
+
+void Server::OnNotServing(absl::AnyInvocable<void()> then) {
+  parts_->housekeeper.OnNotServing(std::move(then));
+}
+
+void Server::ClusterStatus(Responder responder) {
+  parts_->status.Collect(std::move(responder));
+}
+
+void Server::AskOtherMembers(std::string_view method,
+                             std::string_view request,
+                             std::chrono::nanoseconds timeout,
+                             absl::AnyInvocable<void(std::vector<AdminPart>)> then) {
+  parts_->admin_parts.Ask(method, request, timeout, std::move(then));
+}
+
+void Server::SetAdminPartHandler(AdminPartHandler handler) {
+  parts_->admin_parts.SetHandler(std::move(handler));
+}
+
+bool Server::has_leader() const {
+  return parts_->shared.leadership.has_leader();
+}
+
+bool Server::is_learner() const {
+  return parts_->applier.is_learner();
+}
+
+bool Server::store_ok() const {
+  return parts_->shared.repair.store_ok();
+}
+
+uint64_t Server::stores_installed() const {
+  return parts_->shared.installs.load();
+}
+
+const Options& Server::options() const {
+  return parts_->options;
+}
+
+void Server::Propose(std::span<Proposal> batch) {
+  parts_->proposer.Propose(batch);
+}
+
+Error Server::CheckQuota(RequestKind kind, std::string_view request) {
+  return parts_->proposer.CheckQuota(kind, request);
+}
+
+const SpaceState& Server::space() const {
+  return parts_->space;
+}
+
+mvcc::ReadView Server::View() const {
+  return parts_->boot.store->View();
+}
+
+bool Server::ReadBarrierInline() const {
+  return parts_->shared.ViewIsLinearizable();
+}
+
+void Server::ReadBarrier(Responder responder) {
+  parts_->proposer.ReadBarrier(std::move(responder));
+}
+
+const Authorizer& Server::authorizer() const {
+  return parts_->authorizer;
+}
+
+Logins& Server::logins() {
+  return parts_->logins;
+}
+
+std::shared_ptr<const auth::View> Server::Users() const {
+  return parts_->boot.users->view();
+}
+
+void Server::LeaseRenew(LeaseId id, Responder responder) {
+  parts_->leases.Renew(id, LeaseRouter::From::kClient, std::move(responder));
+}
+
+void Server::LeaseTimeToLive(LeaseId id, bool keys, Responder responder) {
+  parts_->leases.TimeToLive(id, keys, LeaseRouter::From::kClient, std::move(responder));
+}
+
+std::vector<LeaseId> Server::Leases() const {
+  return parts_->boot.lessor->Leases();
+}
+
+std::vector<std::string> Server::LeaseKeys(LeaseId id) const {
+  return parts_->boot.lessor->Keys(id);
+}
+
+const lease::Lessor& Server::lessor() const {
+  return *parts_->boot.lessor;
+}
+
+watch::Hub& Server::hub() {
+  return parts_->hub;
+}
+
+std::shared_ptr<const membership::View> Server::Members() const {
+  return parts_->boot.cluster->view();
+}
+
+Lineage Server::lineage() const {
+  return parts_->lineage_guard.lineage();
+}
+
+void Server::ChangeMembers(MemberChange change, Responder responder) {
+  parts_->changes.Change(std::move(change), std::move(responder));
+}
+
+void Server::Defragment(Responder responder) {
+  parts_->jobs.Defragment(std::move(responder));
+}
+
+void Server::Hash(Responder responder) {
+  parts_->jobs.Hash(std::move(responder));
+}
+
+void Server::HashKv(int64_t revision, Responder responder) {
+  parts_->jobs.HashKv(revision, std::move(responder));
+}
+
+PinnedState Server::PinState() const {
+  return parts_->applier.Pin();
+}
+
+void Server::MoveLeader(MemberId target, Responder responder) {
+  parts_->changes.MoveLeader(target, std::move(responder));
+}
+
+void Server::Downgrade(DowngradeAction action, std::string_view version, Responder responder) {
+  RunDowngrade(*parts_->boot.cluster, parts_->proposer, action, std::string(version),
+               std::move(responder));
+}
+
+}  // namespace mainstay::server

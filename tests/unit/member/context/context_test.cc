@@ -1,0 +1,138 @@
+// Tests the rounds of the timer thread, the table of peer routes and the record of peers' features.
+#include <gtest/gtest.h>
+
+#include <map>
+#include <optional>
+
+#include "member/context/peer_features.h"
+#include "member/context/peer_routes.h"
+#include "tests/unit/member/context_fixture.h"
+
+namespace mainstay::server {
+namespace {
+
+// Peers that give the same response to every call. A peer without a response is unreachable.
+class FixedPeers : public testing::SilentPeers {
+ public:
+  void SendCall(MemberId to,
+                transport::Call,
+                std::chrono::nanoseconds,
+                transport::CallDone done) override {
+    if (!responses.contains(to)) {
+      return done(Unavailable("connection refused"));
+    }
+    done(responses.at(to));
+  }
+  MonoTime ActiveSince(MemberId peer) const override {
+    return responses.contains(peer) ? connected_at : kNever;
+  }
+
+  std::map<MemberId, transport::CallResponse> responses;
+  MonoTime connected_at{0};
+};
+
+class RoundTest : public ContextFixture<> {
+ protected:
+  Round RunJob() {
+    Pending job = context_.RunOnPool([] { return NotFound("the job's result"); });
+    result_ = co_await job;
+  }
+  std::optional<Status> result_;
+};
+
+TEST_F(RoundTest, ContinuesOnlyOnTheTimerThread) {
+  const Round round = RunJob();
+  pool_.Run();
+  EXPECT_TRUE(round.running());
+  EXPECT_EQ(result_, std::nullopt);
+  DrainMailbox();
+  EXPECT_FALSE(round.running());
+  EXPECT_EQ(result_, NotFound("the job's result"));
+}
+
+TEST_F(RoundTest, ResultOfAnAbandonedRoundIsDropped) {
+  EXPECT_TRUE(RunJob().running());
+  pool_.Run();
+  EXPECT_TRUE(mailbox_.Drain());
+  EXPECT_EQ(result_, std::nullopt);
+}
+
+TEST_F(RoundTest, SecondRoundBesideARunningOneAborts) {
+  Round round = RunJob();
+  EXPECT_DEATH(round = RunJob(), "running");
+}
+
+TEST(PeerRoutesTest, ChecksPathMethodAndStoreBeforeTheHandler) {
+  Status store;
+  PeerRoutes routes([&store] { return store; });
+  const auto accept = [](PeerCall call) { call.respond({kHttpAccepted}); };
+  routes.Add({"GET", "/a"}, PeerRoutes::Needs::kHealthyStore, accept);
+  routes.Add({"POST", "/b/"}, PeerRoutes::Needs::kNothing, accept);
+  const auto status_of = [&routes](const char* method, const char* path) {
+    int status = 0;
+    routes.Serve({MemberId(2), {method, path}, [&status](const transport::CallResponse& response) {
+                    status = response.status;
+                  }});
+    return status;
+  };
+  EXPECT_EQ(status_of("GET", "/a"), kHttpAccepted);
+  EXPECT_EQ(status_of("GET", "/ab"), kHttpNotFound);
+  EXPECT_EQ(status_of("POST", "/a"), kHttpMethodNotAllowed);
+  store = Unavailable("faulty");
+  EXPECT_EQ(status_of("GET", "/a"), kHttpUnavailable);
+  EXPECT_EQ(status_of("POST", "/b/7"), kHttpAccepted);
+  EXPECT_DEATH(routes.Add({"GET", "/b/c"}, PeerRoutes::Needs::kNothing, accept), "/b/c");
+}
+
+class PeerFeaturesTest : public ContextFixture<FixedPeers> {
+ protected:
+  static constexpr MemberId kSecond{2}, kThird{3};
+
+  PeerFeaturesTest() {
+    membership::View view;
+    for (const MemberId id : {context_.self, kSecond, kThird}) {
+      view.members[id].id = id;
+    }
+    cluster_.Adopt(view);
+    peers_.responses[kSecond].body = OwnFeatures();
+  }
+  Support SupportAfter(int pause_s) {
+    clock_.Advance(std::chrono::seconds(pause_s));
+    features_.Tick(clock_.Now());
+    DrainMailbox();
+    return features_.OfAll(Feature::kSpaceRules);
+  }
+
+  PeerFeatures features_{context_};
+};
+
+TEST_F(PeerFeaturesTest, BodyIsThatOfEarlierReleases) {
+  EXPECT_EQ(OwnFeatures(), R"({"features":["space-rules"]})");
+}
+
+TEST_F(PeerFeaturesTest, SilenceAndErrorsAreNeverYes) {
+  EXPECT_EQ(SupportAfter(5), Support::kUnknown);
+  EXPECT_EQ(features_.Of(kSecond, Feature::kSpaceRules), Support::kYes);
+  peers_.responses[kThird] = {kHttpUnavailable, "", OwnFeatures()};
+  EXPECT_EQ(SupportAfter(5), Support::kUnknown);
+  EXPECT_TRUE(features_.Lacking(Feature::kSpaceRules).empty());
+  peers_.responses[kThird] = {kHttpOk, "", R"({"features":["another"]})"};
+  EXPECT_EQ(SupportAfter(5), Support::kNo);
+}
+
+TEST_F(PeerFeaturesTest, YesOutlivesAnOutageButNotAReconnection) {
+  peers_.responses[kThird].body = OwnFeatures();
+  EXPECT_EQ(SupportAfter(5), Support::kYes);
+  peers_.responses.erase(kThird);
+  EXPECT_EQ(SupportAfter(5), Support::kYes);
+  // The member returns as etcd.
+  clock_.Advance(std::chrono::seconds(1));
+  peers_.responses[kThird].status = kHttpNotFound;
+  peers_.connected_at = clock_.Now();
+  EXPECT_EQ(features_.OfAll(Feature::kSpaceRules), Support::kUnknown);
+  EXPECT_EQ(SupportAfter(0), Support::kNo);
+  EXPECT_EQ(features_.Lacking(Feature::kSpaceRules), std::vector{kThird});
+}
+
+}  // namespace
+}  // namespace mainstay::server
