@@ -18,7 +18,7 @@
 #include "base/common/json.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
-#include "base/env/time_text.h"
+#include "base/common/time_text.h"
 #include "net/http/url.h"
 
 namespace mainstay::objstore {

@@ -7,7 +7,7 @@
 #include "fmt/format.h"
 
 #include "base/common/http_status.h"
-#include "base/env/time_text.h"
+#include "base/common/time_text.h"
 
 namespace mainstay::objstore {
 namespace {

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/time/time.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
@@ -19,6 +18,7 @@
 #include "base/common/secrets.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
+#include "base/common/time_text.h"
 
 namespace mainstay::objstore {
 namespace {
@@ -87,8 +87,7 @@ std::string SignS3Request(const S3Credentials& credentials,
                           WallTime now,
                           S3Request* request,
                           std::string_view service) {
-  const std::string time =
-      absl::FormatTime("%Y%m%dT%H%M%SZ", absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
+  const std::string time = FormatWallTime("%Y%m%dT%H%M%SZ", now);
   const std::string body_digest = Hex(Sha256Of(request->body));
   request->headers["x-amz-date"] = time;
   request->headers["x-amz-content-sha256"] = body_digest;

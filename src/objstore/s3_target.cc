@@ -12,6 +12,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/backoff.h"
 #include "base/common/crypto.h"
 #include "base/common/go_text.h"
 #include "base/fetch/http_client.h"
@@ -284,6 +285,7 @@ class S3Target : public Target {
   // requests that this class makes are safe to repeat.
   StatusOr<HttpResponse> Call(const S3Request& request, size_t response_bytes = 0) {
     const int attempts = last_call_reached_server_ ? kAttemptsMidwayMax : kAttemptsMax;
+    Backoff backoff(2 * kControlCheckPeriod, std::chrono::minutes(1));
     for (int attempt = 1;; ++attempt) {
       StatusOr<HttpResponse> response = CallOnce(request, response_bytes);
       last_call_reached_server_ = !absl::IsUnavailable(response.status());
@@ -295,7 +297,7 @@ class S3Target : public Target {
         const Status& error = response.status();
         return Status(error.code(), fmt::format("{}: {}", NameOf(request), Message(error)));
       }
-      for (int i = 0; i < 1 << attempt; ++i) {
+      for (auto left = backoff.NextPause(); left.count() > 0; left -= kControlCheckPeriod) {
         MS_RETURN_IF_ERROR(control_.Check());
         std::this_thread::sleep_for(kControlCheckPeriod);
       }

@@ -8,12 +8,12 @@
 #include <string>
 #include <utility>
 
-#include "absl/time/time.h"
 #include "fmt/format.h"
 
 #include "api/rpc/admin.h"
 #include "api/rpc/admin_fanout.h"
 #include "api/rpc/protobuf.h"
+#include "base/common/time_text.h"
 #include "member/server/admin_parts.h"
 #include "member/space/prefix_usage.h"
 #include "proto/mainstay/history.pb.h"
@@ -33,8 +33,7 @@ int64_t WallMilliseconds(const CallPtr& call) {
 }
 
 std::string JournalTimeText(int64_t time_ms) {
-  return absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ", absl::FromUnixMillis(time_ms),
-                          absl::UTCTimeZone());
+  return FormatWallTime(kRfc3339Millis, std::chrono::milliseconds(time_ms));
 }
 
 // Runs `read(view)` on the worker pool, after a read barrier unless `serializable` is true. Then invokes

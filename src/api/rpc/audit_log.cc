@@ -5,12 +5,12 @@
 #include <optional>
 #include <utility>
 
-#include "absl/time/time.h"
 #include "fmt/format.h"
 
 #include "api/rpc/handler_util.h"
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/time_text.h"
 #include "base/wire/describe.h"
 
 namespace mainstay::rpc {
@@ -26,8 +26,7 @@ void AppendAuditText(std::string& line, std::string_view name, std::string_view 
 
 // Returns the fields with which every line begins, without the closing brace.
 std::string BeginAuditLine(WallTime time, std::string_view member_name) {
-  std::string line = absl::FormatTime(R"({"time":"%Y-%m-%dT%H:%M:%E6SZ")",
-                                      absl::FromUnixNanos(time.count()), absl::UTCTimeZone());
+  std::string line = R"({"time":")" + FormatWallTime(kRfc3339Micros, time) + '"';
   AppendAuditText(line, "member", member_name);
   return line;
 }

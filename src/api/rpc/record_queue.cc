@@ -10,7 +10,6 @@
 namespace mainstay::rpc {
 namespace {
 
-constexpr std::chrono::minutes kWriteFailureLogInterval(1);
 constexpr std::chrono::seconds kFinalFlushMax(5);
 
 }  // namespace
@@ -78,8 +77,7 @@ bool RecordQueue::RunOnce() {
     return false;
   }
   const MonoTime now = p_.clock.Now();
-  if (!rejected.ok() && (now >= next_log_at_ || flushing_)) {
-    next_log_at_ = now + kWriteFailureLogInterval;
+  if (!rejected.ok() && (failure_lines_.Allow(now) || flushing_)) {
     MS_LOG(kWarn, p_.failure_message).Error(Message(rejected.status())).Unsigned("queued", count_);
   }
   if (absl::IsUnavailable(rejected.status())) {

@@ -20,6 +20,7 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
@@ -88,7 +89,7 @@ class RecordQueue : public Task {
   size_t bytes_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t count_ ABSL_GUARDED_BY(mu_) = 0;
   MonoTime retry_at_ ABSL_GUARDED_BY(mu_){};
-  MonoTime next_log_at_ ABSL_GUARDED_BY(mu_){};
+  LogLimit failure_lines_ ABSL_GUARDED_BY(mu_){std::chrono::minutes(1)};
   bool flushing_ ABSL_GUARDED_BY(mu_) = false;
   bool abandoned_ ABSL_GUARDED_BY(mu_) = false;
 };

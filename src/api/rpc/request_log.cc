@@ -1,7 +1,6 @@
 #include "api/rpc/request_log.h"
 
 #include <algorithm>
-#include <ctime>
 #include <iterator>
 #include <optional>
 #include <string>
@@ -11,6 +10,7 @@
 #include "api/rpc/errors.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
+#include "base/common/time_text.h"
 #include "base/wire/describe.h"
 
 namespace mainstay::rpc {
@@ -20,15 +20,6 @@ constexpr size_t kCostliestShown = 3;
 // The most expensive clients are logged only if all clients together use at least 1/kLoadDivisor of
 // a CPU core.
 constexpr int kLoadDivisor = 1000;
-
-std::string UtcText(WallTime time) {
-  const int64_t micros = std::chrono::floor<std::chrono::microseconds>(time).count();
-  const std::time_t seconds = micros / 1'000'000;
-  std::tm parts{};
-  char text[40] = {};
-  std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &parts));
-  return fmt::format("{}.{:06}Z", text, micros % 1'000'000);
-}
 
 std::string RequestText(const Method& method, const CallTrace& trace) {
   return trace.request.empty() ? trace.description
@@ -127,7 +118,7 @@ void RequestLog::LogStats(const Method& method, const CallTrace& trace, bool slo
     return;
   }
   LogLine line(debug ? LogLevel::kDebug : LogLevel::kWarn, __FILE__, __LINE__, "request stats");
-  line.Str("start time", UtcText(clock_.WallNow() - took))
+  line.Str("start time", FormatWallTime(kRfc3339Micros, clock_.WallNow() - took))
       .Duration("time spent", took)
       .Str("remote", trace.subject.address.view())
       .Str("response type", method.path)

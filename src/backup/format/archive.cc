@@ -9,7 +9,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/time/time.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
@@ -17,6 +16,7 @@
 #include "base/common/go_text.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
+#include "base/common/time_text.h"
 #include "member/request/entry_codec.h"
 #include "raft/codec.h"
 

@@ -24,9 +24,9 @@
 
 #include "backup/format/frame_codec.h"
 #include "base/common/lineage.h"
+#include "base/common/time_text.h"
 #include "base/common/types.h"
 #include "base/env/clock.h"
-#include "base/env/time_text.h"
 #include "objstore/target.h"
 #include "raft/types.h"
 

@@ -18,8 +18,10 @@
 #include "backup/scheduler/placement.h"
 #include "backup/scheduler/timed_task.h"
 #include "backup/scheduler/wal_archiver.h"
+#include "base/common/backoff.h"
 #include "base/common/coding.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 
 namespace mainstay::backup {
@@ -169,10 +171,11 @@ class RunningScheduler : public Scheduler {
       return;
     }
     metrics_.log_failures.Add();
-    if (status.code() != logged_code_ || began > logged_at_ + kRepeatedErrorPause) {
+    if (std::exchange(logged_code_, status.code()) != status.code()) {
+      failure_lines_.Reset();
+    }
+    if (failure_lines_.Allow(began)) {
       LogFailure("failed to update the backup target", status);
-      logged_code_ = status.code();
-      logged_at_ = began;
     }
   }
 
@@ -502,13 +505,13 @@ class RunningScheduler : public Scheduler {
     const bool requested = activity_.BeginBackup();
     RunBackup(destination, requested);
     backup_timeline_ = 0;
-    earliest_backup_ = Now() + std::min(backup_pause_, p_.settings.every / 2);
+    earliest_backup_ = Now() + std::min(backup_backoff_.pause(), p_.settings.every / 2);
     if (requested) {
       earliest_requested_ =
           Now() +
           std::min<MonoTime>(kRequestedPauseRounds * p_.settings.log_every, kRequestedPauseMax);
     } else {
-      backup_pause_ = std::min(2 * backup_pause_, p_.settings.every);
+      backup_backoff_.NextPause();
     }
     return Now();
   }
@@ -518,7 +521,7 @@ class RunningScheduler : public Scheduler {
     Archive archive(*backup_target_, codec_, destination.dir);
     const MonoTime began = Now();
     if (backup_failures_ == 0 && began >= last_began_ + p_.settings.every) {
-      backup_pause_ = p_.settings.log_every;
+      backup_backoff_.Reset();
     }
     last_began_ = began;
     const Status status = BackUp(archive, destination.record, requested);
@@ -677,9 +680,9 @@ class RunningScheduler : public Scheduler {
   LogHead head_;
   int archive_failures_ = 0;  // Number of consecutive rounds in which archiving failed.
   size_t segment_bytes_ = kAdaptiveSegmentBytesMin;
-  // The error code and the time of the last failure that RecordRoundResult() logged.
+  // The error code of the last failure that RecordRoundResult() logged.
   absl::StatusCode logged_code_ = absl::StatusCode::kOk;
-  MonoTime logged_at_{0};
+  LogLimit failure_lines_{kRepeatedErrorPause};
 
   // These fields are used only by the "backup" task.
   std::unique_ptr<objstore::Target> backup_target_;
@@ -688,7 +691,7 @@ class RunningScheduler : public Scheduler {
   // The minimum time between two backups. It keeps repeated failures, or repeated gaps in the
   // archived WAL, from triggering backups nonstop. It doubles after each attempt, and is reset when
   // a backup starts on schedule.
-  MonoTime backup_pause_ = p_.settings.log_every;
+  Backoff backup_backoff_{p_.settings.log_every, p_.settings.every};
   MonoTime earliest_backup_{0};
   MonoTime earliest_requested_{0};  // A request for a backup waits until this time.
   int backup_failures_ = 0;         // Number of consecutive failed backups.

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/backoff.h"
 #include "base/common/text.h"
 
 namespace mainstay::backup {
@@ -54,10 +55,10 @@ class ServerAsSource : public MemberSource {
     const auto result = std::make_shared<std::atomic<std::optional<Error>>>();
     server_.ReadBarrier(server::Responder::Calling(
         [result](const server::Reply& reply) { result->store(reply.error); }));
-    for (std::chrono::milliseconds pause(1); !result->load();
-         pause = std::min(2 * pause, objstore::kControlCheckPeriod)) {
+    Backoff polls(std::chrono::milliseconds(1), objstore::kControlCheckPeriod);
+    while (!result->load()) {
       MS_RETURN_IF_ERROR(control.Check());
-      sleep_(pause);
+      sleep_(polls.NextPause());
     }
     const Error error = *result->load();
     return error == Error::kOk ? absl::OkStatus() : Behind(error);

@@ -6,7 +6,6 @@
 #include <array>
 #include <atomic>
 #include <cstdlib>
-#include <ctime>
 #include <map>
 
 #include "fmt/format.h"
@@ -17,6 +16,7 @@
 #include "base/common/log_limit.h"
 #include "base/common/log_peers.h"
 #include "base/common/mutex.h"
+#include "base/common/time_text.h"
 
 namespace mainstay {
 namespace {
@@ -66,17 +66,14 @@ constexpr std::array<std::string_view, 7> kLevelNames = {"debug",  "info",  "war
                                                          "dpanic", "panic", "fatal"};
 
 std::string Timestamp() {
-  timespec now{};
-  clock_gettime(CLOCK_REALTIME, &now);
-  tm local{};
-  localtime_r(&now.tv_sec, &local);
-  std::array<char, 40> date{};
-  std::array<char, 8> zone{};
-  strftime(date.data(), date.size(), "%Y-%m-%dT%H:%M:%S", &local);
-  strftime(zone.data(), zone.size(), "%z", &local);
+  std::string text =
+      FormatLocalTime("%Y-%m-%dT%H:%M:%E6S%z", std::chrono::system_clock::now().time_since_epoch());
   // etcd's timestamp format writes UTC as "Z" instead of "+0000".
-  const std::string_view zone_text = std::string_view(zone.data()) == "+0000" ? "Z" : zone.data();
-  return fmt::format("{}.{:06}{}", date.data(), now.tv_nsec / 1000, zone_text);
+  if (constexpr std::string_view kUtc = "+0000"; text.ends_with(kUtc)) {
+    text.resize(text.size() - kUtc.size());
+    text += 'Z';
+  }
+  return text;
 }
 
 // Returns the source location as "directory/file.cc:12", like the `caller` field in etcd's log.
@@ -105,8 +102,6 @@ std::atomic<bool> g_limit_repeats{false};
 // Counts the lines of each message, in a window that begins with the message's first line.
 class RepeatLimit {
  public:
-  using TimePoint = std::chrono::steady_clock::time_point;
-
   static RepeatLimit& Instance() {
     // Never freed, because threads may still log while the process exits.
     static RepeatLimit* const limit = new RepeatLimit;
@@ -122,29 +117,28 @@ class RepeatLimit {
     if (!limited || !g_limit_repeats.load() || LogEnabled(LogLevel::kDebug)) {
       return true;
     }
-    const TimePoint now = std::chrono::steady_clock::now();
+    const MonoTime now = std::chrono::steady_clock::now().time_since_epoch();
     CloseWindows(now);
     MutexLock lock(mu_);
-    return ++windows_.try_emplace(message, Window{level, now + kRepeatWindow})
-                 .first->second.lines <= kRepeatsMax;
+    return windows_.try_emplace(message, Window{level}).first->second.limit.Allow(now);
   }
 
   // Forgets the windows that have ended at `now`, and logs how many lines they suppressed.
-  void CloseWindows(TimePoint now) {
+  void CloseWindows(MonoTime now) {
     std::map<std::string, Window> closed;
     {
       MutexLock lock(mu_);
       for (auto next = windows_.begin(); next != windows_.end();) {
-        if (const auto window = next++; window->second.end <= now) {
+        if (const auto window = next++; window->second.limit.window_end() <= now) {
           closed.insert(windows_.extract(window));
         }
       }
     }
     for (const auto& [message, window] : closed) {
-      if (window.lines > kRepeatsMax) {
+      if (window.limit.refused() > 0) {
         LogLine(window.level, __FILE__, __LINE__, kSuppressedMessage)
             .Str("message", message)
-            .Unsigned("suppressed-lines", window.lines - kRepeatsMax);
+            .Unsigned("suppressed-lines", window.limit.refused());
       }
     }
   }
@@ -152,8 +146,7 @@ class RepeatLimit {
  private:
   struct Window {
     LogLevel level;
-    TimePoint end;
-    uint64_t lines = 0;
+    LogLimit limit{kRepeatWindow, kRepeatsMax};
   };
   Mutex mu_;
   std::map<std::string, Window> windows_ ABSL_GUARDED_BY(mu_);
@@ -165,7 +158,7 @@ void LimitRepeatedLogLines() {
   g_limit_repeats.store(true);
 }
 void ReportSuppressedLogLines() {
-  RepeatLimit::Instance().CloseWindows(std::chrono::steady_clock::now());
+  RepeatLimit::Instance().CloseWindows(std::chrono::steady_clock::now().time_since_epoch());
 }
 
 void NamePeerInLog(uint64_t id, std::string name, std::string urls) {
@@ -187,7 +180,7 @@ bool LogEnabled(LogLevel level) {
   return level >= g_level.load(std::memory_order_relaxed);
 }
 void FlushLog() {
-  RepeatLimit::Instance().CloseWindows(RepeatLimit::TimePoint::max());
+  RepeatLimit::Instance().CloseWindows(kNever);
   Sink().Flush();
 }
 

@@ -4,15 +4,9 @@
 
 #include <chrono>
 
-namespace mainstay {
+#include "base/common/time_types.h"
 
-// Time since an arbitrary starting point. It is not affected by changes to the system time.
-using MonoTime = std::chrono::nanoseconds;
-// A time that is never reached. It stands for "no deadline".
-inline constexpr MonoTime kNever = MonoTime::max();
-// Time since the Unix epoch. Use it for logs, certificates and IDs. Never use it for deadlines,
-// because it jumps when the system time is set.
-using WallTime = std::chrono::nanoseconds;
+namespace mainstay {
 
 // A source of monotonic time and wall-clock time. Implementations must be thread-safe.
 class Clock {

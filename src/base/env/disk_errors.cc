@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/backoff.h"
 #include "base/common/log.h"
 
 namespace mainstay {
@@ -17,7 +18,6 @@ namespace {
 
 constexpr std::chrono::nanoseconds kRetryPauseMin = std::chrono::milliseconds(1);
 constexpr std::chrono::nanoseconds kRetryPauseMax = std::chrono::milliseconds(100);
-constexpr std::chrono::seconds kRetryWarningInterval{1};
 
 constexpr std::array kUnsupportedCallErrors = {ENOSYS, EOPNOTSUPP, EINVAL, EPERM, EACCES, ESPIPE};
 
@@ -146,8 +146,7 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
     return status;
   }
   const MonoTime began = clock_.Now();
-  if (began >= next_warning_.load()) {
-    next_warning_.store(began + kRetryWarningInterval);
+  if (MutexLock lock(mu_); warnings_.Allow(began)) {
     MS_LOG(kWarn, "a disk operation failed; check the disk if this continues")
         .Error(Message(status));
   }
@@ -155,13 +154,14 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   // and by adding up the pauses (`slept`), because a simulated clock in tests does not advance
   // during this loop.
   std::chrono::nanoseconds slept{0};
-  for (auto pause = kRetryPauseMin; is_transient(status);
-       pause = std::min(2 * pause, kRetryPauseMax)) {
+  Backoff backoff(kRetryPauseMin, kRetryPauseMax);
+  while (is_transient(status)) {
     const MonoTime now = clock_.Now();
     if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kRetryTimeout) {
       fail_fast_until_.store(now + kRetryTimeout);
       break;
     }
+    const std::chrono::nanoseconds pause = backoff.NextPause();
     sleep_(pause);
     slept += pause;
     status = call();

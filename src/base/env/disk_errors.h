@@ -14,6 +14,8 @@
 
 #include "absl/functional/function_ref.h"
 
+#include "base/common/log_limit.h"
+#include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/env/clock.h"
 #include "base/env/file_system.h"
@@ -61,7 +63,8 @@ class DiskRetry {
   const Clock& clock_;
   const std::function<void(std::chrono::nanoseconds)> sleep_;
   std::atomic<MonoTime> fail_fast_until_{MonoTime::min()};
-  std::atomic<MonoTime> next_warning_{MonoTime::min()};
+  Mutex mu_;
+  LogLimit warnings_ ABSL_GUARDED_BY(mu_){std::chrono::seconds(1)};
 };
 
 // Returns a wrapper around `files` that retries opens, reads and directory listings after a

@@ -4,12 +4,12 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
-#include <array>
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
 #include "base/common/check.h"
+#include "base/common/time_text.h"
 #include "base/x509/names.h"
 
 namespace mainstay::x509 {
@@ -39,10 +39,7 @@ std::unique_ptr<STACK_OF(X509), FreeStack> StackOf(std::span<const Certificate> 
 }
 
 std::string TimeText(std::time_t time) {
-  std::tm parts{};
-  std::array<char, 32> text{};
-  std::strftime(text.data(), text.size(), "%FT%TZ", ::gmtime_r(&time, &parts));
-  return text.data();
+  return FormatWallTime("%FT%TZ", std::chrono::seconds(time));
 }
 
 std::string ChainErrorText(int error, const X509& culprit, std::time_t now) {

@@ -13,6 +13,7 @@
 #include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "cmd/bootstrap/gateway_client.h"
@@ -31,8 +32,7 @@ constexpr std::chrono::seconds kRemovalCheckPeriod(10);
 // The join fails after this many attempts. Waiting for a running learner or for --replace-wait does
 // not count.
 constexpr int kJoinAttemptsMax = 300;
-// A repeated error is logged once in this many attempts.
-constexpr int kAttemptsPerLogLine = 10;
+constexpr std::chrono::seconds kRepeatedErrorWindow(10);
 // Another member's learner that has never started is removed after it was found dead this many
 // times in a row. A joining member starts right after it is added, so it stays far below this count.
 constexpr int kAbandonedAfterChecks = 30;
@@ -151,7 +151,8 @@ class Joiner {
 
   StatusOr<server::JoinedCluster> Run() {
     std::string logged;
-    for (int attempt = 0, failures = 0;; ++attempt) {
+    LogLimit repeats(kRepeatedErrorWindow);
+    for (int failures = 0;;) {
       waiting_ = false;
       StatusOr<server::JoinedCluster> joined = Attempt();
       if (joined.ok() || absl::IsFailedPrecondition(joined.status())) {
@@ -161,7 +162,10 @@ class Joiner {
       if (!waiting_ && ++failures == kJoinAttemptsMax) {
         return Unavailable(fmt::format("gave up after {} attempts: {}", failures, reason));
       }
-      if (std::exchange(logged, reason) != reason || attempt % kAttemptsPerLogLine == 0) {
+      if (std::exchange(logged, reason) != reason) {
+        repeats.Reset();
+      }
+      if (repeats.Allow(tools_.now())) {
         MS_LOG(kWarn, "cannot join the cluster yet; retrying").Error(reason);
       }
       tools_.sleep(kJoinRetryPause);
@@ -467,7 +471,8 @@ Promoter::Promoter(const Config& config,
       tools_(std::move(tools)),
       clock_(clock),
       server_(server),
-      next_removal_check_(clock.Now() + kRemovalCheckPeriod) {}
+      next_removal_check_(clock.Now() + kRemovalCheckPeriod),
+      warnings_(kRepeatedErrorWindow) {}
 
 bool Promoter::RunOnce() {
   if (clock_.Now() < next_attempt_) {
@@ -491,7 +496,7 @@ bool Promoter::RunOnce() {
     return false;
   }
   const Status status = Promote();
-  if (!status.ok() && (attempts_ - 1) % kAttemptsPerLogLine == 0) {
+  if (!status.ok() && warnings_.Allow(clock_.Now())) {
     MS_LOG(kWarn, "cannot promote this member yet; retrying").Error(Message(status));
   }
   next_attempt_ = clock_.Now() + (status.ok() ? kCatchUpPoll : kJoinRetryPause);

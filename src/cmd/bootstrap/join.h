@@ -20,6 +20,7 @@
 #include <memory>
 #include <string>
 
+#include "base/common/log_limit.h"
 #include "base/common/status.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
@@ -69,6 +70,7 @@ class Promoter : public Task {
   MonoTime next_removal_check_;
   MonoTime next_attempt_{0};
   size_t attempts_ = 0;
+  LogLimit warnings_;
 };
 
 }  // namespace mainstay::main

@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "base/common/backoff.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "cmd/bootstrap/gateway_client.h"
@@ -15,7 +16,6 @@ namespace {
 
 using std::chrono::seconds;
 
-constexpr int kBackoffDoublingsMax = 8;
 constexpr std::chrono::nanoseconds kPoll = seconds(1);
 
 struct Registered {
@@ -56,13 +56,13 @@ class Discovery {
   // Calls `attempt` with exponential backoff until it succeeds or returns FailedPrecondition. That
   // code marks an error that a retry cannot fix, such as a full cluster.
   Status Retry(std::string_view step, const std::function<Status()>& attempt) {
-    for (int tries = 1;; ++tries) {
+    Backoff backoff(seconds(2), seconds(256));
+    while (true) {
       const Status status = attempt();
       if (status.ok() || absl::IsFailedPrecondition(status)) {
         return status;
       }
-      const std::chrono::nanoseconds pause =
-          seconds(int64_t{1} << std::min(tries, kBackoffDoublingsMax));
+      const std::chrono::nanoseconds pause = backoff.NextPause();
       MS_LOG(kWarn, "retry connecting to discovery service")
           .Str("reason", step)
           .Duration("backoff", pause)

@@ -27,6 +27,7 @@
 #include "base/common/go_text.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/common/url.h"
 #include "base/env/disk_errors.h"
@@ -612,9 +613,9 @@ class Process {
   template <class Attempt>
   std::invoke_result_t<Attempt> RetryWhileLocked(const Attempt& attempt) {
     constexpr std::chrono::milliseconds kRetry(100);
-    constexpr int kRetriesPerLine = 100;
+    LogLimit waiting_lines(std::chrono::seconds(10));
     MonoTime give_up_at = kNever;
-    for (int i = 0;; ++i) {
+    while (true) {
       auto result = attempt();
       if (const std::string_view why = Message(result.status()); IsTransientDiskError(why)) {
         give_up_at = std::min(give_up_at, SystemClock().Now() + kStartupDiskErrorsMax);
@@ -631,7 +632,7 @@ class Process {
       if (!absl::IsUnavailable(result.status())) {
         return result;
       }
-      if (i % kRetriesPerLine == 0) {
+      if (waiting_lines.Allow(SystemClock().Now())) {
         MS_LOG(kInfo, "another process holds the data directory; waiting for it to exit")
             .Str("data-dir", config_.data_dir)
             .Error(Message(result.status()));

@@ -9,7 +9,6 @@
 #include <array>
 #include <cerrno>
 #include <cstdio>
-#include <ctime>
 #include <set>
 
 #include "absl/strings/ascii.h"
@@ -17,6 +16,7 @@
 
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "base/common/time_text.h"
 #include "base/env/disk_errors.h"
 
 namespace mainstay::main {
@@ -159,14 +159,11 @@ Status RotatingLog::Rotate() {
 }
 
 std::string RotatingLog::BackupPath(WallTime time) const {
-  const int64_t ms = std::chrono::floor<std::chrono::milliseconds>(time).count();
-  const std::time_t whole = ms / 1000;
-  std::tm parts{};
-  std::array<char, 32> stamp{};
-  std::strftime(stamp.data(), stamp.size(), "%FT%H-%M-%S",
-                (rotation_.local_time ? ::localtime_r : ::gmtime_r)(&whole, &parts));
-  return path_.parent_path() / fmt::format("{}-{}.{:03}{}", path_.stem().string(), stamp.data(),
-                                           ms % 1000, path_.extension().string());
+  constexpr char kFormat[] = "%FT%H-%M-%E3S";
+  const std::string stamp =
+      rotation_.local_time ? FormatLocalTime(kFormat, time) : FormatWallTime(kFormat, time);
+  return path_.parent_path() /
+         fmt::format("{}-{}{}", path_.stem().string(), stamp, path_.extension().string());
 }
 
 Status RotatingLog::CleanUp(WallTime now) const {

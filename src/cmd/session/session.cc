@@ -1,6 +1,5 @@
 #include "cmd/session/session.h"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <grpc/support/log.h>
 #include <termios.h>
@@ -16,6 +15,7 @@
 #include "base/common/go_text.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
+#include "base/common/time_text.h"
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
 
@@ -40,15 +40,12 @@ void PrintLogLine(std::string_view level,
                   std::string_view caller,
                   std::string_view message,
                   std::string_view field) {
-  const auto now = std::chrono::system_clock::now();
-  const auto micros =
-      std::chrono::duration_cast<std::chrono::microseconds>(now.time_since_epoch()).count() %
-      1000000;
+  const WallTime now = std::chrono::system_clock::now().time_since_epoch();
   Err(
-      fmt::format("{{\"level\":\"{}\",\"ts\":\"{:%Y-%m-%dT%H:%M:%S}.{:06}Z\",\"caller\":\"{}\","
+      fmt::format("{{\"level\":\"{}\",\"ts\":\"{}\",\"caller\":\"{}\","
                   "\"msg\":{}{}{}}}\n",
-                  level, fmt::gmtime(std::chrono::system_clock::to_time_t(now)), micros, caller,
-                  JsonString(message), field.empty() ? "" : ",", field));
+                  level, FormatWallTime(kRfc3339Micros, now), caller, JsonString(message),
+                  field.empty() ? "" : ",", field));
 }
 
 std::string VariableField(std::string_view variable) {

@@ -1,6 +1,5 @@
 // Implements the `cert` commands of mainstayutl, which create a certificate authority (CA) and
 // issue and renew certificates. The file names are those that the server's --certs-dir expects.
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <openssl/x509v3.h>
 
@@ -11,6 +10,7 @@
 #include <set>
 
 #include "base/common/status.h"
+#include "base/common/time_text.h"
 #include "base/env/clock.h"
 #include "base/env/file_system.h"
 #include "base/env/random.h"
@@ -48,7 +48,7 @@ x509::Validity ValidFromNow(int64_t days) {
 }
 
 std::string DateOf(std::time_t time) {
-  return fmt::format("{:%Y-%m-%d}", fmt::gmtime(time));
+  return FormatWallTime("%Y-%m-%d", std::chrono::seconds(time));
 }
 
 StatusOr<int64_t> DaysFlag(const Invocation& in) {

@@ -17,7 +17,6 @@ namespace {
 
 constexpr std::chrono::seconds kLineageRound{1};
 constexpr std::chrono::seconds kLineageRequestTimeout{1};
-constexpr std::chrono::seconds kRefusalWarningInterval{30};
 // A peer that is not in the member list is forgotten after it has sent nothing for this long.
 constexpr std::chrono::seconds kStrangerSilenceMax{60};
 constexpr char kBeingChecked[] = "the lineage of the member is being checked";
@@ -522,9 +521,8 @@ void LineageGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {
   const MonoTime now = c_.clock.Now();
   const std::shared_ptr<const membership::View> view = c_.cluster.view();
   const membership::Member* const member = view->Find(id);
-  MonoTime& next_warning = member != nullptr ? peer.next_warning : next_stranger_warning_;
-  if (absl::IsFailedPrecondition(verdict) && now >= next_warning) {
-    next_warning = now + kRefusalWarningInterval;
+  LogLimit& warnings = member != nullptr ? peer.warnings : stranger_warnings_;
+  if (absl::IsFailedPrecondition(verdict) && warnings.Allow(now)) {
     MS_LOG(kError, "refusing a member of another lineage")
         .Hex("local-member-id", c_.self.value())
         .Hex("remote-peer-id", id.value())

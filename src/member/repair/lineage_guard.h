@@ -28,6 +28,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "member/context/context.h"
@@ -92,6 +93,8 @@ class LineageGuard {
   std::string Respond(MemberId peer);
 
  private:
+  static constexpr std::chrono::seconds kRefusalWarningInterval{30};
+
   static constexpr size_t kPeersMax = 64;
   struct Peer {
     // The peer's latest claim. An etcd peer sends no claim, so LineageGuard builds one from
@@ -108,7 +111,7 @@ class LineageGuard {
     bool sent_older_store = false;
     Status verdict;
     MonoTime heard_at{0};
-    MonoTime next_warning{0};
+    LogLimit warnings{kRefusalWarningInterval};
   };
 
   bool AwaitsId(const membership::View& view) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -165,7 +168,7 @@ class LineageGuard {
   // so that the cluster never gets two IDs.
   bool outranked_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
-  MonoTime next_stranger_warning_ ABSL_GUARDED_BY(mu_){0};
+  LogLimit stranger_warnings_ ABSL_GUARDED_BY(mu_){kRefusalWarningInterval};
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};
 };
 

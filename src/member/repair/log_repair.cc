@@ -16,7 +16,6 @@ namespace mainstay::server {
 namespace {
 
 constexpr std::chrono::seconds kMembersTimeout{2};
-constexpr std::chrono::seconds kLogWarningInterval{10};
 constexpr char kEmptiedFault[] = "the member has served before, but its data directory was emptied";
 
 }  // namespace
@@ -46,8 +45,7 @@ void LogRepair::Begin(const std::string& fault) {
 
 void LogRepair::Tick(MonoTime now) {
   if (c_.shared.repair.log() == LogPhase::kMissing && !c_.shared.leadership.has_leader() &&
-      now >= next_warning_) {
-    next_warning_ = now + kLogWarningInterval;
+      warnings_.Allow(now)) {
     MS_LOG(kWarn, "waiting for the other members to elect a leader without this one")
         .Str("if-they-cannot",
              "run `mainstayutl log repair`, then start with --force-vote; acknowledged writes may "

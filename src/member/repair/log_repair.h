@@ -15,6 +15,7 @@
 #include <set>
 #include <string>
 
+#include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "member/context/context.h"
@@ -76,7 +77,7 @@ class LogRepair {
   // member lists show that this member is new and so has lost no data.
   std::set<MemberId> vouching_ ABSL_GUARDED_BY(mu_);
   Round asking_, unmarking_;
-  MonoTime next_warning_{0};
+  LogLimit warnings_{std::chrono::seconds(10)};
   Gauge& incomplete_;
 };
 

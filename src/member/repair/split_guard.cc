@@ -16,7 +16,6 @@ constexpr std::chrono::milliseconds kFoundingPoll{20};
 // most four seconds.
 constexpr std::chrono::seconds kLeadLifetime{6};
 constexpr ptrdiff_t kUrlsOfCallerMax = 3;
-constexpr std::chrono::seconds kFoundingWarningInterval{10};
 
 }  // namespace
 
@@ -177,8 +176,7 @@ void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
     next_round_ = std::min(next_round_, founding_until_);
   } else if (round_began < called_until_) {
     next_round_ = std::min(next_round_, round_began + kSurveyInterval);
-    if (round_began >= next_warning_) {
-      next_warning_ = round_began + kFoundingWarningInterval;
+    if (warnings_.Allow(round_began)) {
       MS_LOG(kError, "not creating a new cluster, because a member of an existing one is calling")
           .Str("remote-peer-url", leads_.empty() ? "" : leads_.begin()->first.second)
           .Str("advice",

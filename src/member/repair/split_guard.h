@@ -19,6 +19,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "member/context/context.h"
 #include "member/datadir/split_marks.h"
@@ -74,7 +75,7 @@ class SplitGuard : public Task {
   bool founding_;  // True while this member is a founder that waits for former peers.
   std::atomic<bool> holding_;
   MonoTime founding_until_ = kNever;
-  MonoTime next_warning_{0};
+  LogLimit warnings_{std::chrono::seconds(10)};
   std::optional<SplitMark> rejoin_;  // The mark that OnStopped() writes.
 
   mutable Mutex mu_;

@@ -21,7 +21,6 @@ using std::chrono::seconds;
 
 constexpr nanoseconds kRequestRetryInterval = seconds(2);
 constexpr nanoseconds kCopyAgain = seconds(10);
-constexpr nanoseconds kWarnAgain = minutes(1);
 constexpr nanoseconds kPauseMin = minutes(1);
 constexpr nanoseconds kPauseMax = hours(1);
 
@@ -35,6 +34,7 @@ StoreRepair::StoreRepair(const Context& context,
       host_(host),
       stores_(stores),
       reason_(std::move(fault)),
+      replacements_(kPauseMin, kPauseMax, Backoff::FirstRetry::kAtOnce),
       faulty_(c_.metrics.AddGauge("mainstay_store_faulty",
                                   "1 while this member rejects client requests because its store "
                                   "is damaged or has diverged and is being replaced, and 0 "
@@ -338,10 +338,11 @@ void StoreRepair::ContinueReplacement(MonoTime now) {
   if (state_ != State::kRequesting) {
     state_.Move({State::kFenced}, State::kRequesting);
     next_helper_ = 0;
-    const bool again = fenced_at_ != kNever && now - fenced_at_ < kPauseMax;
-    pause_ = again ? std::clamp(2 * pause_, kPauseMin, kPauseMax) : nanoseconds(0);
+    if (fenced_at_ != kNever && now - fenced_at_ >= kPauseMax) {
+      replacements_.Reset();
+    }
     fenced_at_ = now;
-    next_request_ = now + pause_;
+    next_request_ = now + replacements_.NextPause();
   }
   if (now >= next_request_ && !request_.running()) {
     request_ = RequestStore(now);
@@ -352,8 +353,7 @@ Round StoreRepair::RequestStore(MonoTime now) {
   next_request_ = now + kRequestRetryInterval;
   std::vector<MemberId> helpers = c_.Others();
   if (!c_.shared.leadership.has_leader() || helpers.empty()) {
-    if (now >= next_warning_) {
-      next_warning_ = now + kWarnAgain;
+    if (warnings_.Allow(now)) {
       MS_LOG(kWarn,
              "there is no leader from which to request a new store; if the stores of all members "
              "are faulty, restore a snapshot");

@@ -38,6 +38,8 @@
 #include <string>
 #include <vector>
 
+#include "base/common/backoff.h"
+#include "base/common/log_limit.h"
 #include "base/common/status.h"
 #include "member/apply/state_hash.h"
 #include "member/context/context.h"
@@ -122,9 +124,9 @@ class StoreRepair {
   // In kReadsFail, the time at which the store may be declared faulty.
   MonoTime give_up_at_ = kNever;
   MonoTime fenced_at_ = kNever;  // The time at which this member last began to replace its store.
-  std::chrono::nanoseconds pause_{0};
+  Backoff replacements_;
   MonoTime next_request_{0};
-  MonoTime next_warning_{0};
+  LogLimit warnings_{std::chrono::minutes(1)};
   // ---- Metrics
   Gauge& faulty_;
   Gauge& unreadable_;

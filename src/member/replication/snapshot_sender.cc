@@ -50,7 +50,7 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
     const bool in_flight = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
       return hold.peer == order.peer && hold.need->in_flight.load();
     });
-    if ((retry != retries_.end() && c_.clock.Now() < retry->second.at) ||
+    if ((retry != retries_.end() && retry->second.Paused(c_.clock.Now())) ||
         (order.store_only && in_flight)) {
       refused.push_back(order);
     } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
@@ -92,9 +92,8 @@ void SnapshotSender::Sent(MemberId peer, bool ok) {
 }
 
 void SnapshotSender::BackOff(MemberId peer) {
-  Retry& retry = retries_[peer];
-  retry.delay = std::clamp(2 * retry.delay, limits_.retry_min, limits_.retry_max);
-  retry.at = c_.clock.Now() + retry.delay;
+  retries_.try_emplace(peer, limits_.retry_min, limits_.retry_max)
+      .first->second.Failed(c_.clock.Now());
 }
 
 void SnapshotSender::Make(SnapshotJob order) {

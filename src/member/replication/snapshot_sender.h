@@ -26,6 +26,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/backoff.h"
 #include "base/common/mutex.h"
 #include "base/common/work_control.h"
 #include "member/context/context.h"
@@ -86,10 +87,6 @@ class SnapshotSender {
     // measuring WAL growth.
     uint64_t log_bytes = 0;
   };
-  struct Retry {
-    MonoTime at{0};
-    std::chrono::nanoseconds delay{0};
-  };
   void Enqueue(SnapshotJob order);
   void StartNext(std::vector<SnapshotJob>* refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Make(SnapshotJob order);
@@ -114,7 +111,7 @@ class SnapshotSender {
   std::deque<SnapshotJob> orders_ ABSL_GUARDED_BY(mu_);
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);
   // Backoff for the peers whose last snapshot failed.
-  std::map<MemberId, Retry> retries_ ABSL_GUARDED_BY(mu_);
+  std::map<MemberId, Backoff> retries_ ABSL_GUARDED_BY(mu_);
 };
 
 }  // namespace mainstay::server

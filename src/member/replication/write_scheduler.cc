@@ -25,7 +25,6 @@ constexpr size_t kExpressBytesMax = 64 << 10;
 constexpr int64_t kQuietExpressCostMax = 64 << 10;
 constexpr int64_t kProtectedExpressCostMax = 256 << 10;
 constexpr std::chrono::milliseconds kOverloadWarningWait{100};
-constexpr std::chrono::seconds kOverloadWarningInterval{10};
 
 // Returns the cost of the stored data that `write` reads. Reading is much cheaper than replicating.
 int64_t CostOfWork(const PendingProposal& write) {
@@ -237,14 +236,13 @@ void WriteScheduler::Tick(MonoTime now) {
 }
 
 void WriteScheduler::WarnOfOverload(MonoTime now) {
-  if (waiting_.empty() || now < next_warning_ || !c_.shared.leadership.has_leader()) {
+  if (waiting_.empty() || now < warnings_.window_end() || !c_.shared.leadership.has_leader()) {
     return;
   }
   const PendingProposal& busiest = waiting_.OldestOfBusiest();
-  if (now - busiest.waiter.started < kOverloadWarningWait) {
+  if (now - busiest.waiter.started < kOverloadWarningWait || !warnings_.Allow(now)) {
     return;
   }
-  next_warning_ = now + kOverloadWarningInterval;
   DecodedEntry entry;
   MS_CHECK(DecodeEntry(busiest.data.view(), &entry));
   MS_LOG(kWarn, "writes arrive faster than they can be committed; delaying the busiest connections")

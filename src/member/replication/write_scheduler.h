@@ -19,6 +19,7 @@
 #include <string>
 #include <vector>
 
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
 #include "member/replication/fair_queue.h"
@@ -100,7 +101,7 @@ class WriteScheduler {
   bool retry_delayed_ = false;
   std::atomic<size_t> backlog_{0};
   size_t backlog_bytes_ = 0;
-  MonoTime next_warning_ = MonoTime::min();
+  LogLimit warnings_{std::chrono::seconds(10)};
 };
 
 }  // namespace mainstay::server

@@ -12,6 +12,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
@@ -31,29 +32,22 @@ class SlowLineLimit {
   // last logged warning.
   std::optional<uint64_t> Admit(MonoTime now, std::chrono::nanoseconds took) {
     MutexLock lock(mu_);
-    if (now >= window_end_) {
-      window_end_ = now + kWindow;
-      lines_ = 0;
+    if (now >= limit_.window_end()) {
       longest_ = {};
     }
-    if (lines_ >= kLinesMax && took / 2 <= longest_) {
+    if (!limit_.Allow(now) && took / 2 <= longest_) {
       ++suppressed_;
       suppressed_total_.Add();
       return std::nullopt;
     }
-    ++lines_;
     longest_ = std::max(longest_, took);
     return std::exchange(suppressed_, 0);
   }
 
  private:
-  static constexpr std::chrono::seconds kWindow{10};
-  static constexpr int kLinesMax = 50;
-
   Counter& suppressed_total_;
   Mutex mu_;
-  MonoTime window_end_ ABSL_GUARDED_BY(mu_) = MonoTime::min();
-  int lines_ ABSL_GUARDED_BY(mu_) = 0;
+  LogLimit limit_ ABSL_GUARDED_BY(mu_){std::chrono::seconds(10), 50};
   std::chrono::nanoseconds longest_ ABSL_GUARDED_BY(mu_){0};
   uint64_t suppressed_ ABSL_GUARDED_BY(mu_) = 0;
 };

@@ -16,7 +16,6 @@ namespace mainstay::server {
 namespace {
 
 constexpr std::chrono::seconds kQuotaExportInterval{5};
-constexpr std::chrono::minutes kAlmostFullWarningInterval{5};
 constexpr size_t kPrefixesInWarning = 3;
 // Every compaction makes each member hash its store, so emergency compactions are spaced out. There
 // are at most this many in one retention period, and only one if they free less than 1% of the quota.
@@ -115,10 +114,9 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                     const mvcc::Usage& total,
                                     MonoTime now) {
   const int64_t quota = c_.options.quota_bytes();
-  if (quota < 0 || total.bytes() <= PercentOf(quota, kAlmostFullPercent) || now < next_warning_) {
+  if (quota < 0 || total.bytes() <= PercentOf(quota, kAlmostFullPercent) || !warnings_.Allow(now)) {
     return;
   }
-  next_warning_ = now + kAlmostFullWarningInterval;
   std::vector<std::string> largest;
   for (const auto& [prefix, usage] : LargestPrefixes(view, kPrefixesInWarning)) {
     largest.push_back(fmt::format("{} ({} live, {} history)", PrintablePrefix(prefix),

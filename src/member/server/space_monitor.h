@@ -12,6 +12,7 @@
 #include <set>
 #include <vector>
 
+#include "base/common/log_limit.h"
 #include "member/context/context.h"
 #include "member/context/peer_features.h"
 #include "member/replication/consensus.h"
@@ -60,7 +61,8 @@ class SpaceMonitor {
 
   // The fields below are used only on the timer thread.
   std::deque<Sample> samples_;  // The store's revision during the retention period, oldest first.
-  MonoTime next_warning_{0}, next_compaction_{0}, next_export_{0}, next_sample_{0};
+  MonoTime next_compaction_{0}, next_export_{0}, next_sample_{0};
+  LogLimit warnings_{std::chrono::minutes(5)};
 };
 
 }  // namespace mainstay::server

@@ -25,7 +25,6 @@ constexpr int64_t kFreeSpaceToOverdraftRatio = 64;
 constexpr std::chrono::seconds kBusyFor{1};
 constexpr size_t kPacedGroupsMax = 64;
 constexpr std::chrono::seconds kAllowanceIdleMax{10};
-constexpr std::chrono::seconds kPacingWarningInterval{10};
 
 }  // namespace
 
@@ -77,8 +76,7 @@ std::optional<std::string> Pacer::Charge(
     return std::nullopt;
   }
   busy_ += std::exchange(allowance.exhausted, now) > now - kBusyFor ? 0 : 1;
-  if (now >= next_warning_) {
-    next_warning_ = now + kPacingWarningInterval;
+  if (warnings_.Allow(now)) {
     MS_LOG(kWarn,
            "delaying writes to a prefix that creates history faster than it can be compacted")
         .Str("prefix", name)

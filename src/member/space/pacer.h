@@ -15,6 +15,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/common/log_limit.h"
 #include "base/env/clock.h"
 #include "member/state/options.h"
 #include "store/mvcc/usage.h"
@@ -52,7 +53,7 @@ class Pacer {
   Allowances groups_;
   Allowances keys_;
   int64_t busy_ = 0;  // The number of allowances that were exhausted during the last second.
-  MonoTime next_warning_ = MonoTime::min();
+  LogLimit warnings_{std::chrono::seconds(10)};
 };
 
 }  // namespace mainstay::server

@@ -27,7 +27,6 @@ constexpr int64_t kRenewalGrowthBytesMax = 256;
 // The encoding of PutRequest.ignore_value. A request without these bytes has no such put.
 constexpr std::string_view kIgnoreValueBytes = "\x28\x01";
 constexpr int64_t kHiddenBytesMin = 1024;
-constexpr std::chrono::seconds kGateWarningInterval{10};
 
 void CollectPuts(const mvcc::TxnRequest& txn, std::vector<mvcc::PutRequest>* out) {
   for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
@@ -290,10 +289,9 @@ void SpaceGate::ReportExceeded(const PrefixQuota& quota,
                                const mvcc::Usage& usage,
                                MonoTime now) {
   (quota.warn_only ? quota_warnings_ : quota_refusals_).Add();
-  if (now < next_quota_warning_) {
+  if (!quota_lines_.Allow(now)) {
     return;
   }
-  next_quota_warning_ = now + kGateWarningInterval;
   MS_LOG(kWarn, "a write exceeds a prefix quota; delete keys under the prefix or raise the quota")
       .Str("prefix", PrintablePrefix(prefix))
       .Str("quota", quota.pattern)

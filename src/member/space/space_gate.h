@@ -25,6 +25,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/env/clock.h"
 #include "member/request/alarms.h"
@@ -122,7 +123,7 @@ class SpaceGate {
   std::deque<std::pair<uint64_t, Growth>> growth_by_write_;
   Growth growth_in_flight_;
   Pacer pacer_{p_.options};
-  MonoTime next_quota_warning_ = MonoTime::min();
+  LogLimit quota_lines_{std::chrono::seconds(10)};
 };
 
 }  // namespace mainstay::server

@@ -9,6 +9,7 @@
 
 #include "base/common/check.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
@@ -252,8 +253,8 @@ class Takeover {
   }
 
   void Report(std::string_view step, uint64_t bytes) {
-    if (const MonoTime now = tools_.clock.Now(); now - reported_ >= kProgressPeriod) {
-      reported_ = now;
+    if (const MonoTime now = tools_.clock.Now();
+        now - began_ >= kProgressPeriod && progress_lines_.Allow(now)) {
       MS_LOG(kInfo, step)
           .Unsigned("done-bytes", bytes)
           .Unsigned("database-bytes", database_bytes_)
@@ -292,7 +293,7 @@ class Takeover {
   const std::string fence_ = dir_.wal + kLogFence;
   const MonoTime began_ = tools_.clock.Now();
 
-  MonoTime reported_ = began_;
+  LogLimit progress_lines_{kProgressPeriod};
   uint64_t database_bytes_ = 0;
 };
 

@@ -13,6 +13,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/common/backoff.h"
 #include "member/transport/link_context.h"
 #include "member/transport/stream_writer.h"
 #include "member/transport/url_picker.h"
@@ -44,7 +45,7 @@ class Pipeline {
   std::map<Post*, std::unique_ptr<Post>> posts_;
   // Delays sending while the peer keeps rejecting messages with HTTP status 412 (Precondition
   // Failed), for example because of a cluster ID mismatch.
-  net::Backoff mismatches_;
+  Backoff mismatches_{net::kRejectionPauseMin, net::kRejectionPauseMax};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
 };
 

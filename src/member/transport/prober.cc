@@ -10,6 +10,7 @@
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "base/common/time_text.h"
 
 namespace mainstay::transport {
 namespace {
@@ -21,8 +22,7 @@ constexpr size_t kProbeResponseBytesMax = 1024;
 }  // namespace
 
 std::string ProbeResponse(WallTime now) {
-  return absl::FormatTime("{\"OK\":true,\"Now\":\"%Y-%m-%dT%H:%M:%E9SZ\"}\n",
-                          absl::FromUnixNanos(now.count()), absl::UTCTimeZone());
+  return R"({"OK":true,"Now":")" + FormatWallTime(kRfc3339Nanos, now) + "\"}\n";
 }
 
 std::optional<WallTime> ParseProbeResponse(std::string_view json) {

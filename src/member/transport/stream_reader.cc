@@ -14,7 +14,6 @@
 namespace mainstay::transport {
 namespace {
 
-constexpr std::chrono::nanoseconds kFirstStep = std::chrono::milliseconds(5);
 // The minimum delay before reconnecting after the peer has rejected the stream with an HTTP error.
 // After a network error, the reader reconnects sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
@@ -181,15 +180,14 @@ void StreamReader::Refused(const std::string& text) {
   }
   // Wait before reconnecting. Use a shorter minimum wait after status 404, because 404 usually
   // means that the peer has not yet learned of this member.
-  refusals_.Failed(context_.loop.clock().Now());
-  DialAfter(std::max(refusals_.pause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
+  DialAfter(std::max(refusals_.NextPause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }
 
 void StreamReader::Lost(const std::string& reason) {
   exchange_ = nullptr;
   if (std::exchange(decoder_, nullptr) != nullptr) {
     if (context_.loop.now() - up_since_ > kRedialMax) {
-      next_step_ = {};
+      redials_.Reset();
     }
     events_.OnStreamDown("stream-reader-type", NameOf(type_), reason);
   }
@@ -197,8 +195,7 @@ void StreamReader::Lost(const std::string& reason) {
 }
 
 void StreamReader::DialStepwise() {
-  DialAfter(next_step_);
-  next_step_ = std::clamp(2 * next_step_, kFirstStep, kRedialMax);
+  DialAfter(redials_.NextPause());
 }
 
 void StreamReader::DialAfter(std::chrono::nanoseconds delay) {

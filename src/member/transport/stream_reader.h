@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "base/common/backoff.h"
 #include "member/transport/link_context.h"
 #include "member/transport/stream_codec.h"
 #include "member/transport/stream_writer.h"
@@ -76,11 +77,10 @@ class StreamReader : public net::ResponseSink {
   std::chrono::nanoseconds silence_max_{};
   MonoTime last_received_{};
   MonoTime up_since_{};
-  // How long to wait before reconnecting if the current connection fails. It doubles with each
-  // failure, up to kRedialMax.
-  std::chrono::nanoseconds next_step_{};
+  // How long to wait before reconnecting if the current connection fails.
+  Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
-  net::Backoff refusals_;
+  Backoff refusals_{net::kRejectionPauseMin, net::kRejectionPauseMax};
   net::LoopTimer redial_;
   net::LoopTimer read_timer_;
 };

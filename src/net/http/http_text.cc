@@ -2,8 +2,6 @@
 
 #include <zlib.h>
 
-#include <array>
-#include <ctime>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -12,17 +10,12 @@
 
 #include "base/common/check.h"
 #include "base/common/status.h"
+#include "base/common/time_text.h"
 
 namespace mainstay::net {
 
 std::string HttpDate(WallTime time) {
-  const std::time_t since_epoch =
-      std::chrono::floor<std::chrono::seconds>(time - WallTime()).count();
-  std::tm parts{};
-  ::gmtime_r(&since_epoch, &parts);
-  std::array<char, 64> text{};
-  return {text.data(),
-          std::strftime(text.data(), text.size(), "%a, %d %b %Y %H:%M:%S GMT", &parts)};
+  return FormatWallTime("%a, %d %b %Y %H:%M:%S GMT", time);
 }
 
 bool AcceptsGzip(std::string_view accept_encoding) {

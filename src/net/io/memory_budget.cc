@@ -53,8 +53,7 @@ std::string_view MemoryAccount::RecordRefusal(std::string_view address, MonoTime
                                     ? "mainstay: the memory budget of this connection is used up"
                                     : "mainstay: the memory budget of all connections is used up";
   const uint64_t refusals = ++budget_.refusals_;
-  if (now >= budget_.next_log_.load()) {
-    budget_.next_log_.store(now + std::chrono::seconds(1));
+  if (MutexLock lock(budget_.mu_); budget_.warnings_.Allow(now)) {
     MS_LOG(kWarn, "refused a request; see --max-client-memory-bytes")
         .Str("remote-addr", address)
         .Unsigned("connection-bytes", used_)

@@ -22,6 +22,8 @@
 #include <cstdint>
 #include <string_view>
 
+#include "base/common/log_limit.h"
+#include "base/common/mutex.h"
 #include "base/env/clock.h"
 
 namespace mainstay::net {
@@ -46,7 +48,8 @@ class MemoryBudget {
   std::atomic<size_t> used_{0};
   std::atomic<size_t> accounts_{0};
   std::atomic<uint64_t> refusals_{0};
-  std::atomic<MonoTime> next_log_{MonoTime::min()};
+  Mutex mu_;
+  LogLimit warnings_ ABSL_GUARDED_BY(mu_){std::chrono::seconds(1)};
 };
 
 // The memory usage of one connection.

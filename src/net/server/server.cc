@@ -25,6 +25,7 @@
 
 #include "base/common/check.h"
 #include "base/common/log.h"
+#include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/env/address.h"
 #include "net/server/connection.h"
@@ -199,8 +200,7 @@ class Server::Impl::Acceptor : public Pollable {
   void Refuse(int fd, std::string_view address) {
     const uint64_t refused = ++server_.usage->refused_connections;
     ::close(fd);
-    if (loop_.now() >= next_log_) {
-      next_log_ = loop_.now() + std::chrono::seconds(1);
+    if (refusal_lines_.Allow(loop_.now())) {
       MS_LOG(kWarn, "rejected connection on " + server_.options.name + " endpoint")
           .Str("remote-addr", address)
           .Unsigned("refused-total", refused)
@@ -229,7 +229,7 @@ class Server::Impl::Acceptor : public Pollable {
   Loop& loop_;
   int spare_;
   LoopTimer resume_{loop_};
-  MonoTime next_log_{};
+  LogLimit refusal_lines_{std::chrono::seconds(1)};
 };
 
 void Server::Impl::AssignToLoop(int fd,

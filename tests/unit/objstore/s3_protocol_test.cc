@@ -5,7 +5,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 
-#include "base/env/time_text.h"
+#include "base/common/time_text.h"
 
 namespace mainstay::objstore {
 namespace {

@@ -5,11 +5,11 @@
 #include <map>
 
 #include "absl/strings/ascii.h"
-#include "absl/time/time.h"
 
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/secrets.h"
+#include "base/common/time_text.h"
 #include "base/env/file_system.h"
 #include "base/release/release.h"
 #include "client/admin_client.h"
@@ -191,8 +191,7 @@ int RunSupportBundle(Invocation& in) {
   }
   SupportBundle bundle = CollectBundle(to, *facts);
   const int64_t time = facts->status.time();
-  const std::string name =
-      absl::FormatTime("mainstay-%Y%m%d-%H%M%S", absl::FromUnixSeconds(time), absl::UTCTimeZone());
+  const std::string name = FormatWallTime("mainstay-%Y%m%d-%H%M%S", std::chrono::seconds(time));
   std::map<std::string, std::string> files;
   for (const auto& [path, content] : bundle.files) {
     // The members have cleaned their logs and settings, but an error text can quote a URL too.

@@ -13,6 +13,7 @@
 
 #include "backup/restore/inventory.h"
 #include "backup/scheduler/target_check.h"
+#include "base/common/backoff.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
@@ -84,7 +85,8 @@ class BackupPoller {
     Progress progress{.waiting_for = "a response from the cluster"};
     std::string shown;
     MonoTime responded = elapsed();
-    for (auto pause = kBackupPollPauseMin;; pause = std::min(pause * 3 / 2, kBackupPollPauseMax)) {
+    Backoff polls(kBackupPollPauseMin, kBackupPollPauseMax);
+    while (true) {
       const StatusOr<BackupResponse> response = Call(request);
       if (response.ok()) {
         responded = elapsed();
@@ -103,7 +105,7 @@ class BackupPoller {
         shown = progress.waiting_for;
         Err(fmt::format("Waiting for {}.\n", shown));
       }
-      std::this_thread::sleep_for(pause);
+      std::this_thread::sleep_for(polls.NextPause());
     }
   }
 

@@ -1,6 +1,6 @@
 // Tests mutual TLS between members: trusted CAs, allowed names, revocation lists and the reloading
 // of certificate files. A test CA issues and revokes the certificates of two members, a and b.
-#include "net/io/backoff.h"
+#include "net/io/dial_backoff.h"
 #include "tests/support/authority.h"
 #include "tests/unit/member/transport/node.h"
 #include "tests/unit/member/transport/relay.h"
@@ -183,19 +183,8 @@ TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
     // pause, member a may open at most four connections: two Raft streams, a health probe and a
     // call.
     const int dials = relay.accepted();
-    EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::Backoff::kPauseMax));
+    EXPECT_LE(dials, 4 * (12 + (SystemClock().Now() - began) / net::kRejectionPauseMax));
   }
-}
-
-TEST(BackoffTest, PausesDoubleUpToTheirLimit) {
-  net::Backoff backoff;
-  int attempts = 0;
-  for (MonoTime now{}; now < MonoTime{} + seconds(60); now += std::chrono::milliseconds(1)) {
-    attempts += backoff.Paused(now) ? 0 : 1;
-    backoff.Failed(now);
-  }
-  EXPECT_EQ(attempts, 10 + 14);
-  EXPECT_EQ(backoff.pause(), net::Backoff::kPauseMax);
 }
 
 TEST_F(PeerTlsTest, MembersTalkOverUnixSocketsWithTls) {

@@ -1,4 +1,4 @@
-#include "net/io/backoff.h"
+#include "net/io/dial_backoff.h"
 
 #include "base/common/log.h"
 
@@ -11,8 +11,7 @@ void DialBackoff::Failed(const std::string& target, const std::string& reason, M
   Failing& failing = targets_[target];
   failing.backoff.Failed(now);
   failing.reason = reason;
-  if (failing.backoff.pause() >= 8 * Backoff::kPauseMin && now >= failing.next_log) {
-    failing.next_log = now + std::chrono::minutes(1);
+  if (failing.backoff.pause() > 8 * kRejectionPauseMin && failing.warnings.Allow(now)) {
     MS_LOG(kWarn, "connections to a peer keep failing; backing off")
         .Str("peer-url", target)
         .Error(reason);

@@ -1,43 +1,23 @@
 // Exponential backoff for failures that usually persist until an operator fixes them, such as a
 // rejected certificate.
 //
-// Threads     These classes are not thread-safe.
-// Limits      The pause doubles from kPauseMin up to kPauseMax. DialBackoff tracks at most
-//             kTargetsMax targets.
+// Threads     Not thread-safe.
+// Limits      DialBackoff tracks at most kTargetsMax targets.
 #pragma once
 
-#include <algorithm>
 #include <chrono>
 #include <map>
 #include <optional>
 #include <string>
 
-#include "base/env/clock.h"
+#include "base/common/backoff.h"
+#include "base/common/log_limit.h"
 
 namespace mainstay::net {
 
-class Backoff {
- public:
-  static constexpr std::chrono::nanoseconds kPauseMin = std::chrono::milliseconds(4);
-  static constexpr std::chrono::nanoseconds kPauseMax = std::chrono::seconds(4);
-
-  // Records a failure and starts a pause twice as long as the previous one. Failures during a pause
-  // are ignored, so concurrent attempts count only once.
-  void Failed(MonoTime now) {
-    if (!Paused(now)) {
-      pause_ = std::clamp(2 * pause_, kPauseMin, kPauseMax);
-      until_ = now + pause_;
-    }
-  }
-  // Ends the current pause. The next failure starts again with kPauseMin.
-  void Reset() { *this = {}; }
-  bool Paused(MonoTime now) const { return now < until_; }
-  std::chrono::nanoseconds pause() const { return pause_; }
-
- private:
-  std::chrono::nanoseconds pause_{};
-  MonoTime until_{};
-};
+// The first and the longest pause after a server has rejected a connection or a request.
+inline constexpr std::chrono::milliseconds kRejectionPauseMin{4};
+inline constexpr std::chrono::seconds kRejectionPauseMax{4};
 
 // Delays reconnecting to a server after a connection has failed without any response, for example
 // because of a rejected certificate. Without a delay, every retry would cost both sides a TLS
@@ -56,9 +36,9 @@ class DialBackoff {
 
  private:
   struct Failing {
-    Backoff backoff;
+    Backoff backoff{kRejectionPauseMin, kRejectionPauseMax};
     std::string reason;
-    MonoTime next_log{};
+    LogLimit warnings{std::chrono::minutes(1)};
   };
   std::map<std::string, Failing> targets_;
 };

@@ -1,11 +1,16 @@
-#include "base/env/time_text.h"
+#include "base/common/time_text.h"
 
-#include "absl/time/time.h"
+#include <ctime>
 
 namespace mainstay {
 
-std::string FormatWallTime(const char* format, WallTime time) {
-  return absl::FormatTime(format, absl::FromUnixNanos(time.count()), absl::UTCTimeZone());
+std::string FormatLocalTime(const char* format, WallTime time) {
+  // Ask the C library for the offset, because Abseil ignores POSIX rules such as TZ=JST-9.
+  const std::time_t seconds = std::chrono::floor<std::chrono::seconds>(time).count();
+  std::tm parts{};
+  ::localtime_r(&seconds, &parts);
+  return absl::FormatTime(format, absl::FromUnixNanos(time.count()),
+                          absl::FixedTimeZone(static_cast<int>(parts.tm_gmtoff)));
 }
 
 std::optional<WallTime> ParseWallTime(const char* format, const std::string& text) {
@@ -18,7 +23,7 @@ std::optional<WallTime> ParseWallTime(const char* format, const std::string& tex
 }
 
 std::string TimeText(WallTime time) {
-  return FormatWallTime("%Y-%m-%dT%H:%M:%E3SZ", time);
+  return FormatWallTime(kRfc3339Millis, time);
 }
 
 std::optional<WallTime> ParseTimeText(const std::string& text) {
