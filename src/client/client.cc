@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/common/keys.h"
 #include "client/admin_client.h"
 #include "client/migration_client.h"
@@ -199,7 +200,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id
     return status;
   }
   if (response.ttl() <= 0) {
-    return absl::NotFoundError("etcdserver: requested lease not found");
+    return EtcdStatus(Error::kLeaseNotFound);
   }
   return response;
 }

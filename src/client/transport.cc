@@ -15,6 +15,7 @@
 #include "absl/strings/cord.h"
 
 #include "base/common/error.h"
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/http_proxy.h"
 #include "base/common/semver.h"
@@ -32,9 +33,6 @@ constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
-// The error text that a member returns while it is not ready to serve. The member has not executed
-// the request, so a retry is always safe.
-constexpr std::string_view kMemberNotReady = "there is no connection available";
 
 struct Target {
   std::string address;  // Either host:port or the path of a Unix socket.
@@ -369,7 +367,7 @@ absl::Status Transport::Login(TimePoint deadline) {
             [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
               return pb::Auth::NewStub(channel)->Authenticate(&context, request, &response);
             });
-  if (!status.ok() && status.message() != "etcdserver: authentication is not enabled") {
+  if (!status.ok() && EtcdErrorOf(status) != Error::kAuthNotEnabled) {
     return status;
   }
   MutexLock lock(mu_);
@@ -377,34 +375,33 @@ absl::Status Transport::Login(TimePoint deadline) {
   return absl::OkStatus();
 }
 
-bool Transport::NeedsLogin(std::string_view text) const {
+bool Transport::NeedsLogin(std::optional<Error> error) const {
   // Logging in cannot help if the application supplied its own token, because the client then never
   // logs in.
   //
   // A client that authenticates with a TLS certificate can also get an outdated auth revision.
   // Returning true is right for it too: Login() does nothing, and the request is retried.
   return options_.token.empty() &&
-         (text.ends_with("etcdserver: invalid auth token") ||
-          text.ends_with("etcdserver: revision of auth store is old") ||
-          (text.ends_with("etcdserver: user name is empty") && !options_.user.empty()));
+         (error == Error::kInvalidAuthToken || error == Error::kAuthOldRevision ||
+          (error == Error::kUserEmpty && !options_.user.empty()));
 }
 
-bool Transport::NeedsOtherEndpoint(std::string_view text) const {
-  return text == kMemberNotReady ||
-         (text == "etcdserver: rpc not supported for learner" && channels_.size() > 1);
+bool Transport::NeedsOtherEndpoint(std::optional<Error> error) const {
+  return error == Error::kNoConnection ||
+         (error == Error::kNotSupportedForLearner && channels_.size() > 1);
 }
 
 absl::Status Transport::PrepareReopen(const absl::Status& ended,
                                       int& refusals,
                                       TimePoint deadline) {
-  if (Message(ended) == kMemberNotReady && channels_.size() == 1) {
+  if (EtcdErrorOf(ended) == Error::kNoConnection && channels_.size() == 1) {
     ReportNoResponse(/*still_waits=*/true);
   }
   if (ended.ok() || absl::IsUnavailable(ended) || absl::IsInternal(ended)) {
     return absl::OkStatus();
   }
-  const bool login = NeedsLogin(Message(ended));
-  if ((!login && !NeedsOtherEndpoint(Message(ended))) || ++refusals >= kAttemptsMax) {
+  const bool login = NeedsLogin(EtcdErrorOf(ended));
+  if ((!login && !NeedsOtherEndpoint(EtcdErrorOf(ended))) || ++refusals >= kAttemptsMax) {
     return ended;
   }
   const absl::Status status =
@@ -425,7 +422,7 @@ absl::Status Transport::Retry(const Attempts& how, const Send& send) {
   // and Unknown count too, because gRPC turns errors from a plain HTTP server into these codes.
   if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
       absl::IsUnimplemented(status) ||
-      (absl::IsUnknown(status) && !Message(status).starts_with("etcdserver: "))) {
+      (absl::IsUnknown(status) && !Message(status).starts_with(kEtcdServerPrefix))) {
     ReportNoResponse(/*still_waits=*/false);
   }
   return status;
@@ -436,13 +433,13 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
   for (int attempt = 1;; ++attempt) {
     const std::shared_ptr<grpc::Channel> channel = Connected(how.deadline);
     if (channel == nullptr) {
-      return absl::DeadlineExceededError("context deadline exceeded");
+      return EtcdStatus(Error::kContextDeadlineExceeded);
     }
     grpc::ClientContext context;
     how.with_token ? Prepare(context, how.deadline) : PrepareAnonymous(context, how.deadline);
     const absl::Status status = WithDetail(FromGrpc(send(channel, context)), context);
-    const std::string_view text = Message(status);
-    refused_as_not_ready_.store(text == kMemberNotReady, std::memory_order_relaxed);
+    const std::optional<Error> error = EtcdErrorOf(status);
+    refused_as_not_ready_.store(error == Error::kNoConnection, std::memory_order_relaxed);
     if (status.ok() || attempt == kAttemptsMax || Clock::now() >= how.deadline) {
       return status;
     }
@@ -450,12 +447,12 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     // empty" has two causes: a missing token, or an empty name in the request, as in UserAdd("").
     // If this call has already logged in, the request is the cause, so do not log in again.
     const bool login =
-        how.with_token && NeedsLogin(text) && !(logged_in && text.ends_with("is empty"));
+        how.with_token && NeedsLogin(error) && !(logged_in && error == Error::kUserEmpty);
     // Treat a timeout or cancellation as temporary, like Unavailable. The client's own deadline has
     // not passed (see the check above), so the error came from the server.
     const bool transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
                            absl::IsCancelled(status);
-    if (!login && !NeedsOtherEndpoint(text) && !(how.repeatable && transient)) {
+    if (!login && !NeedsOtherEndpoint(error) && !(how.repeatable && transient)) {
       return status;
     }
     // Pause after each round of attempts. A round has as many attempts as there are endpoints.

@@ -14,12 +14,14 @@
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 
+#include "base/common/error.h"
 #include "base/common/mutex.h"
 #include "mainstay/client.h"
 
@@ -71,12 +73,12 @@ class Transport {
   absl::Status PrepareReopen(const absl::Status& ended,
                              int& refusals,
                              TimePoint deadline = TimePoint::max());
-  // Returns true if the server's error `text` means that the request had no effect and may succeed
+  // Returns true if the server's `error` means that the request had no effect and may succeed
   // after a new login.
-  bool NeedsLogin(std::string_view text) const;
-  // Returns true if the server's error `text` means that the request had no effect and may succeed
+  bool NeedsLogin(std::optional<Error> error) const;
+  // Returns true if the server's `error` means that the request had no effect and may succeed
   // at another endpoint.
-  bool NeedsOtherEndpoint(std::string_view text) const;
+  bool NeedsOtherEndpoint(std::optional<Error> error) const;
 
   // A callback that makes one attempt of a call on the given channel.
   using Send =

@@ -3,6 +3,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "client/response_queue.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
@@ -77,7 +78,7 @@ class Watch::Impl {
 
   // Like Transport::PrepareReopen(), but gives up after one "no leader" for each endpoint.
   absl::Status PrepareReopen(const absl::Status& ended) {
-    if (options_.require_leader && ended.message() == "etcdserver: no leader" &&
+    if (options_.require_leader && EtcdErrorOf(ended) == Error::kNoLeader &&
         std::cmp_greater_equal(++refusals_, transport_->options().endpoints.size())) {
       return ended;
     }
@@ -97,7 +98,7 @@ class Watch::Impl {
     std::string refusal;
     etcdserverpb::WatchResponse response;
     while (!finished_ && stream->Read(&response)) {
-      if (response.canceled() && transport_->NeedsLogin(response.cancel_reason())) {
+      if (response.canceled() && transport_->NeedsLogin(ErrorFromText(response.cancel_reason()))) {
         refusal = response.cancel_reason();
         break;
       }
@@ -186,13 +187,11 @@ class Watch::Impl {
     result.canceled = true;
     result.cancel_reason = response.cancel_reason();
     if (result.compact_revision != 0) {
-      result.status =
-          absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+      result.status = EtcdStatus(Error::kCompacted);
     } else if (!result.cancel_reason.empty()) {
       result.status = absl::UnknownError(result.cancel_reason);
     } else {
-      result.status =
-          absl::OutOfRangeError("etcdserver: mvcc: required revision is a future revision");
+      result.status = EtcdStatus(Error::kFutureRev);
     }
     End(std::move(result));
   }

@@ -56,8 +56,8 @@ StatusOr<std::map<std::string, AwsProfile>> ReadSharedFile(FileSystem& files,
   }
   const StatusOr<std::string> text = ReadWholeFile(files, path, kAwsFileBytesMax);
   if (!text.ok()) {
-    return absl::PermissionDeniedError(
-        fmt::format("cannot read the AWS settings: {}", Message(text.status())));
+    return Annotate(absl::StatusCode::kPermissionDenied, text.status(),
+                    "cannot read the AWS settings: ");
   }
   return ParseAwsFile(*text);
 }

@@ -222,8 +222,8 @@ class CredentialSources {
     MS_ASSIGN_OR_RETURN(const Endpoint endpoint, MetadataEndpoint());
     const StatusOr<std::string> token = CallMetadata(endpoint, "api/token", "");
     if (!token.ok()) {
-      return NotFound(fmt::format("{} (on EC2, a container needs a metadata hop limit of 2)",
-                                  Message(token.status())));
+      return Annotate(absl::StatusCode::kNotFound, token.status(), "",
+                      " (on EC2, a container needs a metadata hop limit of 2)");
     }
     const std::string roles = "meta-data/iam/security-credentials/";
     const StatusOr<std::string> role = CallMetadata(endpoint, roles, *token);
@@ -419,7 +419,8 @@ class CredentialSources {
     request.response_bytes_max = kCredentialResponseBytesMax;
     StatusOr<fetch::HttpResponse> response = call(request);
     if (!response.ok()) {
-      return Unavailable(fmt::format("cannot reach {}: {}", what, Message(response.status())));
+      return Annotate(absl::StatusCode::kUnavailable, response.status(),
+                      fmt::format("cannot reach {}: ", what));
     }
     return response;
   }

@@ -246,9 +246,10 @@ class DirectoryTarget : public Target {
                                                       promise = std::move(promise)]() mutable {
       // Fail if the root directory is missing, instead of creating it. Its volume may simply not be
       // mounted.
-      Status status = ::access(root->c_str(), X_OK) == 0
-                          ? work()
-                          : Unavailable(Message(ErrnoStatus("open " + *root, errno)));
+      Status status =
+          ::access(root->c_str(), X_OK) == 0
+              ? work()
+              : Annotate(absl::StatusCode::kUnavailable, ErrnoStatus("open " + *root, errno));
       root.reset();
       promise.set_value(std::move(status));
     }));

@@ -273,7 +273,8 @@ class S3Target : public Target {
     MS_ASSIGN_OR_RETURN(const HttpResponse response, Call(request, kXmlBytesMax));
     StatusOr<XmlTexts> xml = ParseXml(response.body);
     if (!xml.ok()) {
-      return Unavailable(fmt::format("{}: {}", NameOf(request), Message(xml.status())));
+      return Annotate(absl::StatusCode::kUnavailable, xml.status(),
+                      fmt::format("{}: ", NameOf(request)));
     }
     if (xml->All(required).empty()) {
       return Unavailable(fmt::format("{}: the response lacks {}", NameOf(request), required));
@@ -294,8 +295,7 @@ class S3Target : public Target {
       }
       if (last_call_reached_server_ || attempt == attempts) {
         MS_RETURN_IF_ERROR(control_.Check());
-        const Status& error = response.status();
-        return Status(error.code(), fmt::format("{}: {}", NameOf(request), Message(error)));
+        return Annotate(response.status(), NameOf(request) + ": ");
       }
       for (auto left = backoff.NextPause(); left.count() > 0; left -= kControlCheckPeriod) {
         MS_RETURN_IF_ERROR(control_.Check());
@@ -374,8 +374,8 @@ StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
   auto http =
       fetch::HttpClient::Create({.ca_file = ca_file, .proxy = ProxySettings::FromEnvironment()});
   if (absl::IsInvalidArgument(http.status()) && url.ca_file.empty()) {
-    return InvalidArgument(
-        fmt::format("AWS_CA_BUNDLE or the AWS profile's ca_bundle: {}", Message(http.status())));
+    return Annotate(absl::StatusCode::kInvalidArgument, http.status(),
+                    "AWS_CA_BUNDLE or the AWS profile's ca_bundle: ");
   }
   MS_RETURN_IF_ERROR(http.status());
   MS_ASSIGN_OR_RETURN(auto direct_http, fetch::HttpClient::Create({.ca_file = ca_file}));

@@ -165,7 +165,7 @@ void ClientNetwork::ServeRange(uint64_t call) {
   mvcc::RangeRequest range;
   MS_CHECK(mvcc::DecodeRange(found->second.request, &range));
   StatusOr<ErrorOr<mvcc::RangeResult>> result = server->View().Range(range);
-  if (IsTransientDiskError(Message(result.status()))) {
+  if (IsTransientDiskError(result.status())) {
     // Report an injected read error to the client, as the real Range handler does.
     return Respond(call, {.error = Error::kStoreFault});
   }

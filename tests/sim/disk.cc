@@ -232,7 +232,7 @@ class SimFile : public File {
   }
   Status NoSpace() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(disk_.mu_) {
     ++disk_.refusals_;
-    return ResourceExhausted(path_ + ": no space left on device");
+    return ErrnoStatus(path_, ENOSPC);
   }
   Status Resize(uint64_t size, bool shrink) {
     MutexLock lock(disk_.mu_);

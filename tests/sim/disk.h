@@ -115,7 +115,7 @@ class Disk : public FileSystem {
   // Returns how many operations have failed because of FailAt(), FailReadsWhile() or a full disk.
   uint64_t refusals() const;
   // Limits the total size of all files. A write that exceeds the limit fails with ResourceExhausted
-  // ("no space left on device").
+  // (ENOSPC).
   void SetCapacity(uint64_t bytes);
 
   // Corrupts the file at a random offset before its trailing zeros.

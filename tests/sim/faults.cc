@@ -120,7 +120,7 @@ Survival Faults::AnySurvival() {
 bool Faults::DiskFailed(Node& node, const Status& status) {
   return absl::IsResourceExhausted(status) || absl::IsInternal(status) ||
          Message(status).find(kInjectedDiskError) != std::string_view::npos ||
-         IsTransientDiskError(Message(status)) || !node.disk().powered();
+         IsTransientDiskError(status) || !node.disk().powered();
 }
 
 void Faults::StartNow(Node& node) {

@@ -122,7 +122,7 @@ class StalledReader : public std::enable_shared_from_this<StalledReader> {
   // Returns true if `status` is OK. Fails the run on any error other than an injected read error or
   // a power loss.
   bool Check(const Status& status) {
-    if (!status.ok() && !IsTransientDiskError(Message(status)) && node_.disk().powered()) {
+    if (!status.ok() && !IsTransientDiskError(status) && node_.disk().powered()) {
       Fail("got an error: " + std::string(Message(status)));
     }
     return status.ok();

@@ -41,6 +41,9 @@ class DiskFault {
     } else if (!is_read_ && !status.ok()) {
       EXPECT_THAT(status.ToString(), ::testing::HasSubstr(std::string(Message(write_error))));
     }
+    if (Message(status).find(Message(ErrnoStatus("", EIO))) != std::string_view::npos) {
+      EXPECT_EQ(CauseOf(status), Cause::kDevice) << "the error has lost its cause: " << status;
+    }
     return status;
   }
 

@@ -62,7 +62,7 @@ class EndpointSink : public net::StreamSink {
 class NotFoundSink : public EndpointSink {
  public:
   using EndpointSink::EndpointSink;
-  void OnEnd() override { exchange_->Text(kHttpNotFound, "404 page not found"); }
+  void OnEnd() override { exchange_->Text(kHttpNotFound, ErrorText(Error::kPageNotFound)); }
 };
 
 void AppendField(std::string* json, std::string_view name, std::string_view raw) {
@@ -83,7 +83,7 @@ void ServeCanStop(rpc::Loop& loop, const ExchangePtr& exchange) {
       query.Has("name") ? query.First("name") : HexId(server.Header().member_id.value());
   server.ClusterStatus(loop.Await([exchange, name](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
-      return exchange->Text(kHttpUnavailable, rpc::ErrorText(reply.error));
+      return exchange->Text(kHttpUnavailable, ErrorText(reply.error));
     }
     const auto& members = std::get<server::ClusterStatusResult>(reply.body).status->members();
     const auto is_named = [&name](const MemberReport& member) {
@@ -178,9 +178,7 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
       return std::make_unique<EndpointSink>(exchange);
     }
     if (NameWouldMislead(stream)) {
-      exchange->Text(kHttpBadRequest,
-                     "CommonName of client sending a request against gateway will be ignored and "
-                     "not used as expected");
+      exchange->Text(kHttpBadRequest, ErrorText(Error::kCommonNameAtGateway));
       return std::make_unique<EndpointSink>(exchange);
     }
     if (AddCors(*exchange)) {

@@ -45,22 +45,22 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
     return done("");
   }
   server.ReadBarrier(loop.Await([done = std::move(done)](server::Reply&& reply) mutable {
-    done(reply.error == Error::kOk ? std::string_view() : rpc::ErrorText(reply.error));
+    done(reply.error == Error::kOk ? std::string_view() : ErrorText(reply.error));
   }));
 }
 
 // Returns the reason why a linearizable read would fail, judging only by `health` and without
 // attempting a read. Returns an empty string if `health` shows no problem.
 std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
-  return health.store_faulty   ? rpc::ErrorText(Error::kStoreFault)
+  return health.store_faulty   ? ErrorText(Error::kStoreFault)
          : health.migrating    ? kAwaitsHandOver
          : health.disk_stalled ? "the WAL disk is not responding"
-         : !health.serving     ? rpc::ErrorText(Error::kNoLeader)
+         : !health.serving     ? ErrorText(Error::kNoLeader)
                                : std::string_view();
 }
 
 std::string_view SerializableRead(const server::HealthInfo& health) {
-  return health.fatal ? rpc::ErrorText(Error::kStopped) : std::string_view();
+  return health.fatal ? ErrorText(Error::kStopped) : std::string_view();
 }
 
 // ---- The /health endpoint.

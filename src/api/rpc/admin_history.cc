@@ -293,7 +293,7 @@ void KeyHistoryPart(Services& services, std::string_view request, server::AdminP
   const auto work = [asked, &server = services.server()]() -> StatusOr<std::string> {
     const StatusOr<KeyHistoryResponse> history = ReadKeyHistory(server, server.View(), asked);
     if (!history.ok()) {
-      return Unavailable("cannot read its store: " + std::string(Message(history.status())));
+      return Annotate(absl::StatusCode::kUnavailable, history.status(), "cannot read its store: ");
     }
     return history->SerializeAsString();
   };
@@ -329,7 +329,7 @@ void RevisionAtTimePart(Services& services, std::string_view request, server::Ad
     const StatusOr<TimeAnswer> answer =
         ReadTimeAnswer(server.View(), std::max<int64_t>(asked.time_ms(), 1));
     if (!answer.ok()) {
-      return Unavailable("cannot read its store: " + std::string(Message(answer.status())));
+      return Annotate(absl::StatusCode::kUnavailable, answer.status(), "cannot read its store: ");
     }
     if (!answer->position.after && answer->revision < asked.min_revision()) {
       return Unavailable("has not applied the newest writes");

@@ -229,7 +229,7 @@ RecordQueue::Params AuditQueueParams(const AuditLogOptions& options,
     }
     lines.pop_back();
     if (const Status appended = append(lines); !appended.ok()) {
-      return Unavailable(Message(appended));
+      return Annotate(absl::StatusCode::kUnavailable, appended);
     }
     return uint64_t{0};
   };

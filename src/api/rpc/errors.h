@@ -1,25 +1,17 @@
-// Maps each Error to the gRPC status code and the exact message that clients receive.
-//
-// etcd's Go client identifies errors by their message, so the messages must match etcd's byte for
-// byte. Clients use the status code to decide whether to retry.
+// Converts errors to the final status of a call.
 //
 // Threads     All functions are thread-safe.
-// Sources     etcd: api/v3rpc/rpctypes/error.go.
 #pragma once
 
 #include <string_view>
 
 #include "api/rpc/status.h"
-#include "base/common/error.h"
+#include "base/common/error_table.h"
 #include "base/common/status.h"
 
 namespace mainstay::rpc {
 
-// Returns the gRPC status code of `error`.
-Code ErrorCode(Error error);
-// Returns the message of `error`, which is empty for kOk.
-std::string_view ErrorText(Error error);
-// Returns the status code and the message of `error` together.
+// Returns the status code and the message of `error`.
 GrpcStatus ToStatus(Error error);
 // Returns the message of `status` if it is the message of an Error, and otherwise an empty string.
 // Other messages can quote the request, including its values and passwords.

@@ -181,8 +181,8 @@ void Services::FinishAsNotReady(Call& call) {
   // client library and gRPC proxy do the same. These clients all send the metadata
   // "client-api-version", so use that message if the metadata is present.
   const bool repeats = call.Metadata("client-api-version").has_value();
-  call.Finish({Code::kUnavailable,
-               std::string(repeats ? "there is no connection available" : kStartingText)});
+  call.Finish(
+      {Code::kUnavailable, std::string(repeats ? ErrorText(Error::kNoConnection) : kStartingText)});
 }
 
 void Services::Begin(const CallPtr& call) {

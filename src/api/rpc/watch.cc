@@ -7,6 +7,7 @@
 #include "api/rpc/handler_util.h"
 #include "api/rpc/hub_stream.h"
 #include "api/rpc/protobuf.h"
+#include "base/common/error_table.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -40,8 +41,7 @@ constexpr size_t kPendingRequestBytesMax = 1 << 20;
 // Returns the cancel_reason for a rejected watch. As in etcd, it is formatted like a Go gRPC status
 // error.
 std::string RefusalReason(Error error) {
-  return "rpc error: code = " + std::string(CodeName(ErrorCode(error))) +
-         " desc = " + std::string(ErrorText(error));
+  return RpcErrorText(EtcdStatus(error));
 }
 
 // Handles a Watch stream. The handler always ends the call with FinishUnread(), which discards the

@@ -388,9 +388,10 @@ StatusOr<int64_t> HighestRelatedRevision(const Catalog& catalog, const StoredLin
       continue;
     }
     if (!other.error.ok()) {
-      return Unavailable(fmt::format(
-          "the highest revision of lineage {} is unknown: {}; try again, or move {} off the target",
-          LineageName(other.id), Message(other.error), other.dir.Path()));
+      return Annotate(
+          absl::StatusCode::kUnavailable, other.error,
+          fmt::format("the highest revision of lineage {} is unknown: ", LineageName(other.id)),
+          fmt::format("; try again, or move {} off the target", other.dir.Path()));
     }
     highest = std::max(highest, other.highest_revision);
   }

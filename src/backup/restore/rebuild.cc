@@ -172,10 +172,9 @@ class Rebuilder {
     if (const Status status = DownloadOrEarlier(backups, base);
         absl::IsDataLoss(status) || absl::IsNotFound(status)) {
       base_is_gone_ = absl::IsNotFound(status);
-      return DataLoss(
-          fmt::format("{}; an older backup may do: see `snapshot ls --backups`, and use --backup "
-                      "NAME --at latest",
-                      Message(status)));
+      return Annotate(absl::StatusCode::kDataLoss, status, "",
+                      "; an older backup may do: see `snapshot ls --backups`, and use --backup "
+                      "NAME --at latest");
     } else {
       MS_RETURN_IF_ERROR(status);
     }

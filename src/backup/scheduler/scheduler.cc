@@ -96,7 +96,8 @@ class RunningScheduler : public Scheduler {
     const Settings& s = p_.settings;
     StatusOr<FrameCodec> codec = FrameCodec::Load(s.key_file);
     if (!codec.ok()) {
-      codec = FailedPrecondition("--backup-key-file: " + std::string(Message(codec.status())));
+      codec =
+          Annotate(absl::StatusCode::kFailedPrecondition, codec.status(), "--backup-key-file: ");
     }
     responder_->SetCodec(codec);
     MS_ASSIGN_OR_RETURN(codec_, std::move(codec));

@@ -112,7 +112,7 @@ StatusOr<bool> WalArchiver::ArchiveNextSegment(const LogHead& head,
     if (absl::IsNotFound(entries.status()) || absl::IsDataLoss(entries.status())) {
       unreadable_ = first;
       unreadable_bytes_ = bytes_max;
-      return absl::OutOfRangeError(entries.status().message());
+      return Annotate(absl::StatusCode::kOutOfRange, entries.status());
     }
     MS_RETURN_IF_ERROR(entries.status());
     const LogPoint end = Advance(archived_.point, *entries);

@@ -1,6 +1,6 @@
 // The enum Error lists every error that an API client can receive. Most names follow etcd's
-// constants, so kEmptyKey stands for ErrGRPCEmptyKey. src/api/rpc/errors.cc maps each error to its
-// gRPC code and exact text.
+// constants, so kEmptyKey stands for ErrGRPCEmptyKey. error_table.h maps each error to its gRPC
+// code and exact text.
 #pragma once
 
 #include <cstdint>
@@ -97,6 +97,16 @@ enum class Error : uint8_t {
   kLastVoter,    // The membership change would leave the cluster without a voter.
   kNameTooLong,  // The user or role name is longer than etcd can store.
   kPrefixQuota,  // The write would exceed a quota that `mainstayctl quota set` has created.
+  // Further errors of etcd, mostly from outside its gRPC services.
+  kClusterIdMismatch,
+  kNotCapable,
+  kNoInflightDowngrade,
+  kEmptyWatchRange,
+  kDuplicateWatchId,
+  kPageNotFound,
+  kCommonNameAtGateway,
+  // The member is starting and has not executed the request, so a retry is always safe.
+  kNoConnection,
   kCount,
 };
 

@@ -60,6 +60,17 @@ int StripNumberPrefix(std::string& digits) {
   return base;
 }
 
+// Parses a number without a sign into `value`, and returns the error as std::from_chars() does.
+std::errc ParseMagnitude(std::string_view text, int base, uint64_t& value) {
+  std::string digits(text);
+  if (base == 0) {
+    base = StripNumberPrefix(digits);
+  }
+  const char* const end = digits.c_str() + digits.size();
+  const auto result = std::from_chars(digits.c_str(), end, value, base);
+  return result.ptr == end ? result.ec : std::errc::invalid_argument;
+}
+
 // Decodes the escape sequence at s[i], just after a backslash, appends it to `out` and advances
 // `i`. Returns false if Go would reject the sequence.
 bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
@@ -239,17 +250,12 @@ std::string HexEscaped(std::string_view bytes) {
 
 Parsed<uint64_t> GoParseUint(std::string_view text, int base) {
   const std::string_view kName = "ParseUint";
-  std::string digits(text);
-  if (base == 0) {
-    base = StripNumberPrefix(digits);
-  }
   uint64_t value = 0;
-  const char* const end = digits.c_str() + digits.size();
-  const auto result = std::from_chars(digits.c_str(), end, value, base);
-  if (digits.empty() || result.ptr != end) {
+  const std::errc error = ParseMagnitude(text, base, value);
+  if (error == std::errc::invalid_argument) {
     return {0, NumberError(kName, text, "invalid syntax")};
   }
-  if (result.ec != std::errc()) {
+  if (error != std::errc()) {
     return {0, NumberError(kName, text, "value out of range")};
   }
   return {value, {}};
@@ -262,17 +268,17 @@ Parsed<int64_t> GoParseInt(std::string_view text, int base) {
   if (negative || digits.starts_with('+')) {
     digits.remove_prefix(1);
   }
-  const Parsed<uint64_t> magnitude = GoParseUint(digits, base);
-  const bool out_of_range = magnitude.error.ends_with("value out of range");
-  if (!magnitude.ok() && !out_of_range) {
+  uint64_t magnitude = 0;
+  const std::errc error = ParseMagnitude(digits, base, magnitude);
+  if (error == std::errc::invalid_argument) {
     return {0, NumberError(kName, text, "invalid syntax")};
   }
   const uint64_t max =
       static_cast<uint64_t>(std::numeric_limits<int64_t>::max()) + (negative ? 1 : 0);
-  if (out_of_range || magnitude.value > max) {
+  if (error != std::errc() || magnitude > max) {
     return {0, NumberError(kName, text, "value out of range")};
   }
-  const uint64_t value = negative ? ~magnitude.value + 1 : magnitude.value;
+  const uint64_t value = negative ? ~magnitude + 1 : magnitude;
   return {static_cast<int64_t>(value), {}};
 }
 

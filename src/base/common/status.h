@@ -5,6 +5,7 @@
 // std::string_view.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -51,9 +52,56 @@ inline std::string_view Message(const Status& s) {
 // Returns the name of a gRPC status code as Go spells it, such as "Canceled" or "InvalidArgument".
 std::string_view CodeName(absl::StatusCode code);
 
+// Why an operation failed, for callers that need more than the status code. Never search a message
+// instead, because messages contain paths and other text that users choose.
+enum class Cause : uint8_t {
+  kNone,
+  // The process or the machine ran out of file descriptors or memory. This says nothing about a
+  // file's content, so the caller must not treat the file as damaged.
+  kShortage,
+  kDevice,  // A device or a network file system failed (EIO, ESTALE and similar).
+  kDiskFull,
+  kReadOnly,
+  kAccessDenied,
+  kBusy,
+  // Failures to listen on an address.
+  kAddressInUse,
+  kAddressNotLocal,
+  kAddressDenied,
+  kCannotListen,  // Any other reason.
+  // Refusals within a cluster.
+  kMemberRemoved,
+  kOtherLineage,
+  kDiscoveryFull,
+};
+
+// Returns `status` with `cause` attached. An OK status stays OK.
+Status WithCause(Status status, Cause cause);
+// Returns the cause that is attached to `status`, or kNone.
+Cause CauseOf(const Status& status);
+// Returns the cause for which the errno value of a file operation stands, or kNone.
+Cause CauseOfErrno(int errno_value);
+
+// Returns `status` with the operator's next step attached. The advice is not part of the message,
+// because scripts wait for etcd's exact messages in the log.
+Status WithAdvice(Status status, std::string_view advice);
+// Returns the advice that is attached to `status`, or an empty string.
+std::string AdviceOf(const Status& status);
+
+// Returns `status` with `before` and `after` around its message. Keeps the code and everything that
+// is attached, which a new Status with the same message would lose. An OK status stays OK.
+Status Annotate(const Status& status, std::string_view before, std::string_view after = {});
+// Like the function above, but the result always has the status code `code`.
+Status Annotate(absl::StatusCode code,
+                const Status& status,
+                std::string_view before = {},
+                std::string_view after = {});
+// Returns the message that `status` had before the first Annotate().
+std::string OriginalMessage(const Status& status);
+
 // Returns a Status for a failed system call, with a message such as "open /x: Permission denied".
 // ENOENT becomes NotFound, EEXIST becomes AlreadyExists, and ENOSPC and EDQUOT become
-// ResourceExhausted. All other errors become Internal.
+// ResourceExhausted. All other errors become Internal. The cause is CauseOfErrno(errno_value).
 Status ErrnoStatus(std::string_view what, int errno_value);
 
 }  // namespace mainstay

@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <initializer_list>
 #include <span>
-#include <system_error>
 #include <thread>
 #include <utility>
 #include <vector>
+
+#include "absl/strings/cord.h"
 
 #include "base/common/backoff.h"
 #include "base/common/log.h"
@@ -21,17 +21,7 @@ constexpr std::chrono::nanoseconds kRetryPauseMax = std::chrono::milliseconds(10
 
 constexpr std::array kUnsupportedCallErrors = {ENOSYS, EOPNOTSUPP, EINVAL, EPERM, EACCES, ESPIPE};
 
-bool EndsWithErrno(std::string_view message, std::span<const int> errno_values) {
-  return std::ranges::any_of(errno_values, [message](int value) {
-    return message.ends_with(std::generic_category().message(value));
-  });
-}
-
-bool MentionsErrno(std::string_view message, std::initializer_list<int> errno_values) {
-  return std::any_of(errno_values.begin(), errno_values.end(), [message](int value) {
-    return message.find(std::generic_category().message(value)) != std::string_view::npos;
-  });
-}
+constexpr char kBeforeSyncPayload[] = "before-sync";
 
 // Like DiskRetry::Run(), but for a call that returns a StatusOr.
 template <class Call>
@@ -93,7 +83,7 @@ class RetryingFileSystem : public FileSystem {
     retry_
         .Run([&] {
           synced = files_.SyncDir(dir);
-          return Message(synced).starts_with("open ") ? synced : Status();
+          return synced.GetPayload(kBeforeSyncPayload) ? synced : Status();
         })
         .IgnoreError();  // `synced` already holds any error.
     return synced;
@@ -119,18 +109,17 @@ class RetryingFileSystem : public FileSystem {
 
 }  // namespace
 
-bool IsResourceShortage(std::string_view message) {
-  return MentionsErrno(message, {EMFILE, ENFILE, ENOMEM, ENOBUFS, EAGAIN});
+bool IsTransientDiskError(const Status& status) {
+  return !status.ok() && (CauseOf(status) == Cause::kShortage || CauseOf(status) == Cause::kDevice);
 }
 
-bool IsTransientDiskError(std::string_view message) {
-  return IsResourceShortage(message) ||
-         MentionsErrno(message, {EIO, EREMOTEIO, ENODEV, ENXIO, ENODATA, ENOLINK, ESTALE, ETIMEDOUT,
-                                 ENOTCONN});
+Status FailedBeforeSync(Status status) {
+  status.SetPayload(kBeforeSyncPayload, absl::Cord());
+  return status;
 }
 
-Status RestartNeeded(std::string_view cause) {
-  return absl::AbortedError(ToAbsl(cause));
+Status RestartNeeded(const Status& reason) {
+  return Annotate(absl::StatusCode::kAborted, reason);
 }
 
 bool IsRestartNeeded(const Status& status) {
@@ -138,11 +127,8 @@ bool IsRestartNeeded(const Status& status) {
 }
 
 Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
-  const auto is_transient = [](const Status& status) {
-    return !status.ok() && IsTransientDiskError(Message(status));
-  };
   Status status = call();
-  if (!is_transient(status)) [[likely]] {
+  if (!IsTransientDiskError(status)) [[likely]] {
     return status;
   }
   const MonoTime began = clock_.Now();
@@ -155,7 +141,7 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   // during this loop.
   std::chrono::nanoseconds slept{0};
   Backoff backoff(kRetryPauseMin, kRetryPauseMax);
-  while (is_transient(status)) {
+  while (IsTransientDiskError(status)) {
     const MonoTime now = clock_.Now();
     if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kRetryTimeout) {
       fail_fast_until_.store(now + kRetryTimeout);
@@ -211,7 +197,7 @@ Status RenameLockedDir(FileSystem& files,
                        std::unique_ptr<FileLock>& lock) {
   Status renamed = files.Rename(from, to);
   if (lock == nullptr ||
-      !EndsWithErrno(Message(renamed), std::array{EACCES, EPERM, EBUSY, ETXTBSY})) {
+      (CauseOf(renamed) != Cause::kAccessDenied && CauseOf(renamed) != Cause::kBusy)) {
     return renamed;
   }
   lock.reset();

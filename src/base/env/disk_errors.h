@@ -22,23 +22,18 @@
 
 namespace mainstay {
 
-// IsResourceShortage() and IsTransientDiskError() classify an error by searching its message for
-// strerror() texts. They cannot use errno, because some errors are available only as text, such as
-// those from RocksDB.
+// Returns true if the cause of `status` is kShortage or kDevice, which may go away on a retry. That
+// includes a permanently bad sector, because the kernel reports EIO for it too.
+bool IsTransientDiskError(const Status& status);
 
-// Returns true if `message` reports that the process or the machine ran out of file descriptors or
-// memory. Such an error says nothing about a file's content, so the caller must not treat the file
-// as corrupt.
-bool IsResourceShortage(std::string_view message);
-// Returns true if `message` reports an error that may go away on a retry. Such errors are resource
-// shortages, and failures of a device or a network file system (EIO, ESTALE and similar). The
-// function also returns true for a permanently bad sector, because the kernel reports EIO for that
-// too.
-bool IsTransientDiskError(std::string_view message);
+// Marks an error of FileSystem::SyncDir() that occurred before the sync began, and returns it. Only
+// after such an error may the call be repeated.
+Status FailedBeforeSync(Status status);
 
 // Returns an error status that makes the member shut down and start again from its data directory.
-// Use this status when the member cannot continue but has found no corruption.
-Status RestartNeeded(std::string_view cause);
+// Use this status when the member cannot continue but has found no corruption. It keeps the
+// message and the cause of `reason`.
+Status RestartNeeded(const Status& reason);
 // Returns true if `status` was created by RestartNeeded().
 bool IsRestartNeeded(const Status& status);
 

@@ -406,7 +406,7 @@ class Posix : public FileSystem {
   Status SyncDir(const std::string& dir) override {
     const int fd = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-      return ErrnoStatus("open " + dir, errno);
+      return FailedBeforeSync(ErrnoStatus("open " + dir, errno));
     }
     const int error = ::fsync(fd) == 0 ? 0 : errno;
     ::close(fd);

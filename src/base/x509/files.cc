@@ -20,8 +20,10 @@ namespace {
 constexpr size_t kFileBytesMax = 64 << 20;
 
 Status SystemError(std::string_view call, const std::string& path) {
-  return InvalidArgument(fmt::format(
-      "{} {}: {}", call, path, absl::AsciiStrToLower(std::generic_category().message(errno))));
+  const int error = errno;
+  const std::string reason = absl::AsciiStrToLower(std::generic_category().message(error));
+  return WithCause(InvalidArgument(fmt::format("{} {}: {}", call, path, reason)),
+                   CauseOfErrno(error));
 }
 
 Status BadContent(const File& file, std::string_view reason) {

@@ -25,8 +25,8 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
                                                     const std::string& service,
                                                     NameService& names) {
   const auto failed = [&](const Status& status) {
-    return Unavailable(
-        fmt::format("error querying DNS SRV records for _{} {}", service, Message(status)));
+    return Annotate(absl::StatusCode::kUnavailable, status,
+                    fmt::format("error querying DNS SRV records for _{} ", service));
   };
   std::map<std::string, std::string> own;  // This member's peer URLs, keyed by resolved address.
   for (const std::string& url : config.initial_advertise_peer_urls) {
@@ -129,7 +129,7 @@ Status Discover(const Config& config,
   const StatusOr<std::string> text =
       DiscoverCluster(params, self, server::InitialClusterText(*cluster), tools.call_discovery);
   if (!text.ok()) {
-    return FailedPrecondition(fmt::format("{}{})", kJoinFailed, Message(text.status())));
+    return Annotate(absl::StatusCode::kFailedPrecondition, text.status(), kJoinFailed, ")");
   }
   auto parsed = membership::ParseInitialCluster(*text);
   if (!parsed.ok()) {
@@ -166,8 +166,8 @@ StatusOr<std::string> ClusterFromDns(const Config& config, NameService& names) {
 Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options) {
   StatusOr<Source> source = ClusterFromConfig(config, tools.names);
   if (!source.ok()) {
-    return FailedPrecondition(
-        fmt::format("error setting up initial cluster: {}", Message(source.status())));
+    return Annotate(absl::StatusCode::kFailedPrecondition, source.status(),
+                    "error setting up initial cluster: ");
   }
   server::UrlsByName& cluster = source->cluster;
   options->initial_cluster_token = source->token;
@@ -194,10 +194,6 @@ Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::O
   }
   options->initial_cluster = server::InitialMembers(cluster);
   return absl::OkStatus();
-}
-
-bool DiscoveryFailed(const Status& status) {
-  return Message(status).starts_with(kJoinFailed);
 }
 
 }  // namespace mainstay::main

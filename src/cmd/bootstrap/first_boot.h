@@ -31,9 +31,6 @@ struct FirstBootTools {
 // `options->initial_cluster` for a new cluster, or `options->join` for
 // --initial-cluster-state=existing. Also sets `options->initial_cluster_token`.
 Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options);
-// Returns true if `status`, an error from SetFirstBoot(), means that joining through the discovery
-// service (--discovery-endpoints) has failed.
-bool DiscoveryFailed(const Status& status);
 
 // Looks up the SRV records of --discovery-srv and returns the members in the format of
 // --initial-cluster. DNS provides no member names, so this member is listed under its --name and

@@ -3,6 +3,7 @@
 #include "fmt/format.h"
 
 #include "api/http/json.h"
+#include "base/common/error_table.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/text.h"
@@ -37,8 +38,8 @@ Status PostToGateway(const GatewayClient& client,
     } else if (got->response.status != kHttpOk) {
       const std::string body = got->response.body.substr(0, kGatewayErrorBytesMax);
       const std::string message = Json(body)["message"].String();
-      last = failed(fmt::format("HTTP status {}: {}", got->response.status,
-                                Trim(message.empty() ? body : message)));
+      last = Annotate(Unavailable(Trim(message.empty() ? body : message)),
+                      fmt::format("{}{}: HTTP status {}: ", endpoint, path, got->response.status));
     } else {
       const auto bytes = http::JsonToBytes(response->GetTypeName(), got->response.body);
       return bytes.ok() && response->ParseFromString(*bytes) ? absl::OkStatus()
@@ -60,7 +61,7 @@ Status GatewayClient::Call(const std::string& path,
     login.set_password(password);
     const Status status = PostToGateway(*this, "/v3/auth/authenticate", {}, login, &session);
     // Like etcd's client, continue without a token if the cluster needs none.
-    if (!status.ok() && !Mentions(status, "authentication is not enabled")) {
+    if (!status.ok() && EtcdErrorOf(status) != Error::kAuthNotEnabled) {
       return status;
     }
   }

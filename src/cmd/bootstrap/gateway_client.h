@@ -2,7 +2,7 @@
 // the gateway because the server binary has no gRPC client.
 //
 // Threads     Call() blocks the caller's thread.
-// Errors      Every failure is Unavailable. The message contains the server's error text.
+// Errors      Every failure is Unavailable. EtcdErrorOf() returns the server's error.
 #pragma once
 
 #include <chrono>
@@ -30,10 +30,5 @@ struct GatewayClient {
               const google::protobuf::Message& request,
               google::protobuf::Message* response) const;
 };
-
-// Returns true if `status`, an error from GatewayClient::Call(), contains `text`.
-inline bool Mentions(const Status& status, std::string_view text) {
-  return Message(status).find(text) != std::string_view::npos;
-}
 
 }  // namespace mainstay::main

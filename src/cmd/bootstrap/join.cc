@@ -10,6 +10,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
@@ -51,14 +52,14 @@ constexpr char kReplaceRefusedFile[] = "/member/replace.refused";
 constexpr std::string_view kCredentialsAdvice =
     "set --join-credentials-file to a file with NAME:PASSWORD of a user with the root role";
 // The errors that a retry cannot fix, each with the next step.
-constexpr std::pair<std::string_view, std::string_view> kPermanentJoinErrors[] = {
-    {"etcdserver: user name is empty", kCredentialsAdvice},
-    {"etcdserver: permission denied", kCredentialsAdvice},
-    {"etcdserver: authentication failed", kCredentialsAdvice},
-    {"CommonName of client",
+constexpr std::pair<Error, std::string_view> kPermanentJoinErrors[] = {
+    {Error::kUserEmpty, kCredentialsAdvice},
+    {Error::kPermissionDenied, kCredentialsAdvice},
+    {Error::kAuthFailed, kCredentialsAdvice},
+    {Error::kCommonNameAtGateway,
      "with authentication, --join needs a certificate without a common name; create one with "
      "`mainstayutl cert server`, and set --client-cert-file and --client-key-file"},
-    {"404 page not found",
+    {Error::kPageNotFound,
      "--join needs a client URL that serves the JSON gateway (--enable-grpc-gateway)"},
 };
 
@@ -73,20 +74,24 @@ Status AskCluster(const Config& config,
   GatewayClient client{tools.call_client, {endpoint}, {}, {}, kJoinRequestTimeout};
   if (const std::string& path = config.join_credentials_file; !path.empty()) {
     const StatusOr<std::string> text = ReadWholeFile(tools.files, path, kJoinFileBytesMax);
-    const std::string line = text.ok() ? text->substr(0, text->find_first_of("\r\n")) : "";
+    if (!text.ok()) {
+      return Annotate(absl::StatusCode::kFailedPrecondition, text.status(),
+                      "--join-credentials-file: ");
+    }
+    const std::string line = text->substr(0, text->find_first_of("\r\n"));
     const size_t colon = line.find(':');
     if (colon == std::string::npos || colon == 0) {
-      return FailedPrecondition(fmt::format(
-          "--join-credentials-file: {}",
-          text.ok() ? path + " must contain NAME:PASSWORD" : std::string(Message(text.status()))));
+      return FailedPrecondition(
+          fmt::format("--join-credentials-file: {} must contain NAME:PASSWORD", path));
     }
     client.user = line.substr(0, colon);
     client.password = line.substr(colon + 1);
   }
   Status status = client.Call("/v3/cluster/member/" + action, request, response);
   for (const auto& [error, advice] : kPermanentJoinErrors) {
-    if (Mentions(status, error)) {
-      return FailedPrecondition(fmt::format("{}; {}", Message(status), advice));
+    if (EtcdErrorOf(status) == error) {
+      return Annotate(absl::StatusCode::kFailedPrecondition, status, "",
+                      fmt::format("; {}", advice));
     }
   }
   return status;
@@ -398,12 +403,12 @@ class Joiner {
     request.set_islearner(true);
     etcdserverpb::MemberAddResponse response;
     const Status status = AskCluster(config_, tools_, endpoint_, "add", request, &response);
-    if (Mentions(status, "unhealthy cluster")) {
-      return Unavailable(fmt::format(
-          "{}; enough voters must be connected for 5 seconds; if one is dead, name it in --replace",
-          Message(status)));
+    if (EtcdErrorOf(status) == Error::kUnhealthy) {
+      return Annotate(
+          absl::StatusCode::kUnavailable, status, "",
+          "; enough voters must be connected for 5 seconds; if one is dead, name it in --replace");
     }
-    waiting_ = Mentions(status, "too many learner");
+    waiting_ = EtcdErrorOf(status) == Error::kTooManyLearners;
     MS_RETURN_IF_ERROR(status);
     server::JoinedCluster out{
         ClusterId(response.header().cluster_id()), MemberId(response.member().id()), {}};
@@ -427,7 +432,7 @@ class Joiner {
     if (status.ok()) {
       status = WriteFileAtomically(tools_.files, config_.data_dir + file, config_.replace);
     }
-    return status.ok() ? status : FailedPrecondition(Message(status));
+    return status.ok() ? status : Annotate(absl::StatusCode::kFailedPrecondition, status);
   }
 
   // Returns true if `file` was written for the same --replace. A file that exists but is unreadable
@@ -541,9 +546,7 @@ Status Promoter::Promote() {
   const Status status = AskCluster(config_, tools_, endpoints[turn % endpoints.size()], "promote",
                                    request, &response);
   // The cluster may have promoted this member before this member has applied the promotion.
-  const bool is_voter =
-      Mentions(status, "can only promote a learner member") && !Mentions(status, "in sync");
-  return is_voter ? absl::OkStatus() : status;
+  return EtcdErrorOf(status) == Error::kMemberNotLearner ? absl::OkStatus() : status;
 }
 
 }  // namespace mainstay::main

@@ -7,6 +7,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "base/common/error_table.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
@@ -115,9 +116,12 @@ StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& run
       });
     }
     if (match == cluster.end()) {
-      return FailedPrecondition(fmt::format(
-          "PeerURLs: no match found for existing member ({:x}, [{}]), last resolver error ({})",
-          member.id.value(), fmt::join(member.peer_urls, " "), Message(differs)));
+      return Annotate(
+          absl::StatusCode::kFailedPrecondition, differs,
+          fmt::format(
+              "PeerURLs: no match found for existing member ({:x}, [{}]), last resolver error (",
+              member.id.value(), fmt::join(member.peer_urls, " ")),
+          ")");
     }
     if (!out.emplace(match->first, member.id).second) {
       return FailedPrecondition("the peer URLs of " + match->first + " match several members");
@@ -218,18 +222,25 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
   const StatusOr<RunningCluster> running =
       FetchCluster(UrlsOfOthers(params.cluster, params.name), call_url, kMembersTimeout);
   if (!running.ok()) {
-    return FailedPrecondition(
-        fmt::format("cannot fetch cluster info from peer urls: {}", Message(running.status())));
+    return WithAdvice(Annotate(absl::StatusCode::kFailedPrecondition, running.status(),
+                               "cannot fetch cluster info from peer urls: "),
+                      "--initial-cluster-state existing needs a running member; check the URLs in "
+                      "--initial-cluster and the peer certificates");
   }
+  constexpr char kAddAdvice[] =
+      "add this member with `mainstayctl member add`, and use the --initial-cluster that it prints";
   const auto matched = MatchMembers(*running, params.name, params.cluster, names);
   if (!matched.ok()) {
-    return FailedPrecondition(fmt::format("error validating peerURLs {}: {}", Describe(*running),
-                                          Message(matched.status())));
+    return WithAdvice(Annotate(absl::StatusCode::kFailedPrecondition, matched.status(),
+                               fmt::format("error validating peerURLs {}: ", Describe(*running))),
+                      kAddAdvice);
   }
   const auto self = matched->find(params.name);
   if (self == matched->end()) {
-    return FailedPrecondition(fmt::format(
-        "error validating peerURLs {}: two members share the URLs of one", Describe(*running)));
+    return WithAdvice(
+        FailedPrecondition(fmt::format(
+            "error validating peerURLs {}: two members share the URLs of one", Describe(*running))),
+        kAddAdvice);
   }
   server::JoinedCluster out{running->id, self->second, {}};
   std::vector<membership::Member> others;
@@ -247,7 +258,7 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
     return FailedPrecondition("incompatible with current running cluster");
   }
   if (learners > params.learners_max) {
-    return FailedPrecondition("membership: too many learner members in cluster");
+    return FailedPrecondition(InternalErrorText(Error::kTooManyLearners));
   }
   return out;
 }

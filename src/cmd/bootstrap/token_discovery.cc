@@ -17,6 +17,8 @@ namespace {
 using std::chrono::seconds;
 
 constexpr std::chrono::nanoseconds kPoll = seconds(1);
+constexpr char kSizeKeyAdvice[] =
+    "put the number of members into /_etcd/registry/TOKEN/_config/size of the discovery cluster";
 
 struct Registered {
   std::string key;
@@ -79,7 +81,9 @@ class Discovery {
     const auto self = std::find_if(members_.begin(), members_.end(),
                                    [&](const Registered& m) { return m.key == own_key_; });
     const auto before = static_cast<size_t>(self - members_.begin());
-    return before < size_ ? absl::OkStatus() : FailedPrecondition("discovery: cluster is full");
+    return before < size_
+               ? absl::OkStatus()
+               : WithCause(FailedPrecondition("discovery: cluster is full"), Cause::kDiscoveryFull);
   }
 
   Status ReadSize() {
@@ -88,11 +92,11 @@ class Discovery {
     etcdserverpb::RangeResponse response;
     MS_RETURN_IF_ERROR(gateway_.Call("/v3/kv/range", request, &response));
     if (response.kvs().empty()) {
-      return FailedPrecondition("discovery: size key not found");
+      return WithAdvice(FailedPrecondition("discovery: size key not found"), kSizeKeyAdvice);
     }
     size_ = ToInteger<size_t>(response.kvs(0).value()).value_or(0);
     if (size_ == 0) {
-      return FailedPrecondition("discovery: size key is bad");
+      return WithAdvice(FailedPrecondition("discovery: size key is bad"), kSizeKeyAdvice);
     }
     return absl::OkStatus();
   }

@@ -55,8 +55,7 @@ Status BeginToWait(server::Server& server) {
           "the flag, or start all members with it on empty data directories");
     }
     if (attempt == kAwaitAttemptsMax) {
-      return Unavailable("cannot begin to wait for a migration: " +
-                         std::string(rpc::ErrorText(error)));
+      return Unavailable("cannot begin to wait for a migration: " + std::string(ErrorText(error)));
     }
     error = ProposeAwait(server);
   }

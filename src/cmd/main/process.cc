@@ -116,7 +116,6 @@ constexpr StartStep kLoadTls{
 constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
                                    "check --auth-token and the key files that it names"};
 constexpr StartStep kOpenAuditLog{"failed to open the audit log", "check the --audit-log-* flags"};
-constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
 constexpr StartStep kTakeOver{"failed to take over the data directory of etcd",
                               "see \"If the takeover fails\" in docs/migration/takeover.md"};
 constexpr StartStep kBootstrap{"failed to bootstrap the member",
@@ -168,7 +167,7 @@ void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
   }
   server.Defragment(server::Responder::Calling([](const server::Reply& reply) {
     if (reply.error != Error::kOk) {
-      MS_LOG(kWarn, "failed to defragment").Error(rpc::ErrorText(reply.error));
+      MS_LOG(kWarn, "failed to defragment").Error(ErrorText(reply.error));
     }
   }));
 }
@@ -458,11 +457,13 @@ class Process {
     step_ = kTakeOver;
     if (!config_.listen_migration_urls.empty()) {
       return takeover::RefuseTakeover(
-          options, "--listen-migration-urls needs an empty data directory; remove the flag");
+          options, FailedPrecondition(
+                       "--listen-migration-urls needs an empty data directory; remove the flag"));
     }
     const std::string problem = CertificateProblem(/*with_peers=*/true);
     return problem.empty() ? absl::OkStatus()
-                           : takeover::RefuseTakeover(options, problem + "; renew the certificate");
+                           : takeover::RefuseTakeover(
+                                 options, FailedPrecondition(problem + "; renew the certificate"));
   }
 
   void StartObservers() {
@@ -617,15 +618,17 @@ class Process {
     MonoTime give_up_at = kNever;
     while (true) {
       auto result = attempt();
-      if (const std::string_view why = Message(result.status()); IsTransientDiskError(why)) {
+      if (const Status& why = result.status(); IsTransientDiskError(why)) {
         give_up_at = std::min(give_up_at, SystemClock().Now() + kStartupDiskErrorsMax);
         if (SystemClock().Now() >= give_up_at) {
-          return Internal(fmt::format(
-              "reading {} has failed for a minute, although its data may be intact; check the disk "
-              "and the limits of the process first. The last error was: {}",
-              config_.data_dir, why));
+          return Annotate(
+              absl::StatusCode::kInternal, why,
+              fmt::format(
+                  "reading {} has failed for a minute, although its data may be intact; check the "
+                  "disk and the limits of the process first. The last error was: ",
+                  config_.data_dir));
         }
-        MS_LOG(kWarn, "failed to read the data directory; trying again").Error(why);
+        MS_LOG(kWarn, "failed to read the data directory; trying again").Error(Message(why));
         std::this_thread::sleep_for(kRestartPause);
         continue;
       }

@@ -6,7 +6,6 @@
 #include "base/common/log.h"
 #include "base/env/file_system.h"
 #include "base/release/release.h"
-#include "cmd/bootstrap/first_boot.h"
 #include "cmd/config/flag_table.h"
 #include "cmd/main/component_options.h"
 #include "member/datadir/data_dir.h"
@@ -48,13 +47,16 @@ int LogStartFailure(const Config& config, const StartStep& step, const Status& s
   if (server::WasRemoved(status)) {
     return LogRemoval(status, false);
   }
-  if (DiscoveryFailed(status) && Message(status).find("cluster is full") != std::string::npos) {
+  if (CauseOf(status) == Cause::kDiscoveryFull) {
     MS_LOG(kWarn, "failed to bootstrap; discovery token was already used")
         .Str("discovery-token", config.discovery_token)
         .Error(Message(status));
   }
   const StartStep explained = ExplainFailure(step, status);
-  MS_LOG(kFatal, explained.message).Error(Message(status)).Str("advice", explained.advice);
+  const std::string advice = AdviceOf(status);
+  MS_LOG(kFatal, explained.message)
+      .Error(Message(status))
+      .Str("advice", advice.empty() ? explained.advice : advice);
   FlushLog();
   return 1;
 }

@@ -10,7 +10,6 @@
 #include <set>
 #include <system_error>
 
-#include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
 #include "base/common/log.h"
@@ -21,39 +20,6 @@
 
 namespace mainstay::main {
 namespace {
-
-struct KnownCause {
-  std::string_view words;  // A lowercase substring of the error message.
-  std::string_view advice;
-};
-// Advice for well-known startup errors. The first matching entry is used.
-constexpr KnownCause kKnownCauses[] = {
-    {"address already in use",
-     "stop the process that listens on this address, or choose another port; each --listen-*-urls "
-     "flag needs addresses of its own"},
-    {"cannot assign requested address",
-     "this machine does not have that IP address; correct the --listen-*-urls flag"},
-    {"bind: permission denied",
-     "use a port above 1023, or a socket directory to which this user can write"},
-    {"permission denied", "give this user access to the path, or run Mainstay as its owner"},
-    {"read-only file system", "mount the file system for writing, or choose another directory"},
-    {"no space left on device", "free some space on that disk"},
-    {"has already been bootstrapped",
-     "this member has lost its data directory; check --data-dir. It rejoins at its next start if "
-     "the "
-     "other members have a quorum by then; otherwise see docs/operations/quorum-loss.md"},
-    {"--force-new-cluster is refused", "see docs/concepts/one-cluster.md"},
-    {"stop the other cluster", "see docs/concepts/one-cluster.md"},
-    {"cannot fetch cluster info from peer urls",
-     "--initial-cluster-state existing needs a running member; check the URLs in --initial-cluster "
-     "and the peer certificates"},
-    {"error validating peerurls",
-     "add this member with `mainstayctl member add`, and use the --initial-cluster that it prints"},
-    {"discovery: cluster is full",
-     "do not reuse discovery token; generate a new one to bootstrap a cluster"},
-    {"discovery: size key",
-     "put the number of members into /_etcd/registry/TOKEN/_config/size of the discovery cluster"},
-};
 
 void WarnOfIgnoredFlag(const Config& config,
                        std::string_view flag,
@@ -88,10 +54,12 @@ Status CheckDirectoryAccess(std::string_view flag, const std::string& path) {
   // Older container runtimes forbid this call, which says nothing about the directory.
   if (::faccessat(AT_FDCWD, existing.c_str(), needed, AT_EACCESS) != 0 && errno != EPERM &&
       errno != EOPNOTSUPP) {
-    const std::string reason = std::generic_category().message(errno);
-    return FailedPrecondition(fmt::format(
-        "{} {}: {}: {} belongs to user {} and has mode {:04o}, and this process runs as user {}",
-        flag, path, reason, existing.string(), info.st_uid, info.st_mode & 07777, ::geteuid()));
+    const int error = errno;
+    return Annotate(
+        absl::StatusCode::kFailedPrecondition, ErrnoStatus(fmt::format("{} {}", flag, path), error),
+        "",
+        fmt::format(": {} belongs to user {} and has mode {:04o}, and this process runs as user {}",
+                    existing.string(), info.st_uid, info.st_mode & 07777, ::geteuid()));
   }
   return absl::OkStatus();
 }
@@ -137,23 +105,33 @@ void StartCleanup::Run() const {
 }
 
 StartStep ExplainFailure(StartStep step, const Status& error) {
-  const std::string text = absl::AsciiStrToLower(error.message());
-  // Recognize a failure to bind an address by its error text, because `step` can be wrong in this
-  // case. The peer port is bound during the step that loads the TLS files, so the log would blame
-  // TLS.
-  if (text.starts_with("listen ")) {
-    step = {"failed to listen", "check the --listen-*-urls flags"};
+  // A failure to listen replaces the message too, because the peer port is bound during the step
+  // that loads the TLS files.
+  switch (CauseOf(error)) {
+    case Cause::kAddressInUse:
+      return {kListen.message,
+              "stop the process that listens on this address, or choose another port; each "
+              "--listen-*-urls flag needs addresses of its own"};
+    case Cause::kAddressNotLocal:
+      return {kListen.message,
+              "this machine does not have that IP address; correct the --listen-*-urls flag"};
+    case Cause::kAddressDenied:
+      return {kListen.message,
+              "use a port above 1023, or a socket directory to which this user can write"};
+    case Cause::kCannotListen:
+      return kListen;
+    case Cause::kAccessDenied:
+      return {step.message, "give this user access to the path, or run Mainstay as its owner"};
+    case Cause::kReadOnly:
+      return {step.message, "mount the file system for writing, or choose another directory"};
+    case Cause::kDiskFull:
+      return {step.message, "free some space on that disk"};
+    case Cause::kDiscoveryFull:
+      return {step.message,
+              "do not reuse discovery token; generate a new one to bootstrap a cluster"};
+    default:
+      return step;
   }
-  // An error from the cluster's authentication is not about files.
-  if (text.find("etcdserver: permission denied") != std::string::npos) {
-    return step;
-  }
-  for (const KnownCause& cause : kKnownCauses) {
-    if (text.find(cause.words) != std::string::npos) {
-      return {step.message, cause.advice};
-    }
-  }
-  return step;
 }
 
 void WarnOfContradictingFlags(const Config& config,

@@ -46,6 +46,8 @@ struct StartStep {
   std::string_view message;
   std::string_view advice;
 };
+inline constexpr StartStep kListen{"failed to listen", "check the --listen-*-urls flags"};
+
 // Returns `step`, with a more specific message or advice if `error` has a well-known cause.
 StartStep ExplainFailure(StartStep step, const Status& error);
 

@@ -10,6 +10,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/error_table.h"
 #include "base/common/log.h"
 #include "base/env/file_system.h"
 #include "base/wire/schema.h"
@@ -54,7 +55,7 @@ class ProxyRouter : public net::GrpcRouter {
     // Reject a token with non-printable characters, because gRPC C++ aborts the process on such
     // metadata.
     if (std::any_of(token.begin(), token.end(), [](char c) { return c < ' ' || c > '~'; })) {
-      call.Finish(net::GrpcCode::kUnauthenticated, "etcdserver: invalid auth token");
+      call.Finish(net::GrpcCode::kUnauthenticated, ErrorText(Error::kInvalidAuthToken));
       return nullptr;
     }
     const IncomingCall incoming{context_,

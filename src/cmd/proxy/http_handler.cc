@@ -5,6 +5,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/wire/parse.h"
@@ -84,7 +85,7 @@ class ProxyHttpHandler::HttpRequest : public net::StreamSink, public net::Respon
       // Treat an authentication error as healthy, because it proves that the member is working. The
       // health check sends no token, so it gets such an error whenever authentication is on.
       if (response.ok() || absl::IsPermissionDenied(response.status()) ||
-          error == "etcdserver: user name is empty") {
+          EtcdErrorOf(response.status()) == Error::kUserEmpty) {
         return Respond(kHttpOk, R"({"health":"true","reason":""})");
       }
       std::string json = R"({"health":"false","reason":)";

@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/wire/parse.h"
 #include "cmd/proxy/served_call.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -58,7 +59,7 @@ class RenewalCall : public ServedCall {
       return Finish(MalformedRequest());
     }
     if (shared_.waiting.size() >= kSharedRenewalsMax) {
-      return Finish(ResourceExhausted("etcdserver: too many requests"));
+      return Finish(EtcdStatus(Error::kTooManyRequests));
     }
     if (shared_.upstream == nullptr) {
       shared_.upstream = in().context.upstream.Open(
@@ -111,7 +112,7 @@ void RenewalStream::OnEnd(const Status& status) {
   upstream.reset();
   waiting.clear();
   for (const auto& [id, client] : clients) {
-    if (client->waits() || Message(status) == "etcdserver: no leader") {
+    if (client->waits() || EtcdErrorOf(status) == Error::kNoLeader) {
       client->Finish(status);
     }
   }

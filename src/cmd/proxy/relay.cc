@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/error_table.h"
 #include "base/wire/parse.h"
 #include "cmd/proxy/key_space.h"
 #include "cmd/proxy/range_cache.h"
@@ -131,7 +132,7 @@ class RelayedCall : public SingleRequestCall {
     const std::string& name = in().method.name();
     if (wire::Schema::Of(*in().method.input_type())
             .Inspect(bytes.view(), wire::kRequestFieldsMax) == wire::Form::kTooComplex) {
-      return Finish(InvalidArgument("etcdserver: too many operations in txn request"));
+      return Finish(EtcdStatus(Error::kTooManyOps));
     }
     const auto request = ParseAs(*in().method.input_type(), bytes);
     if (request == nullptr) {

@@ -9,6 +9,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/common/semver.h"
@@ -211,9 +212,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
 
   void Start(int polls) {
     if (polls == 0 && pool_.calls_ > kUpstreamCallsMax) {
-      return timer_.Set({}, [this] {
-        shared_from_this()->on_end_(ResourceExhausted("etcdserver: too many requests"));
-      });
+      return timer_.Set(
+          {}, [this] { shared_from_this()->on_end_(EtcdStatus(Error::kTooManyRequests)); });
     }
     const auto channel = pool_.Pick(polls == kEndpointPollsMax ||
                                     std::chrono::system_clock::now() > context_.deadline());

@@ -16,6 +16,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/wire/parse.h"
 #include "cmd/proxy/key_space.h"
 #include "cmd/proxy/served_call.h"
@@ -282,18 +283,18 @@ class ProxiedWatchCall : public ServedCall {
     return response;
   }
   void Reply(const WatchResponse& response) { Send(BufferChain(wire::Serialize(response))); }
-  void Refuse(const char* reason) {
+  void Refuse(std::string_view reason) {
     WatchResponse response = NewResponse(kNoWatchId);
     response.set_created(true);
     response.set_canceled(true);
-    response.set_cancel_reason(reason);
+    response.set_cancel_reason(std::string(reason));
     Reply(response);
   }
 
   void Create(etcdserverpb::WatchCreateRequest& request) {
     int64_t id = request.watch_id();
     if (id != 0 && watchers_.contains(id)) {
-      return Refuse("mvcc: duplicate watch ID provided on the WatchStream");
+      return Refuse(ErrorText(Error::kDuplicateWatchId));
     }
     if (!registry_.HasCapacityFor(address())) {
       return Refuse("grpc-proxy: the memory budget for watchers is used up");
@@ -537,7 +538,7 @@ void WatchFeed::OnEnd(const Status& status) {
   Unlist();
   upstream_.reset();
   if (status.ok() || absl::IsCancelled(status) ||
-      (absl::IsUnavailable(status) && Message(status) != "etcdserver: no leader")) {
+      (absl::IsUnavailable(status) && EtcdErrorOf(status) != Error::kNoLeader)) {
     return reopen_.Set(kFeedReopenPause, [this] { Open(); });
   }
   for (const ProxiedWatcher* const watcher : watchers_) {

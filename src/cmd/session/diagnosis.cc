@@ -11,6 +11,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/error_table.h"
 #include "base/common/http_status.h"
 #include "base/common/mutex.h"
 #include "base/common/text.h"
@@ -26,18 +27,18 @@ constexpr std::chrono::seconds kProbeTimeout(2);
 // Limits the number of endpoints that are probed, because each probe uses a thread.
 constexpr size_t kProbedEndpointsMax = 16;
 
-// Maps the texts of some server errors to a hint for the user. ExplainFailure() prints the hint if
+// Maps some server errors to a hint for the user. ExplainFailure() prints the hint if
 // the command failed with that error.
-constexpr std::pair<std::string_view, std::string_view> kAdviceByError[] = {
-    {"etcdserver: user name is empty",
+constexpr std::pair<Error, std::string_view> kAdviceByError[] = {
+    {Error::kUserEmpty,
      "if authentication is on, log in with --user, or give a client certificate with --cert and "
      "--key"},
-    {"etcdserver: mvcc: database space exceeded",
+    {Error::kNoSpace,
      "the store has reached its quota; delete keys and run `compaction`, or raise "
      "--quota-backend-bytes, and then run `alarm disarm`"},
-    {"etcdserver: rpc not supported for learner",
+    {Error::kNotSupportedForLearner,
      "this endpoint is a learner; name a voting member in --endpoints, or run `member promote`"},
-    {"etcdserver: corrupt cluster",
+    {Error::kCorrupt,
      "a CORRUPT alarm is active, because members differ or `migrate` has closed this cluster; see "
      "`alarm list` and `endpoint hashkv --cluster --compare` before you disarm it"},
 };
@@ -68,7 +69,7 @@ bool Mentions(const Status& status, std::string_view text) {
 }
 
 bool MemberResponded(const Status& probe) {
-  return probe.ok() || Message(probe).starts_with("etcdserver: ");
+  return probe.ok() || Message(probe).starts_with(kEtcdServerPrefix);
 }
 
 // Gets the member list from `endpoint` and probes the other members. Returns a sentence that names
@@ -214,7 +215,7 @@ Finding Diagnose(const client::Options& options, const std::string& endpoint) {
   if (!MemberResponded(probe.status())) {
     return {kUnreachable, endpoint + " " + ExplainNoConnection(options, endpoint, probe.status())};
   }
-  if (Message(probe.status()) == "etcdserver: no leader") {
+  if (EtcdErrorOf(probe.status()) == Error::kNoLeader) {
     return {kCannotServe,
             fmt::format("{} responds but has no leader, because it cannot reach a quorum of the "
                         "members.{} Start the members that are down, or repair the network between "
@@ -295,7 +296,7 @@ int ExplainFailure(int exit_code) {
     PrintHint(text);
   }
   for (const auto& [error, advice] : kAdviceByError) {
-    if (Message(shown) == error) {
+    if (EtcdErrorOf(shown) == error) {
       PrintHint(advice);
     }
   }

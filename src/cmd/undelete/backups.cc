@@ -129,9 +129,11 @@ StatusOr<backup::StoredLineage> ChooseOwnLineage(const backup::Catalog& catalog,
     return *candidates.front();
   }
   if (candidates.empty() && id != 0 && !cause.ok()) {
-    return FailedPrecondition(fmt::format(
-        "{}\nNo readable backup belongs to this cluster's lineage {}. These were found:{}",
-        Message(cause), backup::LineageName(id), list));
+    return Annotate(
+        absl::StatusCode::kFailedPrecondition, cause, "",
+        fmt::format(
+            "\nNo readable backup belongs to this cluster's lineage {}. These were found:{}",
+            backup::LineageName(id), list));
   }
   if (candidates.empty() && id != 0) {
     return FailedPrecondition(

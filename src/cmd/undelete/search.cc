@@ -181,8 +181,8 @@ class Search {
       } else if (!IsUnknownTime(revision.status())) {
         return revision.status();
       } else if (options_.source.empty()) {
-        return NotFound(
-            fmt::format("{}; to read the backups, {}", Message(revision.status()), kBackupsAdvice));
+        return Annotate(absl::StatusCode::kNotFound, revision.status(), "",
+                        fmt::format("; to read the backups, {}", kBackupsAdvice));
       }
     }
     if (moment.revision > now_.revision() && !options_.time_ms && !names_lineage &&

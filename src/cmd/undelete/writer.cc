@@ -5,6 +5,7 @@
 #include <span>
 #include <thread>
 
+#include "base/common/error_table.h"
 #include "cmd/undelete/plan.h"
 #include "kube/objects.h"
 
@@ -19,7 +20,7 @@ using Items = std::span<Item* const>;
 // Returns true if the server or gRPC has refused a request as too large. The status code is not
 // enough, because a full database returns the same code.
 bool IsTooLarge(const Status& refusal) {
-  return Message(refusal).ends_with("request is too large") ||
+  return EtcdErrorOf(refusal) == Error::kRequestTooLarge ||
          Message(refusal).find("message larger than max") != std::string_view::npos;
 }
 

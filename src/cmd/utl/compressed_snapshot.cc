@@ -223,8 +223,8 @@ std::optional<uint64_t> DeclaredDatabaseBytes(std::string_view head) {
 Status CheckScratchSpace(const std::string& output, uint64_t bytes) {
   const Status space = CheckFreeSpace(PosixFileSystem(), output, bytes);
   return space.ok() ? space
-                    : ResourceExhausted(fmt::format("{}; choose another disk with --scratch-dir",
-                                                    Message(space)));
+                    : Annotate(absl::StatusCode::kResourceExhausted, space, "",
+                               "; choose another disk with --scratch-dir");
 }
 
 Status WriteUnpacked(const ChunkReader& next, uint64_t declared_bytes, const std::string& output) {

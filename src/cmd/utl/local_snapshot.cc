@@ -28,11 +28,12 @@ Status ConvertToSnapshot(const std::string& source,
   }
   // Always return FailedPrecondition. If a file inside a data directory is missing, `status` is
   // NotFound, which callers would wrongly report as "`source` does not exist".
-  return FailedPrecondition(fmt::format(
-      "cannot {} {}: {}{}", member ? "read" : "unpack", source, Message(status),
+  return Annotate(
+      absl::StatusCode::kFailedPrecondition, status,
+      fmt::format("cannot {} {}: ", member ? "read" : "unpack", source),
       member && member->of_etcd && !absl::IsUnavailable(status)
           ? ". To use etcd's database without its WAL, name a copy of member/snap/db instead"
-          : ""));
+          : "");
 }
 
 StatusOr<LocalSnapshot> OpenLocalSnapshot(const FlagSet& flags, const std::string& source) {

@@ -176,9 +176,7 @@ StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
   }
   MS_RETURN_IF_ERROR(CheckOwner(options.data_dir + "/member"));
   MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, options));
-  if (!dir.fault.empty()) {
-    return DataLoss(dir.fault);
-  }
+  MS_RETURN_IF_ERROR(dir.fault);
   return dir;
 }
 

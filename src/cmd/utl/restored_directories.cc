@@ -159,9 +159,8 @@ Status RestoredDirectories::CheckAndMark() {
   }
   const Status free = server::CheckRestoreDirectories(PosixFileSystem(), member_);
   if (absl::IsFailedPrecondition(free)) {
-    return FailedPrecondition(fmt::format(
-        "{}; move the old directory aside, and keep it until the restored cluster works",
-        Message(free)));
+    return Annotate(absl::StatusCode::kFailedPrecondition, free, "",
+                    "; move the old directory aside, and keep it until the restored cluster works");
   }
   MS_RETURN_IF_ERROR(free);
   const std::string marker = member_.data_dir + server::kRestoringDir;

@@ -184,10 +184,9 @@ Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server
     status = server::CheckNewCluster(member->name, advertised, cluster.members, SystemNames());
   }
   if (!status.ok()) {
-    return InvalidArgument(fmt::format(
-        "{}; check --name and --initial-advertise-peer-urls, or list the new members in "
-        "--initial-cluster",
-        Message(status)));
+    return Annotate(absl::StatusCode::kInvalidArgument, status, "",
+                    "; check --name and --initial-advertise-peer-urls, or list the new members in "
+                    "--initial-cluster");
   }
   member->initial_cluster = server::InitialMembers(cluster.members);
   member->initial_cluster_token = cluster.token;

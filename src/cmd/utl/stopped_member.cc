@@ -52,8 +52,8 @@ Status CopyMemberFile(const std::string& from, const std::string& to) {
   MS_ASSIGN_OR_RETURN(const auto copy, files.Open(to, OpenMode::kCreate));
   MS_ASSIGN_OR_RETURN(const uint64_t size, source->Size());
   if (const Status space = CheckFreeSpace(files, to, size); !space.ok()) {
-    return ResourceExhausted(
-        fmt::format("{}; choose another disk with --scratch-dir", Message(space)));
+    return Annotate(absl::StatusCode::kResourceExhausted, space, "",
+                    "; choose another disk with --scratch-dir");
   }
   std::string chunk;
   for (uint64_t offset = 0; offset < size; offset += kCopyChunkBytes) {
@@ -94,8 +94,8 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   server::Options copy;
   copy.data_dir = work_dir;
   MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, copy));
-  if (!dir.fault.empty()) {
-    return DataLoss(dir.fault + "; use the directory of another member, or a backup");
+  if (!dir.fault.ok()) {
+    return Annotate(dir.fault, "", "; use the directory of another member, or a backup");
   }
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(dir.store, {}));

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/common/check.h"
+#include "base/common/error_table.h"
 
 namespace mainstay::server {
 
@@ -26,7 +27,7 @@ void PeerRoutes::Serve(PeerCall call) const {
   const auto entry = std::ranges::find_if(
       entries_, [&call](const Entry& one) { return one.route.Matches(call.request.path); });
   if (entry == entries_.end()) {
-    return call.respond(TextResponse(kHttpNotFound, "404 page not found"));
+    return call.respond(TextResponse(kHttpNotFound, ErrorText(Error::kPageNotFound)));
   }
   if (call.request.method != entry->route.method) {
     return call.respond(TextResponse(kHttpMethodNotAllowed, "Method Not Allowed"));

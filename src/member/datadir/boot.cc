@@ -72,7 +72,7 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
                           log.hard_state);
 }
 
-// The inputs to one attempt at loading the data directory. Boot() makes up to two attempts.
+// The inputs to one attempt at loading the data directory. Boot() makes up to three attempts.
 struct BootContext {
   const Options& options;
   const Environment& env;
@@ -84,11 +84,11 @@ struct BootContext {
   bool acts_on_damage;
 };
 
-// Copies the message of `status` to `out.store_fault` if the error means that the store is damaged
+// Copies `status` to `out.store_fault` if the error means that the store is damaged
 // or unreadable. Other errors, such as a full disk, are not copied. Returns `status` unchanged.
 Status RecordStoreFault(Status status, BootResult& out) {
   if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
-    out.store_fault = Message(status);
+    out.store_fault = status;
   }
   return status;
 }
@@ -118,7 +118,7 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
 // can log different requests at the same index and term.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
-  if (!last || !out.log_fault.empty()) {
+  if (!last || !out.log_fault.ok()) {
     return absl::OkStatus();
   }
   // Read the WAL's copy of the store's last applied entry, and compare the checksums. If the WAL
@@ -216,15 +216,15 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   const size_t quorum = plan.members->Quorum();
   std::erase(others, plan.kept.metadata.member);
   if (others.size() < quorum || options.force_new_cluster || options.force_vote) {
-    return DataLoss(fmt::format(
-        "{}. Check that {} is the right directory (--wal-dir), mounted and readable. If it is, "
-        "restore "
-        "a snapshot, or run `mainstayutl log repair --data-dir {}{}` to continue without the lost "
-        "entries",
-        Message(damage), out.dir.wal, options.data_dir,
-        options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
+    return Annotate(absl::StatusCode::kDataLoss, damage, "",
+                    fmt::format(". Check that {} is the right directory (--wal-dir), mounted and "
+                                "readable. If it is, restore a snapshot, or run `mainstayutl log "
+                                "repair --data-dir {}{}` to continue without the lost entries",
+                                out.dir.wal, options.data_dir,
+                                options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
-  out.log_fault = plan.damage = Message(damage);
+  out.log_fault = damage;
+  plan.damage = Message(damage);
   plan.kept.entries = {};
   plan.kept.hard_state.commit = out.applied.index;
   RecoveredLog log;
@@ -269,8 +269,8 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
   MS_RETURN_IF_ERROR(UpgradeDataDir(boot.env.files, out.dir));
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
-  if (absl::IsDataLoss(log.status()) && out.store_fault.empty() && boot.acts_on_damage &&
-      !IsResourceShortage(Message(log.status()))) {
+  if (absl::IsDataLoss(log.status()) && out.store_fault.ok() && boot.acts_on_damage &&
+      CauseOf(log.status()) != Cause::kShortage) {
     return ReplaceLog(boot, log.status(), out);
   }
   return log;
@@ -313,10 +313,10 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
       // The lineage file is unreadable. A single-member cluster has no peer that could supply the
       // ID. Refuse to start, so that the operator can make the file readable again. Generating a
       // new ID would overwrite the old one for good.
-      return FailedPrecondition(fmt::format(
-          "{}. Make {} readable, remove it to continue under a new lineage ID, or restore a "
-          "snapshot",
-          Message(stored.status()), out.dir.member + kLineageFile));
+      return Annotate(absl::StatusCode::kFailedPrecondition, stored.status(), "",
+                      fmt::format(". Make {} readable, remove it to continue under a new lineage "
+                                  "ID, or restore a snapshot",
+                                  out.dir.member + kLineageFile));
     }
     MS_LOG(kWarn, "failed to read the lineage file; the lineage ID will come from a peer")
         .Error(Message(stored.status()));
@@ -362,7 +362,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenStoreAndLog(boot, out));
   if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
-      !out.dir.log_incomplete && out.log_fault.empty()) {
+      !out.dir.log_incomplete && out.log_fault.ok()) {
     if (const auto initial_members = InitialMembersOf(log, options); !initial_members.empty()) {
       MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, {BootstrappedLineage()}));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(initial_members)));
@@ -373,10 +373,10 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   if (out.dir.fault_may_have_passed) {
     MS_LOG(kInfo, "the store was marked as faulty, but all its files are intact; using it again")
         .Str("path", out.dir.store)
-        .Str("marked-because", out.dir.fault);
+        .Str("marked-because", Message(out.dir.fault));
     MS_RETURN_IF_ERROR(UnmarkStoreFaulty(boot.env.files, out.dir.member));
   }
-  if (out.log_fault.empty()) {
+  if (out.log_fault.ok()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
     RecordFingerprint(boot.env.files, out.dir.member);
   }
@@ -426,12 +426,12 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
     MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
     MS_RETURN_IF_ERROR(MarkLogComplete(boot.env.files, out.dir.member));
-  } else if (out.dir.log_incomplete && out.log_fault.empty()) {
-    out.log_fault = "the data directory was emptied, rolled back or repaired";
+  } else if (out.dir.log_incomplete && out.log_fault.ok()) {
+    out.log_fault = DataLoss("the data directory was emptied, rolled back or repaired");
   }
   if (boot.options.join) {
     out.expected_peers = boot.options.join->members;
-  } else if (!out.log_fault.empty() || out.dir.log_incomplete) {
+  } else if (!out.log_fault.ok() || out.dir.log_incomplete) {
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
     for (const auto& [id, member] : known->members) {
       out.expected_peers.push_back({id, member.peer_urls});
@@ -464,6 +464,25 @@ StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& 
   return log;
 }
 
+// Returns the error for a member that can use neither its store nor its WAL. It advises giving up
+// the directory only if both are damaged. After a failed system call, a later startup may find one
+// of the two intact, and then repairs the other.
+Status BothUnusable(const Options& options, const Status& store, const Status& log) {
+  const Cause cause =
+      CauseOf(IsTransientDiskError(log) || CauseOf(store) == Cause::kNone ? log : store);
+  const std::string errors = fmt::format("{}; {}", Message(store), Message(log));
+  if (cause != Cause::kNone) {
+    return WithCause(DataLoss(fmt::format("neither the store nor the WAL can be read ({}); keep "
+                                          "{}, and start again once its files are readable",
+                                          errors, options.data_dir)),
+                     cause);
+  }
+  return DataLoss(
+      fmt::format("both the store and the WAL are damaged ({}); if the other members are healthy, "
+                  "move {} away and start with --initial-cluster-state existing",
+                  errors, options.data_dir));
+}
+
 // Starts a member whose store is unusable, with an empty in-memory store as a placeholder. The
 // member cannot become the leader, because it does not know the Raft configuration. It still
 // receives the leader's messages.
@@ -477,22 +496,20 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
-  if (IsTransientDiskError(Message(members))) {
+  if (IsTransientDiskError(members)) {
     return members;
   }
   if (options.force_new_cluster || !members.ok() || out.cluster->view()->members.size() < 2) {
-    return DataLoss(fmt::format(
-        "{}; no other member has the data: {}, or restore a snapshot into a new --data-dir",
-        out.store_fault, StoreRepairAdvice(env.files, out.dir)));
+    return Annotate(
+        absl::StatusCode::kDataLoss, out.store_fault, "",
+        fmt::format(
+            "; no other member has the data: {}, or restore a snapshot into a new --data-dir",
+            StoreRepairAdvice(env.files, out.dir)));
   }
   MS_RETURN_IF_ERROR(UpgradeDataDir(env.files, out.dir));
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
-    return DataLoss(fmt::format(
-        "both the store and the WAL are damaged ({}; {}); if the other members are healthy, "
-        "move {} away and "
-        "start with --initial-cluster-state existing",
-        out.store_fault, Message(opened.status()), options.data_dir));
+    return BothUnusable(options, out.store_fault, opened.status());
   }
   MS_ASSIGN_OR_RETURN(RecoveredLog log, std::move(opened));
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
@@ -513,7 +530,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", out.self.value())
       .Str("path", out.dir.store)
-      .Error(out.store_fault);
+      .Error(Message(out.store_fault));
   return absl::OkStatus();
 }
 
@@ -521,24 +538,25 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   BootResult out;
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(boot.env.files, boot.options));
   out.was_initialized = !out.dir.is_new;
-  out.store_fault = out.dir.fault_may_have_passed ? "" : out.dir.fault;
-  if (out.store_fault.empty()) {
+  out.store_fault = out.dir.fault_may_have_passed ? Status() : out.dir.fault;
+  if (out.store_fault.ok()) {
     const Status status = BootFromStore(boot, out);
     if (absl::IsResourceExhausted(status) && !CheckFreeSpace(boot.env.files, out.dir.member).ok()) {
-      return ResourceExhausted(fmt::format(
-          "{}; the disk is full: free some space outside {} or enlarge the disk, then start again",
-          Message(status), out.dir.member));
+      return Annotate(absl::StatusCode::kResourceExhausted, status, "",
+                      fmt::format("; the disk is full: free some space outside {} or enlarge the "
+                                  "disk, then start again",
+                                  out.dir.member));
     }
-    if (out.store_fault.empty()) {
+    if (out.store_fault.ok()) {
       MS_RETURN_IF_ERROR(status);
     }
   }
-  if (IsResourceShortage(out.store_fault)) {
-    return Internal(out.store_fault);
+  if (CauseOf(out.store_fault) == Cause::kShortage) {
+    return Annotate(absl::StatusCode::kInternal, out.store_fault);
   }
-  if (!out.store_fault.empty()) {
+  if (!out.store_fault.ok()) {
     if (!boot.acts_on_damage) {
-      return DataLoss(out.store_fault);
+      return Annotate(absl::StatusCode::kDataLoss, out.store_fault);
     }
     BootResult again;
     again.dir = std::move(out.dir);
@@ -554,7 +572,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())
       .Unsigned("commit-index", out.initial.hard_state.commit.value());
-  if (out.store_fault.empty()) {
+  if (out.store_fault.ok()) {
     MS_LOG(kInfo, "kvstore restored").Num("current-rev", out.store->revision());
   }
   return out;
@@ -562,20 +580,30 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
 
 }  // namespace
 
+std::optional<StoreFault> StoreFaultOf(const BootResult& boot) {
+  if (boot.store_fault.ok()) {
+    return std::nullopt;
+  }
+  return StoreFault{boot.dir.fault_kind, std::string(Message(boot.store_fault))};
+}
+
 // A disk read can transiently return wrong bytes. So if the first attempt to boot finds damage, try
-// again, and start a repair only if the second attempt also finds damage.
+// again, and start a repair only if the second attempt also finds damage. The second attempt can
+// itself misread a file, and so make real damage look irreparable. A third attempt rules that out.
 StatusOr<BootResult> Boot(const Options& options,
                           const Environment& env,
                           const LogOpener& open_log,
                           const ForceCheck& may_force) {
-  StatusOr<BootResult> first =
-      AttemptBoot({options, env, open_log, may_force, /*acts_on_damage=*/false});
-  if (!absl::IsDataLoss(first.status())) {
-    return first;
+  constexpr int kBootAttemptsMax = 3;
+  for (int attempt = 1;; ++attempt) {
+    StatusOr<BootResult> result =
+        AttemptBoot({options, env, open_log, may_force, /*acts_on_damage=*/attempt > 1});
+    if (!absl::IsDataLoss(result.status()) || attempt == kBootAttemptsMax) {
+      return result;
+    }
+    MS_LOG(kWarn, "the data directory seems to be damaged; reading it again")
+        .Error(Message(result.status()));
   }
-  MS_LOG(kWarn, "the data directory seems to be damaged; reading it again")
-      .Error(Message(first.status()));
-  return AttemptBoot({options, env, open_log, may_force, /*acts_on_damage=*/true});
 }
 
 }  // namespace mainstay::server

@@ -8,6 +8,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 
 #include "member/datadir/data_dir.h"
 #include "member/datadir/durable_log.h"
@@ -38,13 +39,13 @@ struct BootResult {
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
   bool was_initialized = false;  // True if the member had a WAL before this startup.
-  // Why the store on disk is unusable, or empty if the store is fine. With an unusable store,
+  // Why the store on disk is unusable, or OK if the store is fine. With an unusable store,
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
   // store. The placeholders use the WAL's commit index as their applied index.
-  std::string store_fault;
-  // Why the Raft log lacks entries that this member acknowledged, or empty if the log is complete.
+  Status store_fault;
+  // Why the Raft log lacks entries that this member acknowledged, or OK if the log is complete.
   // A member with an incomplete log must not vote until it has caught up.
-  std::string log_fault;
+  Status log_fault;
   // Peers to connect to in addition to the members listed in the store. The store's list may be
   // empty or out of date if this member is joining or has lost part of its Raft log.
   std::vector<JoinedCluster::Peer> expected_peers;
@@ -57,6 +58,9 @@ struct BootResult {
   bool release_log_at_start = false;
   raft::InitialState initial;
 };
+
+// Returns the fault that Boot() has found in the store, or nullopt if the store is fine.
+std::optional<StoreFault> StoreFaultOf(const BootResult& boot);
 
 // Returns an error if the member `self` must not carry out --force-new-cluster. `cluster` lists all
 // members that the data directory knows of.

@@ -42,9 +42,9 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
     return Names();
   }
   if (!names.ok()) {
-    return Internal(
-        fmt::format("{} cannot be listed ({}); check its owner, its permissions and the disk", dir,
-                    Message(names.status())));
+    return Annotate(absl::StatusCode::kInternal, names.status(),
+                    fmt::format("{} cannot be listed (", dir),
+                    "); check its owner, its permissions and the disk");
   }
   return names;
 }
@@ -141,13 +141,32 @@ Status CheckStoreIsRetired(FileSystem& files, const std::string& store_dir) {
              : absl::OkStatus();
 }
 
+// In store.faulty, the description of a fault begins with this word if and only if the store has
+// diverged. A detail can begin with a path, so the encoder must enforce both directions.
+constexpr std::string_view kDivergedWord = "another ";
+
+std::string EncodeStoreFault(const StoreFault& fault) {
+  const bool diverged = fault.kind == StoreFault::Kind::kDiverged;
+  if (fault.detail.starts_with(kDivergedWord) == diverged) {
+    return fault.detail;
+  }
+  return diverged ? fmt::format("{}state: {}", kDivergedWord, fault.detail)
+                  : "store: " + fault.detail;
+}
+
+StoreFault DecodeStoreFault(const std::string& text) {
+  return {
+      text.starts_with(kDivergedWord) ? StoreFault::Kind::kDiverged : StoreFault::Kind::kDamaged,
+      text};
+}
+
 struct FaultyStore {
   // The directory name of the store that is marked as faulty, or empty if there is none.
   std::string name;
-  std::string fault{};
+  StoreFault fault{};
   Status disk_error{};  // If not OK, the marker file could not be read.
 
-  bool diverged() const { return fault.starts_with(kDivergedFaultPrefix); }
+  bool diverged() const { return fault.kind == StoreFault::Kind::kDiverged; }
 };
 // Reads the file store.faulty, which names a store that must not be used. A damaged file is treated
 // as absent. That is safe, because the store's fault will simply be detected again.
@@ -157,7 +176,7 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   if (absl::IsNotFound(content.status())) {
     return {};
   }
-  if (IsTransientDiskError(Message(content.status()))) {
+  if (IsTransientDiskError(content.status())) {
     return {.name = "", .disk_error = content.status()};
   }
   const size_t space = content.ok() ? content->find(' ') : std::string::npos;
@@ -165,7 +184,7 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
     MS_LOG(kWarn, "ignoring a damaged store.faulty file").Str("path", path);
     return {};
   }
-  return {content->substr(0, space), content->substr(space + 1)};
+  return {content->substr(0, space), DecodeStoreFault(content->substr(space + 1))};
 }
 
 // Deletes all stores except the current store and the store that is marked as faulty. Pass
@@ -263,7 +282,7 @@ void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
 bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
   // With the highest index, Salvage() loads no entries, and `before` is the end of the Raft log.
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, wal_dir, Index(UINT64_MAX), {});
-  return log.ok() && log->damage.empty() && log->before.index == Index(0) &&
+  return log.ok() && log->damage.ok() && log->before.index == Index(0) &&
          log->hard_state.term == Term(0);
 }
 
@@ -271,7 +290,7 @@ bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
 Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
   if (const Status named = ReadCurrentStore(files, dir); !named.ok()) {
-    dir->fault = Message(named);
+    dir->fault = Annotate(absl::StatusCode::kDataLoss, named);
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir->member));
@@ -280,16 +299,18 @@ Status FindStore(FileSystem& files, DataDir* dir) {
     if (dir->is_new || (!dir->identity && LogIsBlank(files, dir->wal))) {
       return absl::OkStatus();
     }
-    dir->fault = "database file (" + dir->store + ") of the backend is missing";
+    dir->fault = DataLoss("database file (" + dir->store + ") of the backend is missing");
     // The store is missing. Let the member start and fetch a new store from a peer, but only if the
     // file member.id says which member owns this directory. Without that file, the WAL might belong
     // to another running member, for example because of a wrong --wal-dir.
-    return dir->identity ? absl::OkStatus() : FailedPrecondition(dir->fault);
+    return dir->identity ? absl::OkStatus()
+                         : Annotate(absl::StatusCode::kFailedPrecondition, dir->fault);
   }
   const FaultyStore faulty = ReadFaultyStore(files, dir->member);
   MS_RETURN_IF_ERROR(faulty.disk_error);
   if (dir->store == dir->member + "/" + faulty.name) {
-    dir->fault = faulty.fault;
+    dir->fault = DataLoss(faulty.fault.detail);
+    dir->fault_kind = faulty.fault.kind;
     dir->fault_may_have_passed = !faulty.diverged();
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
@@ -457,7 +478,7 @@ Status MarkLogComplete(FileSystem& files, const std::string& member_dir) {
 Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
-                       std::string_view fault) {
+                       const StoreFault& fault) {
   const FaultyStore before = ReadFaultyStore(files, member_dir);
   const std::string name = NameOfStore(store_dir);
   if (before.name == name && before.diverged()) {
@@ -467,7 +488,7 @@ Status MarkStoreFaulty(FileSystem& files,
   }
   MS_RETURN_IF_ERROR(WriteFileAtomically(
       files, member_dir + kFaultyFile,
-      name + " " + std::string(fault.substr(0, kCurrentBytesMax - name.size() - 1))));
+      name + " " + EncodeStoreFault(fault).substr(0, kCurrentBytesMax - name.size() - 1)));
   return before.name.empty() || before.name == name
              ? absl::OkStatus()
              : RemoveStore(files, member_dir + "/" + before.name);

@@ -29,6 +29,7 @@
 // Threads     All functions run on the caller's thread and do disk I/O.
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -57,6 +58,16 @@ inline constexpr char kSnapDir[] = "/snap";
 // directory.
 inline constexpr char kTakeoverDir[] = "/takeover.part";
 
+// Why a store must not be used.
+struct StoreFault {
+  enum class Kind : uint8_t {
+    kDamaged,   // Its files are damaged or unreadable. Startup verifies them again.
+    kDiverged,  // Its data differs from the majority's, which no local check can disprove.
+  };
+  Kind kind = Kind::kDamaged;
+  std::string detail{};  // A description for the operator.
+};
+
 // The paths of a data directory, what was found in it, and the locks on it.
 struct DataDir {
   std::string member;
@@ -66,7 +77,8 @@ struct DataDir {
   // The index and term of the snapshot from which the current store was built, if any. Startup uses
   // this field to detect a snapshot installation that a crash interrupted.
   std::optional<raft::EntryId> installed;
-  std::string fault;  // Why the store must not be opened. Empty if it may be opened.
+  Status fault;  // DataLoss if the store must not be opened.
+  StoreFault::Kind fault_kind = StoreFault::Kind::kDamaged;
   // True if startup should verify the files of a store that is marked as faulty, and use the store
   // again if they are intact. This applies to a store that was damaged or unreadable, since that
   // may have been temporary. It does not apply to a store whose data differed from the other
@@ -125,15 +137,11 @@ Status MarkLogComplete(FileSystem& files, const std::string& member_dir);
 Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
-                       std::string_view fault);
+                       const StoreFault& fault);
 
 // Durably removes the marker that MarkStoreFaulty() wrote. Returns FailedPrecondition if the store
 // has diverged.
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir);
-// The prefix that identifies a diverged store in the marker file store.faulty. That file describes
-// the fault in words, and for a diverged store the text must begin with this prefix, as in "another
-// state than the majority's". Startup matches on the prefix, so it must never change.
-inline constexpr char kDivergedFaultPrefix[] = "another ";
 
 // The conditions that ShrinkFaultyStore() tries to meet.
 struct ShrinkGoal {

@@ -36,8 +36,8 @@ StatusOr<ResolvedUrl> Resolve(const std::string& url, NameService& names) {
   }
   StatusOr<ResolvedUrl> out = names.Addresses(std::string(parts.location), kResolveTimeout);
   if (!out.ok()) {
-    return InvalidArgument(
-        fmt::format("failed to resolve \"{}\" ({})", url, Message(out.status())));
+    return Annotate(absl::StatusCode::kInvalidArgument, out.status(),
+                    fmt::format("failed to resolve \"{}\" (", url), ")");
   }
   for (std::string& address : *out) {
     address.insert(0, parts.scheme + "://");
@@ -101,17 +101,20 @@ Status CheckAdvertised(const std::string& name,
   const std::string flag = fmt::format("{}", fmt::join(advertised, ","));
   const std::string as_cluster = InitialClusterText({{name, advertised}});
   if (const auto missing = Without(named, advertised); !missing.empty()) {
-    return InvalidArgument(fmt::format(
-        "--initial-cluster has {} but missing from --initial-advertise-peer-urls={} ({})",
-        InitialClusterText({{name, missing}}), flag, Message(same)));
+    return Annotate(
+        absl::StatusCode::kInvalidArgument, same,
+        fmt::format("--initial-cluster has {} but missing from --initial-advertise-peer-urls={} (",
+                    InitialClusterText({{name, missing}}), flag),
+        ")");
   }
   if (const auto missing = Without(advertised, named); !missing.empty()) {
     return InvalidArgument(
         fmt::format("--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
                     fmt::join(missing, ","), as_cluster));
   }
-  return InvalidArgument(fmt::format("failed to resolve {} to match --initial-cluster={} ({})",
-                                     flag, as_cluster, Message(same)));
+  return Annotate(
+      absl::StatusCode::kInvalidArgument, same,
+      fmt::format("failed to resolve {} to match --initial-cluster={} (", flag, as_cluster), ")");
 }
 
 }  // namespace

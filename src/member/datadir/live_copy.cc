@@ -23,7 +23,7 @@ std::optional<bool> IsOriginalDir(FileSystem& files, const std::string& member_d
 bool IsLogIntactByItself(FileSystem& files, const LogSalvage& plan) {
   const Index applied = plan.kept.snapshot.index;
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, plan.wal_dir, applied, {});
-  return log.ok() && log->damage.empty() && log->before.index <= applied;
+  return log.ok() && log->damage.ok() && log->before.index <= applied;
 }
 
 // Returns true if the newest segment has unwritten space where the last synced record should end.

@@ -69,12 +69,12 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   if (log.metadata.member != MemberId(0)) {
     MS_RETURN_IF_ERROR(CheckIdentity(dir, dir.wal, log.metadata));
   } else if (!dir.identity) {
-    return DataLoss(log.damage +
+    return Annotate(absl::StatusCode::kDataLoss, log.damage, "",
                     "; no other file says which member this is: put the WAL back "
                     "(check --wal-dir), or restore a snapshot into a new --data-dir");
   }
   kept.metadata = dir.identity.value_or(log.metadata);
-  plan.damage = log.damage;
+  plan.damage = Message(log.damage);
   // If the WAL itself is intact, check that it matches the store. Skip the check if a crash
   // interrupted a snapshot installation. A mismatch is then expected, and the next startup fixes
   // it.

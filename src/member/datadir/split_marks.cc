@@ -95,9 +95,11 @@ Status RemoveSplitMark(FileSystem& files, const std::string& member_dir) {
 }
 
 Status StoppedBySplit(const std::string& member_dir, const SplitMark& mark) {
-  return FailedPrecondition(fmt::format(
-      "{}. To continue with this member's data instead, stop the other cluster and delete {}",
-      mark.reason, member_dir + kSplitFile));
+  return WithAdvice(
+      FailedPrecondition(fmt::format(
+          "{}. To continue with this member's data instead, stop the other cluster and delete {}",
+          mark.reason, member_dir + kSplitFile)),
+      kOneClusterAdvice);
 }
 
 Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {

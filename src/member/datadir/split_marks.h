@@ -18,6 +18,9 @@ namespace mainstay::server {
 inline constexpr char kSplitFile[] = "/split";
 inline constexpr char kForceUsedFile[] = "/force.used";
 
+// The advice for an error that keeps a member from becoming a second cluster.
+inline constexpr char kOneClusterAdvice[] = "see docs/concepts/one-cluster.md";
+
 // Says that the member has stopped in favor of another cluster.
 struct SplitMark {
   std::string reason;  // The cause and the remedy, for the operator.

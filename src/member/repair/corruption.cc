@@ -5,10 +5,12 @@
 #include <string>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/common/fault_injection.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "base/common/text.h"
 #include "member/context/fan_out.h"
 #include "member/datadir/data_dir.h"
 
@@ -36,15 +38,9 @@ std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse&
   if (result.status == kHttpBadRequest) {
     // etcd responds with status 400 for both a compacted and a future revision. Only the error text
     // tells the two apart.
-    if (result.body.find("required revision has been compacted") != std::string::npos) {
-      out.error = Error::kCompacted;
-      return out;
-    }
-    if (result.body.find("required revision is a future revision") != std::string::npos) {
-      out.error = Error::kFutureRev;
-      return out;
-    }
-    return std::nullopt;
+    out.error = ErrorFromText(Trim(result.body)).value_or(Error::kInternal);
+    return out.error == Error::kCompacted || out.error == Error::kFutureRev ? std::optional(out)
+                                                                            : std::nullopt;
   }
   if (result.status != kHttpOk) {
     return std::nullopt;
@@ -235,8 +231,7 @@ CorruptionMonitor::Initial CorruptionMonitor::JudgeStart(const PeerHashResponse&
     return Initial::kFailed;
   }
   if (tally.outvoted) {
-    host_.OnDiverged(std::string(kDivergedFaultPrefix) +
-                     "history than the majority's at revision " +
+    host_.OnDiverged("another history than the majority's at revision " +
                      std::to_string(own.hash.hash_revision));
   } else if (compared_nothing) {
     MS_LOG(kWarn,

@@ -20,18 +20,16 @@ constexpr char kEmptiedFault[] = "the member has served before, but its data dir
 
 }  // namespace
 
-LogRepair::LogRepair(const Context& context,
-                     const std::string& fault,
-                     const raft::InitialState& log)
+LogRepair::LogRepair(const Context& context, const Status& fault, const raft::InitialState& log)
     : c_(context),
       last_term_(log.entries.empty() ? log.compacted.term : log.entries.back().term),
-      incomplete_at_start_(!fault.empty()),
+      incomplete_at_start_(!fault.ok()),
       incomplete_(
           c_.metrics.AddGauge("mainstay_log_incomplete",
                               "1 while this member does not vote because its Raft log lacks "
                               "entries that it had acknowledged, and 0 otherwise.")) {
-  if (!fault.empty()) {
-    Begin(fault);
+  if (!fault.ok()) {
+    Begin(std::string(Message(fault)));
   }
 }
 

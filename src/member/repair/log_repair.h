@@ -27,9 +27,9 @@ namespace mainstay::server {
 
 class LogRepair {
  public:
-  // `log` is the Raft log that startup recovered. `fault` says why it is incomplete, and is empty if
+  // `log` is the Raft log that startup recovered. `fault` says why it is incomplete, and is OK if
   // it is complete.
-  LogRepair(const Context& context, const std::string& fault, const raft::InitialState& log);
+  LogRepair(const Context& context, const Status& fault, const raft::InitialState& log);
 
   // While the Raft log is incomplete and there is no leader, logs a periodic warning. Once the Raft
   // log is complete again, deletes the file that marks it as incomplete.

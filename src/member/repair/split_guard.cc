@@ -211,7 +211,8 @@ void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision
       urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
     }
   }
-  c_.shared.fatal.Raise(RestartNeeded(ExplainRuling(Ruling::kRejoin, own, rival)));
+  c_.shared.fatal.Raise(
+      RestartNeeded(FailedPrecondition(ExplainRuling(Ruling::kRejoin, own, rival))));
 }
 
 void SplitGuard::OnStopped() {

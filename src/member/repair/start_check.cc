@@ -14,6 +14,14 @@
 namespace mainstay::server {
 namespace {
 
+Status RefuseStart(Ruling ruling, const OwnSide& own, const Rival& rival) {
+  constexpr char kLostDataAdvice[] =
+      "this member has lost its data directory; check --data-dir. It rejoins at its next start if "
+      "the other members have a quorum by then; otherwise see docs/operations/quorum-loss.md";
+  return WithAdvice(FailedPrecondition(ExplainRuling(ruling, own, rival)),
+                    ruling == Ruling::kAwaitQuorum ? kLostDataAdvice : kOneClusterAdvice);
+}
+
 // Surveys `urls` and the peers in own.cluster, and returns what the rules say.
 Survey::Decision AskListedPeers(const Environment& env,
                                 const OwnSide& own,
@@ -94,7 +102,7 @@ Status CheckEmptyStart(Options& options,
                 : absl::OkStatus();
   }
   if (ruling != Ruling::kRejoin) {
-    return FailedPrecondition(ExplainRuling(ruling, own, rival));
+    return RefuseStart(ruling, own, rival);
   }
   MS_ASSIGN_OR_RETURN(options.join, TakePlace(env, own, rival));
   options.force_vote = false;
@@ -133,7 +141,7 @@ Status CheckMayForce(const Environment& env, const DataDir& dir, OwnSide own) {
   for (int attempt = 0; attempt < 2; ++attempt) {
     if (const auto [ruling, rival] = AskListedPeers(env, own); ruling != Ruling::kContinue) {
       MS_RETURN_IF_ERROR(RecordRefusedForce(env.files, dir.member));
-      return FailedPrecondition(ExplainRuling(ruling, own, rival));
+      return RefuseStart(ruling, own, rival);
     }
   }
   return absl::OkStatus();

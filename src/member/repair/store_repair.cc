@@ -24,16 +24,20 @@ constexpr nanoseconds kCopyAgain = seconds(10);
 constexpr nanoseconds kPauseMin = minutes(1);
 constexpr nanoseconds kPauseMax = hours(1);
 
+StoreFault DamageFrom(const Status& error) {
+  return {StoreFault::Kind::kDamaged, std::string(Message(error))};
+}
+
 }  // namespace
 
 StoreRepair::StoreRepair(const Context& context,
                          RepairHost& host,
                          StoreRegistry& stores,
-                         std::string fault)
+                         const std::optional<StoreFault>& fault)
     : c_(context),
       host_(host),
       stores_(stores),
-      reason_(std::move(fault)),
+      fault_(fault.value_or(StoreFault())),
       replacements_(kPauseMin, kPauseMax, Backoff::FirstRetry::kAtOnce),
       faulty_(c_.metrics.AddGauge("mainstay_store_faulty",
                                   "1 while this member rejects client requests because its store "
@@ -51,7 +55,7 @@ StoreRepair::StoreRepair(const Context& context,
       differences_(c_.metrics.AddCounter(
           "mainstay_state_hash_differences_total",
           "Number of state hash comparisons which found that the members hold different data.")) {
-  if (!reason_.empty()) {
+  if (fault) {
     state_.Move({State::kHealthy}, State::kFenced);
     stores_.Keep(stores_.dir());
     c_.shared.repair.Advance(RepairEvent::kStoreUnreadable);
@@ -78,7 +82,7 @@ void StoreRepair::Tick(MonoTime now) {
     copy_ = CopyMembers(now);
   }
   if (const Status status = stores_.backend()->failure(); absl::IsDataLoss(status)) {
-    return Fence(RepairEvent::kStoreUnreadable, std::string(Message(status)));
+    return Fence(DamageFrom(status));
   }
   if (!WatchReadErrors(now) && !comparison_.running()) {
     comparison_ = Compare();
@@ -102,7 +106,7 @@ bool StoreRepair::WatchReadErrors(MonoTime now) {
         .Str("path", stores_.dir())
         .Error(Message(error));
   }
-  if (now >= give_up_at_ && !IsResourceShortage(Message(error)) && !comparison_.running()) {
+  if (now >= give_up_at_ && CauseOf(error) != Cause::kShortage && !comparison_.running()) {
     give_up_at_ = now + kUnreadableMax;
     comparison_ = GiveUpUnreadableStore(error);
   }
@@ -130,7 +134,7 @@ Round StoreRepair::GiveUpUnreadableStore(Status error) {
     // again later.
     host_.HandOver([](bool) {});
   } else if (leader != raft::kNoMember) {
-    Fence(RepairEvent::kStoreUnreadable, std::string(Message(error)));
+    Fence(DamageFrom(error));
   }
 }
 
@@ -196,9 +200,7 @@ void StoreRepair::Judge(const MemberResponses& responses) {
   if (const auto revision = OutvotedAtCompaction(
           reports.back().summary, std::span(reports).first(reports.size() - 1), quorum)) {
     differences_.Add();
-    return Fence(RepairEvent::kStoreDiverged,
-                 fmt::format("{}history than the majority's at revision {}", kDivergedFaultPrefix,
-                             *revision));
+    return Diverged(fmt::format("another history than the majority's at revision {}", *revision));
   }
   const HashVerdict verdict = CompareStateHashes(reports, quorum);
   if (verdict.kind == HashVerdict::Kind::kSame) {
@@ -228,8 +230,7 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
           .Str("since", where);
     }
     if (std::find(verdict.wrong.begin(), verdict.wrong.end(), c_.self) != verdict.wrong.end()) {
-      Fence(RepairEvent::kStoreDiverged,
-            fmt::format("{}state than the majority's since {}", kDivergedFaultPrefix, where));
+      Diverged(fmt::format("another state than the majority's since {}", where));
     }
     return;
   }
@@ -244,9 +245,9 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
 
 // ---- Fencing a faulty store
 
-void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
+void StoreRepair::Fence(const StoreFault& fault) {
   if (c_.Others().empty()) {
-    c_.shared.fatal.Raise(DataLoss(reason +
+    c_.shared.fatal.Raise(DataLoss(fault.detail +
                                    "; no other member has the data: restore a snapshot into "
                                    "a new --data-dir"));
     return;
@@ -256,13 +257,15 @@ void StoreRepair::Fence(RepairEvent fault, const std::string& reason) {
     return;
   }
   state_.Move({State::kHealthy, State::kReadsFail}, State::kFenced);
-  c_.shared.repair.Advance(fault);
-  reason_ = reason;
+  c_.shared.repair.Advance(fault.kind == StoreFault::Kind::kDiverged
+                               ? RepairEvent::kStoreDiverged
+                               : RepairEvent::kStoreUnreadable);
+  fault_ = fault;
   marked_ = false;
   MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", c_.self.value())
       .Str("path", stores_.dir())
-      .Error(reason);
+      .Error(fault.detail);
   hand_overs_ = 0;
   if (!marking_.running()) {
     marking_ = MarkOnDisk();
@@ -291,9 +294,8 @@ Round StoreRepair::GiveUpLeadership() {
 Round StoreRepair::MarkOnDisk() {
   const std::string dir = stores_.dir();
   stores_.Keep(dir);
-  Pending written = c_.RunOnPool([this, dir, reason = reason_] {
-    return MarkStoreFaulty(c_.files, c_.member_dir, dir, reason);
-  });
+  Pending written = c_.RunOnPool(
+      [this, dir, fault = fault_] { return MarkStoreFaulty(c_.files, c_.member_dir, dir, fault); });
   const Status status = co_await written;
   if (!status.ok()) {
     MS_LOG(kWarn, "failed to mark the faulty store").Str("path", dir).Error(Message(status));
@@ -306,7 +308,7 @@ void StoreRepair::OnFatalStoreError(const Status& status) {
   // store's files. A normal startup reads only part of the store and could miss a bad sector. The
   // member would then fail at the same Raft entry after every restart.
   const bool store_is_suspect =
-      absl::IsDataLoss(status) || (IsRestartNeeded(status) && !IsResourceShortage(Message(status)));
+      absl::IsDataLoss(status) || (IsRestartNeeded(status) && CauseOf(status) != Cause::kShortage);
   // Write no marker file if the store has diverged from the other members, because a marker for the
   // divergence already exists. Overwriting that marker would make the next startup merely verify
   // the files. A diverged store would pass that check and be used again.
@@ -314,7 +316,7 @@ void StoreRepair::OnFatalStoreError(const Status& status) {
     return;
   }
   if (const Status marked =
-          MarkStoreFaulty(c_.files, c_.member_dir, stores_.dir(), Message(status));
+          MarkStoreFaulty(c_.files, c_.member_dir, stores_.dir(), DamageFrom(status));
       !marked.ok()) {
     MS_LOG(kWarn, "failed to mark the faulty store").Error(Message(marked));
   }

@@ -43,6 +43,7 @@
 #include "base/common/status.h"
 #include "member/apply/state_hash.h"
 #include "member/context/context.h"
+#include "member/datadir/data_dir.h"
 #include "member/datadir/store_registry.h"
 #include "member/repair/host.h"
 #include "member/repair/phase.h"
@@ -51,16 +52,19 @@ namespace mainstay::server {
 
 class StoreRepair {
  public:
-  // `fault` says why the store was found faulty at startup, and is empty if it is healthy.
-  StoreRepair(const Context& context, RepairHost& host, StoreRegistry& stores, std::string fault);
+  // `fault` says why the store was found faulty at startup, and is nullopt if it is healthy.
+  StoreRepair(const Context& context,
+              RepairHost& host,
+              StoreRegistry& stores,
+              const std::optional<StoreFault>& fault);
 
   // If the store is healthy, checks it for read errors and for divergence from the other members.
   // If the store is faulty, takes the next step toward replacing it with a peer's copy. Does not
   // block.
   void Tick(MonoTime now);
   // Takes the store out of service and starts replacing it. CorruptionMonitor calls this when a
-  // quorum has different data than this member. `reason` must begin with kDivergedFaultPrefix.
-  void Diverged(const std::string& reason) { Fence(RepairEvent::kStoreDiverged, reason); }
+  // quorum has different data than this member.
+  void Diverged(const std::string& reason) { Fence({StoreFault::Kind::kDiverged, reason}); }
   // Called when a write to the store has failed and the member is about to exit. If the cluster has
   // other members, records on disk that the store may be damaged. The next startup then verifies
   // all files and replaces the store if any file is damaged.
@@ -95,7 +99,7 @@ class StoreRepair {
   Round Compare();
   void Judge(const MemberResponses& responses);
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
-  void Fence(RepairEvent fault, const std::string& reason);
+  void Fence(const StoreFault& fault);
   Round GiveUpLeadership();
   Round MarkOnDisk();
   Round CopyMembers(MonoTime now);
@@ -118,7 +122,7 @@ class StoreRepair {
   bool marked_ = false;  // True once a marker file records that the store is faulty.
   // Number of leadership transfers that were attempted since the store became faulty.
   int hand_overs_ = 0;
-  std::string reason_;
+  StoreFault fault_;
   std::shared_ptr<const membership::View> copied_;
   MonoTime next_copy_{0};  // When CopyMembers() retries after it failed to save the member list.
   // In kReadsFail, the time at which the store may be declared faulty.

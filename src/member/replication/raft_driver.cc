@@ -347,7 +347,7 @@ void RaftDriver::OnLogRead(LogRead& read) {
   } else if (read.request.reader == c_.self) {
     // This member cannot read committed entries from its own WAL, so it cannot continue.
     const Status& why = read.entries.status();
-    c_.shared.fatal.Raise(IsTransientDiskError(Message(why)) ? RestartNeeded(Message(why)) : why);
+    c_.shared.fatal.Raise(IsTransientDiskError(why) ? RestartNeeded(why) : why);
   } else {
     snapshots_.OnLogUnreadable(read.request.reader);
     // The entries that a follower needs are unreadable. Report an empty result, which makes the

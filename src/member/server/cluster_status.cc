@@ -66,7 +66,7 @@ std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage
   }
   const StatusOr<transport::CallResponse>& report = round.reports[i].result;
   const bool refused = report.ok() ? report->status == kHttpPreconditionFailed
-                                   : Message(report.status()).ends_with("another lineage");
+                                   : CauseOf(report.status()) == Cause::kOtherLineage;
   return claimed.ok() && refused ? "belongs to another lineage" : kNoResponse;
 }
 

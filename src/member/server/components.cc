@@ -127,7 +127,7 @@ Components::Components(const Server& server,
           {options, env.files, env.metrics, env.open_backend, boot.dir.member, boot.dir.spool}),
       log_repair(context, boot.log_fault, boot.initial),
       corruption(context, *this, boot.was_initialized),
-      store_repair(context, *this, stores, boot.store_fault),
+      store_repair(context, *this, stores, StoreFaultOf(boot)),
       split_guard(context, *this, lineage_guard, log_repair, env.get_from_peer),
       peer_host(context,
                 {driver, snapshot_sender, snapshot_receiver, routes, log_repair, lineage_guard,
@@ -228,7 +228,7 @@ void Components::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
   if (IsReady() || shared.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
   }
-  for (const std::string* fault : {&boot.store_fault, &boot.log_fault}) {
+  for (const Status* fault : {&boot.store_fault, &boot.log_fault}) {
     if (IsTransientDiskError(*fault)) {
       shared.fatal.Raise(RestartNeeded(*fault));
     }

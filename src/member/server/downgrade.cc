@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "base/common/error_table.h"
 #include "base/common/log.h"
 #include "base/wire/parse.h"
 #include "member/state/version.h"
@@ -46,7 +47,7 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
     request.set_ver(target->Full());
   }
   if (action == kCancel && !cluster.view()->downgrade.enabled) {
-    MS_LOG(kWarn, "failed to cancel downgrade").Error("etcdserver: no inflight downgrade job");
+    MS_LOG(kWarn, "failed to cancel downgrade").Error(ErrorText(Error::kNoInflightDowngrade));
   } else if (action != kValidate && error == Error::kOk) {
     consensus.ProposeOwn(RequestKind::kDowngradeInfoSet, wire::Serialize(request), Term(0),
                          step.responder());

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/error_table.h"
 #include "base/common/failpoint.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
@@ -36,42 +37,37 @@ CallResponse TooLarge() {
 struct ErrorResponse {
   Error error;
   int status;
-  std::string_view text;
 };
 
 // The HTTP responses for a failed learner promotion. Only Mainstay sends the last two responses in
 // the table. etcd sends a generic "Internal Server Error" instead, which hides the cause and makes
 // the forwarding member retry until its client times out.
 constexpr ErrorResponse kPromoteErrors[] = {
-    {Error::kMemberNotFound, kHttpNotFound, "membership: ID not found"},
-    {Error::kMemberNotLearner, kHttpPreconditionFailed,
-     "membership: can only promote a learner member"},
-    {Error::kLearnerNotReady, kHttpPreconditionFailed,
-     "etcdserver: can only promote a learner member which is in sync with leader"},
-    {Error::kMemberNotEnoughStarted, kHttpInternalError,
-     "etcdserver: re-configuration failed due to not enough started members"},
-    {Error::kUnhealthy, kHttpInternalError, "etcdserver: unhealthy cluster"},
+    {Error::kMemberNotFound, kHttpNotFound},
+    {Error::kMemberNotLearner, kHttpPreconditionFailed},
+    {Error::kLearnerNotReady, kHttpPreconditionFailed},
+    {Error::kMemberNotEnoughStarted, kHttpInternalError},
+    {Error::kUnhealthy, kHttpInternalError},
 };
 
 CallResponse PromoteError(Error error) {
   for (const ErrorResponse& mapping : kPromoteErrors) {
     if (mapping.error == error) {
-      return TextResponse(mapping.status, mapping.text);
+      return TextResponse(mapping.status, InternalErrorText(error));
     }
   }
   return {kHttpInternalError, transport::kJsonBody, "{\"message\":\"Internal Server Error\"}"};
 }
 
 CallResponse HashError(Error error) {
-  return TextResponse(kHttpBadRequest,
-                      error == Error::kCompacted   ? "mvcc: required revision has been compacted"
-                      : error == Error::kFutureRev ? "mvcc: required revision is a future revision"
-                                                   : "the store could not be hashed");
+  return TextResponse(kHttpBadRequest, error == Error::kCompacted || error == Error::kFutureRev
+                                           ? InternalErrorText(error)
+                                           : "the store could not be hashed");
 }
 
 CallResponse LeaseError(Error error) {
   return error == Error::kNotPrimaryLessor
-             ? TextResponse(kHttpBadRequest, "not a primary lessor")
+             ? TextResponse(kHttpBadRequest, InternalErrorText(Error::kNotPrimaryLessor))
              : TextResponse(kHttpRequestTimeout,
                             "waiting for node to catch up its applied index has timed out");
 }
@@ -205,7 +201,7 @@ void ServeRenew(Components& member, PeerCall call) {
     }
     const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
     if (ttl_s == 0) {
-      return TextResponse(kHttpNotFound, "lease not found");
+      return TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound));
     }
     etcdserverpb::LeaseKeepAliveResponse response;
     response.set_id(id.value());
@@ -228,14 +224,14 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   const bool keys = request.leasetimetoliverequest().keys();
   const auto write = [id](const Reply& reply) -> CallResponse {
     if (reply.error == Error::kLeaderChanged) {
-      return TextResponse(kHttpInternalError, "not a primary lessor");
+      return TextResponse(kHttpInternalError, InternalErrorText(Error::kNotPrimaryLessor));
     }
     if (reply.error != Error::kOk) {
       return LeaseError(reply.error);
     }
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
     return result.ttl_s < 0
-               ? TextResponse(kHttpNotFound, "lease not found")
+               ? TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound))
                : CallResponse{kHttpOk, transport::kProtobufBody, TimeToLiveBytes(id, result)};
   };
   MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
@@ -247,7 +243,7 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
   const auto write = [&member](const Reply& reply) -> CallResponse {
     if (reply.error != Error::kOk) {
       return TextResponse(kHttpInternalError,
-                          "failed linearized read: etcdserver: request timed out");
+                          "failed linearized read: " + std::string(ErrorText(Error::kTimeout)));
     }
     return {kHttpOk, "text/plain",
             member.boot.cluster->view()->downgrade.enabled ? "true" : "false"};
@@ -322,10 +318,10 @@ void AddPeerCalls(Components& member) {
 std::string_view PromoteErrorText(Error error) {
   for (const ErrorResponse& mapping : kPromoteErrors) {
     if (mapping.error == error) {
-      return mapping.text;
+      return InternalErrorText(error);
     }
   }
-  return error == Error::kOk ? "" : "etcdserver: request timed out";
+  return error == Error::kOk ? "" : ErrorText(Error::kTimeout);
 }
 
 }  // namespace mainstay::server

@@ -1,18 +1,14 @@
 #include "member/state/removal.h"
 
 namespace mainstay::server {
-namespace {
-
-constexpr char kRemovedText[] = "the member has been permanently removed from the cluster";
-
-}  // namespace
 
 Status RemovedFromCluster() {
-  return FailedPrecondition(kRemovedText);
+  return WithCause(FailedPrecondition("the member has been permanently removed from the cluster"),
+                   Cause::kMemberRemoved);
 }
 
 bool WasRemoved(const Status& status) {
-  return Message(status) == kRemovedText;
+  return CauseOf(status) == Cause::kMemberRemoved;
 }
 
 }  // namespace mainstay::server

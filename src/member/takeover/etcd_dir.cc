@@ -67,7 +67,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
       reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, visit, "key")
                   : reader.status();
   if (!read.ok()) {
-    return DataLoss(fmt::format("{}: {}", path, Message(read)));
+    return Annotate(absl::StatusCode::kDataLoss, read, fmt::format("{}: ", path));
   }
   if (head.applied.index > Index(0) && head.applied.term == Term(0)) {
     return FailedPrecondition(

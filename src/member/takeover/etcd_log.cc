@@ -75,7 +75,8 @@ Status ForEachRecord(FileSystem& files,
         status = DataLoss("the checksum does not continue that of the records before");
       }
       if (!status.ok()) {
-        return DataLoss(fmt::format("{} at offset {}: {}", path, offset, Message(status)));
+        return Annotate(absl::StatusCode::kDataLoss, status,
+                        fmt::format("{} at offset {}: ", path, offset));
       }
     }
   }

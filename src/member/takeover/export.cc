@@ -58,8 +58,8 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
   }
   MS_ASSIGN_OR_RETURN(wal::Salvaged found,
                       wal::Salvage(files, dir.wal, applied.index, {.marks_dir = dir.member}));
-  if (!found.damage.empty()) {
-    return DataLoss(found.damage + "; check --wal-dir");
+  if (!found.damage.ok()) {
+    return Annotate(found.damage, "", "; check --wal-dir");
   }
   wal::Contents log = std::move(found);
   MS_RETURN_IF_ERROR(server::CheckIdentity(dir, dir.wal, log.metadata));

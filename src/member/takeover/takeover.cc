@@ -177,7 +177,8 @@ class Takeover {
         files_, new_log_, etcd.log,
         {.segment_bytes = options_.wal_segment_bytes, .marks_dir = new_member_}));
     if (const Status made = MakeStore(etcd); !made.ok()) {
-      return FailedPrecondition(fmt::format("converting {}: {}", etcd.database, Message(made)));
+      return Annotate(absl::StatusCode::kFailedPrecondition, made,
+                      fmt::format("converting {}: ", etcd.database));
     }
     MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_store_, etcd.log.metadata));
     MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_member_, etcd.log.metadata));
@@ -299,10 +300,10 @@ class Takeover {
 
 }  // namespace
 
-Status RefuseTakeover(const server::Options& options, std::string_view reason) {
-  return FailedPrecondition(
-      fmt::format("cannot take over etcd's data directory {}, which stays as it was: {}",
-                  options.data_dir, reason));
+Status RefuseTakeover(const server::Options& options, const Status& reason) {
+  return Annotate(absl::StatusCode::kFailedPrecondition, reason,
+                  fmt::format("cannot take over etcd's data directory {}, which stays as it was: ",
+                              options.data_dir));
 }
 
 Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools, V2Data v2_data) {
@@ -314,16 +315,17 @@ Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tool
       return absl::OkStatus();
     }
     if (const Status converted = takeover.Convert(v2_data); !converted.ok()) {
-      return RefuseTakeover(options, Message(converted));
+      return RefuseTakeover(options, converted);
     }
   }
   Status finished = takeover.Finish();
   if (finished.ok() || absl::IsUnavailable(finished)) {
     return finished;
   }
-  return FailedPrecondition(
-      fmt::format("the takeover of {} is not finished, and continues at the next startup: {}",
-                  options.data_dir, Message(finished)));
+  return Annotate(
+      absl::StatusCode::kFailedPrecondition, finished,
+      fmt::format("the takeover of {} is not finished, and continues at the next startup: ",
+                  options.data_dir));
 }
 
 }  // namespace mainstay::takeover

@@ -61,6 +61,6 @@ Status TakeOverEtcdDir(const server::Options& options,
 
 // Returns the error for an etcd data directory that cannot be converted. The message gives
 // `reason`, and tells the operator that the directory is unchanged.
-Status RefuseTakeover(const server::Options& options, std::string_view reason);
+Status RefuseTakeover(const server::Options& options, const Status& reason);
 
 }  // namespace mainstay::takeover

@@ -87,7 +87,8 @@ void Caller::SendCall(MemberId to,
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
   if (context_.host.Refuses(to) && !IsServedToAnyLineage(call.path)) {
-    return done(Unavailable("the member belongs to another lineage"));
+    return done(
+        WithCause(Unavailable("the member belongs to another lineage"), Cause::kOtherLineage));
   }
   net::ConnectionLimit::Slot slot;
   if (connections_ != nullptr) {

@@ -26,7 +26,7 @@ bool CarriesLogEntries(const raft::Message& message) {
 }
 
 Status BadPayload(const Status& cause) {
-  return DataLoss(fmt::format("a compressed payload {}", Message(cause)));
+  return Annotate(absl::StatusCode::kDataLoss, cause, "a compressed payload ");
 }
 
 }  // namespace

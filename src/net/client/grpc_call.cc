@@ -72,7 +72,7 @@ class BlockingGrpcCall {
 
   static Status Broken(std::string_view operation, int error) {
     return error == 0 ? Unavailable("the server closed the connection")
-                      : Unavailable(Message(ErrnoStatus(operation, error)));
+                      : Annotate(absl::StatusCode::kUnavailable, ErrnoStatus(operation, error));
   }
   static Status Http2Failure(ssize_t error) {
     return Unavailable(fmt::format("HTTP/2: {}", nghttp2_strerror(static_cast<int>(error))));
@@ -228,7 +228,7 @@ StatusOr<std::string> CallGrpc(const Url& server,
                                std::chrono::milliseconds timeout) {
   const StatusOr<std::vector<SocketAddress>> addresses = AddressesOfGrpcServer(server);
   if (!addresses.ok()) {
-    return Unavailable(Message(addresses.status()));
+    return Annotate(absl::StatusCode::kUnavailable, addresses.status());
   }
   Status failure;
   // Try each address briefly at first, so that a silent one does not delay every call.
@@ -237,7 +237,7 @@ StatusOr<std::string> CallGrpc(const Url& server,
       const int fd =
           ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
       if (fd < 0) {
-        failure = Unavailable(Message(ErrnoStatus("socket", errno)));
+        failure = Annotate(absl::StatusCode::kUnavailable, ErrnoStatus("socket", errno));
         continue;
       }
       BlockingGrpcCall call(fd);

@@ -163,7 +163,7 @@ bool Loop::Add(std::unique_ptr<Pollable> item) {
   event.data.u64 = TagOf(item.get(), ++items_added_);
   if (::epoll_ctl(epoll_, EPOLL_CTL_ADD, item->fd(), &event) != 0) {
     MS_LOG(kWarn, "failed to add a file descriptor to epoll")
-        .Error(ErrnoStatus("epoll_ctl", errno).ToString());
+        .Error(Message(ErrnoStatus("epoll_ctl", errno)));
     return false;
   }
   Pollable* key = item.get();

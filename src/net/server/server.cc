@@ -280,15 +280,29 @@ Server::~Server() {
 
 namespace {
 
+Cause ListenCause(int errno_value) {
+  switch (errno_value) {
+    case EADDRINUSE:
+      return Cause::kAddressInUse;
+    case EADDRNOTAVAIL:
+      return Cause::kAddressNotLocal;
+    case EACCES:
+    case EROFS:
+      return Cause::kAddressDenied;
+    default:
+      return Cause::kCannotListen;
+  }
+}
+
 // Returns an error in the format of Go's net package, such as "listen tcp 127.0.0.1:2379: bind:
 // address already in use".
 Status ListenError(const ListenerOptions& listener, std::string_view call, int errno_value) {
   const Status status = ErrnoStatus("", errno_value);
   std::string text = std::generic_category().message(errno_value);
   text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
-  return Status(status.code(),
-                fmt::format("listen {} {}: {}: {}", listener.unix_socket ? "unix" : "tcp",
-                            listener.address, call, text));
+  text = fmt::format("listen {} {}: {}: {}", listener.unix_socket ? "unix" : "tcp",
+                     listener.address, call, text);
+  return WithCause({status.code(), text}, ListenCause(errno_value));
 }
 
 // Returns true if a process accepts connections at this address.
@@ -334,7 +348,7 @@ Status BindTcp(const ListenerOptions& listener, bool reuse_port, int* fd, int* p
   }
   const auto found = LookUpHost(listener.address.substr(0, colon), port_text, AI_PASSIVE);
   if (!found.ok()) {
-    return InvalidArgument(fmt::format("listen tcp: {}", Message(found.status())));
+    return Annotate(absl::StatusCode::kInvalidArgument, found.status(), "listen tcp: ");
   }
   // A name such as "localhost" may resolve to both IPv4 and IPv6. Like etcd, prefer IPv4.
   const auto ipv4 = std::find_if(found->begin(), found->end(), [](const SocketAddress& address) {
@@ -394,7 +408,7 @@ Status Server::Listen(ListenerOptions listener) {
     if (bound.fd >= 0) {
       ::close(bound.fd);
     }
-    return status;
+    return CauseOf(status) == Cause::kNone ? WithCause(status, Cause::kCannotListen) : status;
   }
   bound.options = std::make_unique<ListenerOptions>(std::move(listener));
   impl_->bound.push_back(std::move(bound));

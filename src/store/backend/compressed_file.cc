@@ -180,8 +180,8 @@ class CompressedFile::Reader {
     content->resize(header->content_bytes);
     const Status status = decompressor.DecompressInto(frame, *content, base);
     return status.ok() ? status
-                       : DataLoss(fmt::format("has a block at offset {} that {}", block.position,
-                                              Message(status)));
+                       : Annotate(absl::StatusCode::kDataLoss, status,
+                                  fmt::format("has a block at offset {} that ", block.position));
   }
 
   const CompressedFile& file_;

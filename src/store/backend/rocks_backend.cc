@@ -656,7 +656,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const std::string path = file.directory + "/" + file.relative_filename;
     const StatusOr<std::unique_ptr<File>> in = environment_.files.Open(path, OpenMode::kRead);
     if (!in.ok()) {
-      return Internal(fmt::format("store: {}", Message(in.status())));
+      return Annotate(absl::StatusCode::kInternal, in.status(), "store: ");
     }
     const auto sum = NewFileChecksums()->CreateFileChecksumGenerator({});
     std::string chunk;

@@ -3,8 +3,10 @@
 #include <rocksdb/db.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdarg>
 #include <cstdio>
+#include <system_error>
 #include <vector>
 
 #include "fmt/format.h"
@@ -12,6 +14,7 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
+#include "base/common/text.h"
 #include "base/env/disk_errors.h"
 #include "base/env/file_system.h"
 #include "store/backend/value_log_segment.h"
@@ -53,6 +56,19 @@ class WarningsOnly : public rocksdb::Logger {
   }
 };
 
+// RocksDB keeps only the text of an errno value, and puts it at the end of the message. No other
+// part of the message is examined, because it contains paths. A path at the very end is harmless,
+// because Mainstay or RocksDB has chosen its last component.
+Cause CauseAtEndOf(std::string_view message) {
+  for (int value = 1; value <= EHWPOISON; ++value) {
+    if (CauseOfErrno(value) != Cause::kNone &&
+        Trim(message).ends_with(": " + std::generic_category().message(value))) {
+      return CauseOfErrno(value);
+    }
+  }
+  return Cause::kNone;
+}
+
 }  // namespace
 
 Status Convert(const rocksdb::Status& s, std::string_view what) {
@@ -60,9 +76,10 @@ Status Convert(const rocksdb::Status& s, std::string_view what) {
     return absl::OkStatus();
   }
   const std::string text = "store: " + std::string(what) + ": " + s.ToString();
-  return s.IsCorruption() ? DataLoss(text)
-         : s.IsNoSpace()  ? ResourceExhausted(text)
-                          : Internal(text);
+  const Status status = s.IsCorruption() ? DataLoss(text)
+                        : s.IsNoSpace()  ? ResourceExhausted(text)
+                                         : Internal(text);
+  return WithCause(status, CauseAtEndOf(text));
 }
 
 rocksdb::IOStatus ToIoStatus(const Status& status) {
@@ -76,9 +93,7 @@ rocksdb::IOStatus ToIoStatus(const Status& status) {
 
 Status ConvertWrite(const rocksdb::Status& s, std::string_view what) {
   const Status status = Convert(s, what);
-  return s.IsCorruption() || (!s.ok() && IsTransientDiskError(Message(status)))
-             ? RestartNeeded(Message(status))
-             : status;
+  return s.IsCorruption() || IsTransientDiskError(status) ? RestartNeeded(status) : status;
 }
 
 PositionBytes EncodePosition(const StoredPosition& position) {
@@ -148,7 +163,7 @@ Status CheckNoFlushIsLost(FileSystem& files,
                           const std::string& dir) {
   const std::string path = dir + kFlushedFile;
   const StatusOr<std::string> content = ReadWholeFile(files, path, 16);
-  if (IsTransientDiskError(Message(content.status()))) {
+  if (IsTransientDiskError(content.status())) {
     return content.status();
   }
   const Index flushed = ParseFlushedIndex(content.value_or(""));

@@ -30,11 +30,13 @@ inline std::string_view FromSlice(const rocksdb::Slice& s) {
 }
 
 // Converts a RocksDB status. Corruption becomes DataLoss, a full disk ResourceExhausted, and any
-// other error Internal. `what` names the operation in the error message.
+// other error Internal. `what` names the operation in the error message. A failed system call
+// gets the same cause as from ErrnoStatus().
 Status Convert(const rocksdb::Status& s, std::string_view what);
 
 // Converts the status of a file operation for RocksDB. A missing path and a full disk keep their
-// meaning, and any other error becomes an I/O error.
+// meaning, and any other error becomes an I/O error. Convert() can restore the cause as long as
+// nothing was appended to the message of ErrnoStatus().
 rocksdb::IOStatus ToIoStatus(const Status& status);
 
 // Like Convert(), for the status of a write or a flush. Corruption and transient disk errors become

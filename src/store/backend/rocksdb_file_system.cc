@@ -32,7 +32,7 @@ IOStatus RetryIo(DiskRetry& retry, const Call& call) {
   retry
       .Run([&] {
         result = call();
-        return result.ok() ? Status() : Internal(result.ToString());
+        return Convert(result, "read");
       })
       .IgnoreError();  // `result` already holds the error.
   return result;

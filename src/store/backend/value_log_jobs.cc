@@ -54,7 +54,8 @@ Status ValueLogJobs::VerifyChunk(const CheckJob& job,
   MS_RETURN_IF_ERROR(entries.status());
   const Status read = value_log_.Read(segments, refs, [](size_t, std::string_view) {});
   if (absl::IsNotFound(read)) {
-    return DataLoss(fmt::format("{} in {}", Message(read), value_log_.dir().path));
+    return Annotate(absl::StatusCode::kDataLoss, read, "",
+                    fmt::format(" in {}", value_log_.dir().path));
   }
   MS_RETURN_IF_ERROR(read);
   if (entries.Valid() && refs.back().end() < scan->end_address) {

@@ -114,7 +114,7 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   if (!opened.ok()) {
     // Return Internal for every failure to open the file, even if the file is missing. Internal is
     // the status code that the backend uses for I/O errors.
-    return Internal("store: " + std::string(Message(opened)));
+    return Annotate(absl::StatusCode::kInternal, opened, "store: ");
   }
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, compressed() ? content_->size() : file_->Size());
   if (!compacted()) {
@@ -305,8 +305,8 @@ Status ValueLogSegment::ReadExactly(uint64_t offset, size_t length, std::string*
     return Damaged(Message(read));
   }
   if (!read.ok()) {
-    return Internal(
-        fmt::format("store: {} cannot be read at offset {}: {}", path_, offset, Message(read)));
+    return Annotate(absl::StatusCode::kInternal, read,
+                    fmt::format("store: {} cannot be read at offset {}: ", path_, offset));
   }
   return out->size() == length ? absl::OkStatus()
                                : Damaged(fmt::format("ends before offset {}", offset + length));

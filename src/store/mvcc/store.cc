@@ -184,8 +184,8 @@ Buffer Store::Impl::Record(const VersionInfo& version) {
     // has already modified the in-memory index.
     const Status& why = record.status();
     read_failure.Update(absl::IsDataLoss(why) || absl::IsNotFound(why)
-                            ? DataLoss(Message(why))
-                            : RestartNeeded(Message(why)));
+                            ? Annotate(absl::StatusCode::kDataLoss, why)
+                            : RestartNeeded(why));
     return {};
   }
   return *std::move(record);

@@ -5,6 +5,7 @@
 #include <unordered_set>
 
 #include "base/common/crc32c.h"
+#include "base/common/error_table.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"
@@ -119,10 +120,10 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files,
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   MS_ASSIGN_OR_RETURN(const Newest newest, FindNewest(reader, revision));
   if (revision > 0 && revision < newest.compacted) {
-    return InvalidArgument("mvcc: required revision has been compacted");
+    return InvalidArgument(InternalErrorText(Error::kCompacted));
   }
   if (revision > newest.revision) {
-    return InvalidArgument("mvcc: required revision is a future revision");
+    return InvalidArgument(InternalErrorText(Error::kFutureRev));
   }
   SnapshotFileHash out;
   out.hash_revision = revision > 0 ? revision : newest.revision;

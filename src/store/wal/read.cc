@@ -89,8 +89,8 @@ StatusOr<std::vector<raft::Entry>> ReadEntries(FileSystem& fs,
       }
       StatusOr<raft::Entry> entry = decoder.Decode(frame);
       if (!entry.ok()) {
-        return DataLoss(fmt::format("wal: {}: entry {} {}", file->path(), id.index.value(),
-                                    Message(entry.status())));
+        return Annotate(absl::StatusCode::kDataLoss, entry.status(),
+                        fmt::format("wal: {}: entry {} ", file->path(), id.index.value()));
       }
       bytes += entry->cost_bytes();
       if (!out.empty() && bytes > bytes_max) {

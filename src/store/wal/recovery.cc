@@ -171,8 +171,8 @@ class Replay {
   Status AddEntry(const FrameView& frame, const RecordLocation& where) {
     StatusOr<raft::Entry> decoded = DecodeNeededPart(frame);
     if (!decoded.ok()) {
-      return DataLoss(fmt::format("wal: {}: an entry does not decode: {}", where.Text(),
-                                  Message(decoded.status())));
+      return Annotate(absl::StatusCode::kDataLoss, decoded.status(),
+                      fmt::format("wal: {}: an entry does not decode: ", where.Text()));
     }
     raft::Entry& entry = *decoded;
     if (entry.index == Index(0) || (first_ != Index(0) && entry.index > last_.Next())) {
@@ -246,9 +246,7 @@ class Recovery {
 
   StatusOr<Recovered> Recover() {
     MS_RETURN_IF_ERROR(Scan());
-    if (!damage_.empty()) {
-      return DataLoss(damage_);
-    }
+    MS_RETURN_IF_ERROR(damage_);
     std::unique_ptr<Writer> writer(new Writer(fs_, dir_, replay_.metadata(), options_));
     MS_ASSIGN_OR_RETURN(writer->file_, fs_.Open(path_, OpenMode::kReadWrite));
     MS_RETURN_IF_ERROR(CutTail(*writer->file_));
@@ -277,7 +275,7 @@ class Recovery {
 
   Status Shrink() {
     MS_RETURN_IF_ERROR(Scan());
-    if (!damage_.empty() || !mark_ || replay_.last() < after_) {
+    if (!damage_.ok() || !mark_ || replay_.last() < after_) {
       return absl::OkStatus();
     }
     const size_t unneeded = options_.segments_kept == 0 ? 0 : FirstNeededSegment();
@@ -349,15 +347,16 @@ class Recovery {
   }
 
   void RecordDamage(const Status& status) {
-    if (status.ok() || !damage_.empty()) {
+    if (status.ok() || !damage_.ok()) {
       return;
     }
-    damage_ = Message(status);
+    damage_ = Annotate(absl::StatusCode::kDataLoss, status);
     fs_.Evict(path_);  // Drop the cached pages, so that a second attempt reads from the disk.
     const Index intact = std::max(replay_.last(), after_);
     if (mark_ && mark_->last > intact) {
-      damage_ += fmt::format("; acknowledged entries {} to {} may be lost", intact.value() + 1,
-                             mark_->last.value());
+      damage_ = Annotate(damage_, "",
+                         fmt::format("; acknowledged entries {} to {} may be lost",
+                                     intact.value() + 1, mark_->last.value()));
     }
   }
 
@@ -518,7 +517,7 @@ class Recovery {
   std::optional<SyncMark> mark_;
   Replay replay_;
   std::shared_ptr<EntryOffsets> entry_offsets_ = std::make_shared<EntryOffsets>();
-  std::string damage_;
+  Status damage_;
   // The read position: the current segment, the offset in it, and the running checksum.
   std::string path_;
   uint64_t end_ = 0;

@@ -59,7 +59,7 @@ std::optional<SyncMark> ReadSyncMark(FileSystem& fs, const std::string& dir, Sta
   for (const char* name : {kNewestMarkFile, kSyncedMarkFile}) {
     const StatusOr<SyncMark> mark = ReadMarkFile(fs, dir + name);
     if (!mark.ok()) {
-      if (error != nullptr && IsTransientDiskError(Message(mark.status()))) {
+      if (error != nullptr && IsTransientDiskError(mark.status())) {
         *error = mark.status();
       } else if (!absl::IsNotFound(mark.status())) {
         MS_LOG(kWarn, "ignoring a damaged sync mark of the WAL").Error(Message(mark.status()));

@@ -215,8 +215,8 @@ struct Recovered : Contents {
 
 // The result of Salvage().
 struct Salvaged : Contents {
-  // Describes the first corruption, with file and offset. Empty if there is none.
-  std::string damage;
+  // DataLoss for the first corruption or read error, with file and offset. OK if there is none.
+  Status damage;
   std::optional<SyncMark> synced;  // The sync mark, which tells how far the WAL had been synced.
 };
 

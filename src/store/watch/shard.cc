@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/common/check.h"
+#include "base/common/error_table.h"
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
 
@@ -20,12 +21,6 @@ constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
 constexpr auto kIdleDelay = std::chrono::milliseconds(100);
 constexpr std::chrono::nanoseconds kProgressDefault = std::chrono::minutes(10);
 constexpr std::chrono::nanoseconds kProgressMin = std::chrono::milliseconds(100);
-
-// These cancel reasons must match etcd's texts exactly.
-constexpr std::string_view kCompactedText =
-    "etcdserver: mvcc: required revision has been compacted";
-constexpr std::string_view kEmptyRangeText = "mvcc: watcher range is empty";
-constexpr std::string_view kDuplicateText = "mvcc: duplicate watch ID provided on the WatchStream";
 
 // Converts the request's `key` and `range_end` to a KeyRange, moving the strings out of the
 // request. Returns false if the range is empty.
@@ -298,12 +293,12 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
     return;
   }
   if (request.start_revision < 0) {
-    RefuseCreate(stream, kCompactedText);
+    RefuseCreate(stream, ErrorText(Error::kCompacted));
     return;
   }
   KeyRange range;
   if (!ToRange(&request, &range)) {
-    RefuseCreate(stream, kEmptyRangeText);
+    RefuseCreate(stream, ErrorText(Error::kEmptyWatchRange));
     return;
   }
   if (!AdmitRange(stream, range)) {
@@ -322,7 +317,7 @@ void Shard::HandleCreate(Stream& stream, CreateRequest request) {
     }
     id = stream.next_id++;
   } else if (stream.watchers.contains(id)) {
-    RefuseCreate(stream, kDuplicateText);
+    RefuseCreate(stream, ErrorText(Error::kDuplicateWatchId));
     return;
   }
   auto owned = std::make_unique<Watcher>();

@@ -3,6 +3,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/error_table.h"
 #include "store/watch/shard.h"
 
 namespace mainstay::watch {
@@ -13,8 +14,11 @@ namespace {
 constexpr std::chrono::milliseconds kRecheckDelay{250};
 
 // Clients know this text from create requests that etcd refuses.
-constexpr std::string_view kDeniedText =
-    "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
+std::string_view DeniedText() {
+  static const std::string& text =
+      *new std::string(RpcErrorText(EtcdStatus(Error::kPermissionDenied)));
+  return text;
+}
 
 Error AccessTo(const Stream& stream, const KeyRange& range) {
   constexpr std::string_view kNoEnd("\0", 1);
@@ -36,7 +40,7 @@ void Shard::OnAccessChanged() {
 bool Shard::AdmitRange(Stream& stream, const KeyRange& range) {
   const Error error = AccessTo(stream, range);
   if (error == Error::kPermissionDenied) {
-    RefuseCreate(stream, kDeniedText);
+    RefuseCreate(stream, DeniedText());
   } else if (error != Error::kOk) {
     EndStream(stream, error);
   }
@@ -73,7 +77,7 @@ void Shard::RecheckStream(Stream& stream) {
     PostHead(stream, {.header = MakeHeader(seen_),
                       .watch_id = id,
                       .canceled = true,
-                      .cancel_reason = kDeniedText});
+                      .cancel_reason = DeniedText()});
   }
 }
 

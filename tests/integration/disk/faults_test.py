@@ -186,6 +186,26 @@ class DiskFaultTest(TestCase):
         self.assertTrue(follower.wait_for_log('ended a call because its client reads too slowly'))
         self.assertTrue(follower.wait_for_log('keeping a faulty store for inspection'))
 
+    def test_a_member_starts_and_repairs_itself_under_any_directory_name(self):
+        cluster = self.cluster(3)
+        names = 'Too many open files', 'disk: Input/output error', 'another No space left on device'
+        for member, name in zip(cluster.members, names):
+            member.dir = cluster.work / name
+            member.wal = member.dir / 'member' / 'wal'
+        written = cluster.start()[0].put(pairs('k', 20))
+        for member in cluster.members:
+            for damaged in None, 'wal/*.wal', 'store*/*.sst', 'store*/*.rec':
+                member.stop()
+                if damaged:
+                    files_to_damage = list(member.dir.glob(f'member/{damaged}'))
+                    self.assertTrue(files_to_damage, damaged)
+                    for path in files_to_damage:
+                        path.write_bytes(b'garbage' * 10)
+                member.start()
+                wait_until(lambda: not (member.dir / 'member/log.incomplete').exists(), member.log)
+                self.assertEqual(member.contents(), written)
+                self.assertNotIn('a disk operation failed', member.log())
+
     def test_a_truncated_rocksdb_manifest_does_not_cause_sst_files_to_be_deleted(self):
         member, written = self.killed_member()
         member.start()

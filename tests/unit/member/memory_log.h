@@ -2,6 +2,7 @@
 // crash.
 #pragma once
 
+#include <cerrno>
 #include <optional>
 #include <span>
 #include <vector>
@@ -50,7 +51,7 @@ class MemoryLog : public DurableLog {
   Status Write() override { return absl::OkStatus(); }
   Status Sync() override {
     if (disk_.fail_sync) {
-      return Internal("sync /data/wal/0.wal: Input/output error");
+      return ErrnoStatus("sync /data/wal/0.wal", EIO);
     }
     ++disk_.syncs;
     disk_.synced = disk_.written;

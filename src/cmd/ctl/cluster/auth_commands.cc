@@ -6,6 +6,7 @@
 
 #include "absl/strings/ascii.h"
 
+#include "base/common/error_table.h"
 #include "base/common/status.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
@@ -51,7 +52,7 @@ int RunEnable(Invocation& in) {
   absl::Status status = to.client->AuthEnable(timed).status();
   // Authentication can be enabled only if the user "root" has the role "root". Like etcdctl, create
   // and grant that role if necessary, and then try again.
-  if (Message(status) == "etcdserver: root user does not have root role") {
+  if (EtcdErrorOf(status) == Error::kRootRoleNotExist) {
     status = to.client->RoleAdd("root", timed).status();
     if (status.ok()) {
       status = to.client->UserGrantRole("root", "root", timed).status();

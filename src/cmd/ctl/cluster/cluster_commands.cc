@@ -8,6 +8,7 @@
 #include <ranges>
 #include <thread>
 
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/common/status.h"
@@ -117,7 +118,7 @@ EndpointHealth CheckHealth(const Session& session, EndpointTarget& target) {
   request.set_key("health");
   const auto read = (*client)->Range(request, session.Timed());
   health.took = GoDuration(std::chrono::steady_clock::now() - start);
-  const bool denied = Message(read.status()) == "etcdserver: permission denied";
+  const bool denied = EtcdErrorOf(read.status()) == Error::kPermissionDenied;
   if (!read.ok() && !denied) {
     health.error = ErrorText(read.status());
     return health;
@@ -249,7 +250,7 @@ void HashAtCommonRevision(const Session& session, std::vector<HashedMember>& mem
       return;
     }
     HashAt(session, newest, member);
-    while (Message(member.hash.status()).ends_with("future revision") &&
+    while (EtcdErrorOf(member.hash.status()) == Error::kFutureRev &&
            std::chrono::steady_clock::now() < end) {
       std::this_thread::sleep_for(kHashRetryPause);
       HashAt(session, newest, member);

@@ -7,6 +7,7 @@
 #include <map>
 #include <thread>
 
+#include "base/common/error_table.h"
 #include "base/common/http_status.h"
 #include "base/common/text.h"
 #include "client/probe.h"
@@ -32,10 +33,10 @@ EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
   EndpointFacts facts;
   facts.identity.place = endpoint;
   facts.status = client::ProbeEndpoint(options, endpoint, timeout);
-  if (!facts.status.ok() && !Message(facts.status.status()).starts_with("etcdserver: ")) {
+  if (!facts.status.ok() && !Message(facts.status.status()).starts_with(kEtcdServerPrefix)) {
     return facts;
   }
-  facts.has_leader = Message(facts.status.status()) != "etcdserver: no leader";
+  facts.has_leader = EtcdErrorOf(facts.status.status()) != Error::kNoLeader;
   if (!facts.has_leader) {
     options.user.clear();  // A login needs a quorum.
   }

@@ -39,6 +39,7 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
+#include "base/common/error_table.h"
 #include "base/common/sha256.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/migrate/migrate_copy.h"
@@ -80,11 +81,7 @@ client::Options WithFirstEndpoint(client::Options options) {
 bool IsWorthRetrying(const Status& status) {
   return absl::IsAborted(status) || absl::IsUnavailable(status) ||
          absl::IsDeadlineExceeded(status) || absl::IsCancelled(status) || absl::IsUnknown(status) ||
-         Message(status).ends_with("too many requests");
-}
-
-Status WithContext(std::string_view context, const Status& status) {
-  return {status.code(), fmt::format("{}: {}", context, Message(status))};
+         EtcdErrorOf(status) == Error::kTooManyRequests;
 }
 
 // Ignores SIGINT, SIGTERM and SIGHUP during its lifetime. It is used while the migration blocks
@@ -238,7 +235,7 @@ class LiveMigration {
                                 " is not one of the --listen-migration-urls of a Mainstay member");
     }
     if (!found.ok()) {
-      return WithContext("--to " + endpoint, found.status());
+      return Annotate(found.status(), "--to " + endpoint + ": ");
     }
     if (state_.phase() != migrationpb::State::NONE && found->tag() != state_.tag()) {
       return FailedPrecondition("the endpoints of --to belong to different clusters");
@@ -267,7 +264,7 @@ class LiveMigration {
         return absl::OkStatus();
       }
       if (!IsWorthRetrying(source.status()) || tried == from_.endpoints.size()) {
-        return WithContext("--from " + one.endpoints.front(), source.status());
+        return Annotate(source.status(), "--from " + one.endpoints.front() + ": ");
       }
       std::rotate(from_.endpoints.begin(), from_.endpoints.begin() + 1, from_.endpoints.end());
     }
@@ -328,7 +325,7 @@ class LiveMigration {
       // the failure is temporary, so return Aborted to make Run() retry.
       const bool overtaken = absl::IsFailedPrecondition(begun) && Step(StepRequest::GET).ok() &&
                              std::pair(state_.session(), state_.phase()) != before;
-      return overtaken ? absl::AbortedError(begun.message()) : begun;
+      return overtaken ? Annotate(absl::StatusCode::kAborted, begun) : begun;
     }
     MS_ASSIGN_OR_RETURN(const std::vector<pb::AlarmMember> alarms, source_->Alarms());
     for (const pb::AlarmMember& alarm : alarms) {
@@ -464,7 +461,7 @@ class LiveMigration {
     // If the hashes differ (DataLoss), return Aborted, so that the source accepts writes again and
     // Run() retries. A mismatch can be temporary. If it is permanent, the next attempt fails at its
     // first hash comparison, without blocking writes again.
-    return absl::IsDataLoss(compared) ? absl::AbortedError(compared.message()) : compared;
+    return absl::IsDataLoss(compared) ? Annotate(absl::StatusCode::kAborted, compared) : compared;
   }
 
   // Clears the CORRUPT alarm that this attempt raised to block writes on the source cluster. If
@@ -495,7 +492,7 @@ class LiveMigration {
     budget_.end = kNever;
     if (!copied.ok()) {
       DisarmUnsealed();
-      return WithContext("the handover failed", copied);
+      return Annotate(copied, "the handover failed: ");
     }
     StepRequest seal;
     seal.set_revision(copy.state().revision());
@@ -531,9 +528,9 @@ class LiveMigration {
         }
         Status back = ConnectSource();
         back = back.ok() ? BeginSession(StepRequest::UNSEAL) : back;
-        return back.ok()
-                   ? stopped
-                   : FailedPrecondition(fmt::format("{}; {}", Message(stopped), Message(back)));
+        return back.ok() ? stopped
+                         : Annotate(absl::StatusCode::kFailedPrecondition, stopped, "",
+                                    fmt::format("; {}", Message(back)));
       }
       source_stopped_ = true;
     }

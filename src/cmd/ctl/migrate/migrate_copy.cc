@@ -342,8 +342,7 @@ Status ClusterCopy::DeleteAllBut(const std::set<std::string>& live, int64_t revi
 // revision is its sub-revision.
 Status ClusterCopy::AppendEvents(client::WatchResult& result) {
   if (result.canceled) {
-    return absl::AbortedError(
-        fmt::format("the source ended the watch: {}", Message(result.status)));
+    return Annotate(absl::StatusCode::kAborted, result.status, "the source ended the watch: ");
   }
   const int64_t copied =
       batch_.changes().empty() ? state_.revision() : batch_.changes().rbegin()->revision();

@@ -272,7 +272,8 @@ Status PlanRecovery(const Invocation& in, const Session& session, const std::str
     if (const Status read = survivors.AddDirectory(in.args[i], wal_dirs.empty() ? "" : wal_dirs[i],
                                                    scratch + "/copy");
         !read.ok()) {
-      return FailedPrecondition(fmt::format("cannot compare {}: {}", in.args[i], Message(read)));
+      return Annotate(absl::StatusCode::kFailedPrecondition, read,
+                      fmt::format("cannot compare {}: ", in.args[i]));
     }
   }
   survivors.AddRunning(session);
@@ -283,10 +284,9 @@ Status PlanRecovery(const Invocation& in, const Session& session, const std::str
   if (has_backups && !in.flags.Bool("without-backups")) {
     const StatusOr<ArchiveEnd> end = ReadArchiveEnd(in.flags, survivors, scratch);
     if (!end.ok()) {
-      return FailedPrecondition(
-          fmt::format("cannot compare the backups: {}\nThey may be newer than the survivors. To "
-                      "ignore them, add --without-backups.",
-                      Message(end.status())));
+      return Annotate(
+          absl::StatusCode::kFailedPrecondition, end.status(), "cannot compare the backups: ",
+          "\nThey may be newer than the survivors. To ignore them, add --without-backups.");
     }
     archive = *end;
   }

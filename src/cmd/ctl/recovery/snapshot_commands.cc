@@ -118,7 +118,7 @@ class AtomicFile {
 
   // Returns an error for the current errno in Go's format, such as "open x: permission denied".
   static absl::Status Failed(std::string_view what, const std::string& path) {
-    std::string text = ErrnoStatus("", errno).ToString();
+    std::string text(Message(ErrnoStatus("", errno)));
     text = text.substr(text.rfind(": ") + 2);
     if (!text.empty()) {
       text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));

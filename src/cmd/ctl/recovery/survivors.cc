@@ -111,7 +111,8 @@ Status Survivors::CheckQuorumIsLost() const {
     identities.push_back(survivor.identity);
   }
   if (const Status split = CheckSameLineage(identities); !split.ok()) {
-    return FailedPrecondition(fmt::format("{}. {}", Message(split), kSplitAdvice));
+    return Annotate(absl::StatusCode::kFailedPrecondition, split, "",
+                    fmt::format(". {}", kSplitAdvice));
   }
   if (!led.empty()) {
     return FailedPrecondition(

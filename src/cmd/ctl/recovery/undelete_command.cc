@@ -7,6 +7,7 @@
 #include <cstdlib>
 #include <iostream>
 
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
@@ -341,8 +342,7 @@ int RunUndelete(Invocation& in) {
   if (status.ok()) {
     return kExitOk;
   }
-  if (Message(status) == "etcdserver: permission denied" ||
-      Message(status) == "etcdserver: user name is empty") {
+  if (EtcdErrorOf(status) == Error::kPermissionDenied || EtcdErrorOf(status) == Error::kUserEmpty) {
     return Fail(kExitError,
                 fmt::format("{}; undelete needs a --user with the root role", Message(status)));
   }

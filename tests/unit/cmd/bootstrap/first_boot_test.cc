@@ -212,13 +212,14 @@ TEST_F(FirstBootTest, DiscoveryRejectsInvalidSetups) {
   };
   UseDiscovery("");
   EXPECT_EQ(BootError(), join_error("size key not found"));
-  EXPECT_TRUE(DiscoveryFailed(Boot()));
+  EXPECT_TRUE(AdviceOf(Boot()).starts_with("put the number of members"));
   UseDiscovery("many");
   EXPECT_EQ(BootError(), join_error("size key is bad"));
   registry_.clear();
   UseDiscovery("1");
   Register("/_etcd/registry/tok/members/a1", "a=http://10.0.0.1:2380");
   EXPECT_EQ(BootError(), join_error("cluster is full"));
+  EXPECT_EQ(CauseOf(Boot()), Cause::kDiscoveryFull);
   config_.initial_cluster_state = "existing";
   EXPECT_EQ(BootError(), "discovery URL should not be set when joining existing initial cluster");
 }

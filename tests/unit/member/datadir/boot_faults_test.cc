@@ -273,6 +273,34 @@ TEST_F(BootFaultTest, AMemberThatItsPeersCannotRepairDoesNotStart) {
   ExpectNoStart("removed from the cluster");
 }
 
+TEST_F(BootFaultTest, AReadErrorBesideRealDamageIsNoReasonToGiveUpTheDirectory) {
+  Prepare(3);
+  for (const bool store_is_unreadable : {true, false}) {
+    Rewind();
+    store_is_unreadable ? disk().FlipBit(NewestSegment(), 30, 0) : disk().FlipBit(kRows, 0, 0);
+    MakeUnreadable(store_is_unreadable ? kRows : NewestSegment());
+    const Status status = TryStart(0);
+    EXPECT_EQ(CauseOf(status), Cause::kDevice);
+    EXPECT_THAT(Message(status), HasSubstr("keep /data, and start again"));
+    disk().FailReadsWhile(nullptr);
+    StartFrom(1);
+    ExpectServesAfterRestart(kSavedRevision);
+  }
+}
+
+TEST_F(BootFaultTest, OneFailedReadOfTheStoreDoesNotPreventTheRepairOfTheWal) {
+  Prepare(3);
+  for (int failing = 1, reads = 1; failing <= reads; ++failing) {
+    Rewind();
+    disk().FlipBit(NewestSegment(), 30, 0);
+    reads = 0;
+    disk().FailReadsWhile(
+        [&](const std::string& path) { return path == kRows && ++reads == failing; });
+    EXPECT_EQ(TryStart(0), Status()) << failing;
+    disk().FailReadsWhile(nullptr);
+  }
+}
+
 TEST_F(BootFaultTest, APeerSuppliesALostLineageId) {
   Prepare(3);
   const uint64_t id = ReadLineage(disk(), kMember).value().value().lineage.id;

@@ -110,7 +110,8 @@ TEST_F(DataDirTest, DamagedCurrentStoreFileIsAFaultAndNothingIsDeleted) {
   for (const char* content : {"", "store-1", "store-1 5", "store-1 5 3", "../store-1 5 3\n",
                               "store-1 x 3\n", "store-1 5 3\nmore"}) {
     ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.current", content).ok());
-    EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("does not name a store"))
+    EXPECT_TRUE(
+        Message(OpenDataDir(files_, options_).value().fault).ends_with("does not name a store"))
         << content;
     EXPECT_TRUE(files_.Exists(member + "/store/CURRENT"));
   }
@@ -120,7 +121,7 @@ TEST_F(DataDirTest, MissingCurrentStoreFileDeletesNoStore) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store-0000000000000050-1/CURRENT");
   ASSERT_TRUE(WriteMemberId(files_, member, {MemberId(1), ClusterId(2), 3}).ok());
-  EXPECT_TRUE(OpenDataDir(files_, options_).value().fault.ends_with("is missing"));
+  EXPECT_TRUE(Message(OpenDataDir(files_, options_).value().fault).ends_with("is missing"));
   EXPECT_TRUE(files_.Exists(member + "/store-0000000000000050-1/CURRENT"));
   Touch(member + "/store-0000000000000050-1" + kMemberIdFile);
   EXPECT_NE(StoreRepairAdvice(files_, OpenDataDir(files_, options_).value())
@@ -133,7 +134,7 @@ TEST_F(DataDirTest, DamagedFaultyStoreMarkerDeletesNothing) {
   Touch(member + "/wal/0.wal");
   for (const std::string& content : {std::string(20, '\0'), std::string("wal x")}) {
     ASSERT_TRUE(WriteFileAtomically(files_, member + "/store.faulty", content).ok());
-    ASSERT_TRUE(MarkStoreFaulty(files_, member, member + "/store", "rotten").ok());
+    ASSERT_TRUE(MarkStoreFaulty(files_, member, member + "/store", {.detail = "rotten"}).ok());
     EXPECT_TRUE(files_.Exists(member + "/wal/0.wal"));
   }
 }
@@ -150,7 +151,7 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
     return ReadWholeFile(files_, records, 10).value();
   };
   EXPECT_EQ(left("", kMoreThanAnyDisk), "x") << "the store is not marked as faulty";
-  ASSERT_TRUE(MarkStoreFaulty(files_, member, store, "rotten").ok());
+  ASSERT_TRUE(MarkStoreFaulty(files_, member, store, {.detail = "rotten"}).ok());
   EXPECT_EQ(left("", 0), "x") << "there is enough free space";
   EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
   const std::string newer = store + "/0000000000000001.rec";
@@ -199,7 +200,7 @@ TEST_F(DataDirTest, AMissingOrFaultyStoreDoesNotBecomeCurrent) {
   Touch(member + "/store/CURRENT");
   EXPECT_TRUE(Message(SetCurrentStore(files_, member, store, {})).ends_with("missing"));
   Touch(store + "/CURRENT");
-  ASSERT_EQ(MarkStoreFaulty(files_, member, store, "rotten"), Status());
+  ASSERT_EQ(MarkStoreFaulty(files_, member, store, {.detail = "rotten"}), Status());
   EXPECT_TRUE(Message(SetCurrentStore(files_, member, store, {})).ends_with("marked as faulty"));
   EXPECT_EQ(OpenDataDir(files_, options_).value().store, member + "/store");
 }
@@ -216,10 +217,12 @@ TEST_F(DataDirTest, ANewStoreDoesNotGetTheNameOfAMissingCurrentStore) {
 TEST_F(DataDirTest, TheMarkerOfADivergedStoreIsNeitherOverwrittenNorRemoved) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + "/store/CURRENT");
-  ASSERT_EQ(MarkStoreFaulty(files_, member, member + "/store", "another state"), Status());
-  EXPECT_EQ(MarkStoreFaulty(files_, member, member + "/store", "rotten"), Status());
+  ASSERT_EQ(MarkStoreFaulty(files_, member, member + "/store",
+                            {StoreFault::Kind::kDiverged, "another state"}),
+            Status());
+  EXPECT_EQ(MarkStoreFaulty(files_, member, member + "/store", {.detail = "rotten"}), Status());
   EXPECT_TRUE(absl::IsFailedPrecondition(UnmarkStoreFaulty(files_, member)));
-  EXPECT_EQ(OpenDataDir(files_, options_).value().fault, "another state");
+  EXPECT_EQ(Message(OpenDataDir(files_, options_).value().fault), "another state");
 }
 
 TEST_F(DataDirTest, RebuildingAnIntactWalAborts) {
@@ -308,6 +311,24 @@ TEST_F(DataDirTest, LoosePermissionsAndUnknownFilesAreNotErrors) {
 TEST_F(DataDirTest, ErrorNamesAFileThatBlocksTheDirectory) {
   Touch(root_ + "/data");
   EXPECT_NE(OpenError().find(root_ + "/data"), std::string::npos) << OpenError();
+}
+
+TEST_F(DataDirTest, TheKindOfAFaultDoesNotDependOnItsDetail) {
+  using enum StoreFault::Kind;
+  const std::string member = options_.data_dir + "/member";
+  Touch(member + "/store/CURRENT");
+  const std::pair<StoreFault, std::string> cases[] = {
+      {{kDamaged, "rotten"}, "store rotten"},
+      {{kDamaged, "another disk/member is rotten"}, "store store: another disk/member is rotten"},
+      {{kDiverged, "another history"}, "store another history"},
+      {{kDiverged, "outvoted"}, "store another state: outvoted"}};
+  for (const auto& [fault, marker] : cases) {
+    ASSERT_EQ(MarkStoreFaulty(files_, member, member + "/store", fault), Status());
+    EXPECT_EQ(ReadWholeFile(files_, member + "/store.faulty", 100).value(), marker);
+    EXPECT_EQ(OpenDataDir(files_, options_).value().fault_may_have_passed, fault.kind == kDamaged);
+    EXPECT_EQ(OpenDataDir(files_, options_).value().fault_kind, fault.kind);
+    ASSERT_EQ(files_.Remove(member + "/store.faulty"), Status());
+  }
 }
 
 }  // namespace

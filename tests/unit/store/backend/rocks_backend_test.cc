@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <thread>
 
@@ -10,6 +11,7 @@
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
 #include "store/backend/backend.h"
+#include "store/backend/rocks_support.h"
 #include "tests/sim/rocks_disk.h"
 
 namespace mainstay::backend {
@@ -291,7 +293,7 @@ TEST_F(RocksBackendTest, AnUnreadableFileFailsOpenWithoutCountingAsDamage) {
   for (const std::string part : {"flushed", "MANIFEST", ".rec"}) {
     disk.FailReadsWhile([part](const std::string& path) { return path.find(part) != path.npos; });
     const Status opened = Open();
-    EXPECT_TRUE(absl::IsInternal(opened) && IsTransientDiskError(Message(opened))) << opened;
+    EXPECT_TRUE(absl::IsInternal(opened) && IsTransientDiskError(opened)) << opened;
   }
   disk.FailReadsWhile(nullptr);
   ASSERT_EQ(Open(), absl::OkStatus());
@@ -437,6 +439,18 @@ TEST(SimulatedDiskTest, UnsyncedDirectoryChangesCanBeLostOutOfOrder) {
   }
   EXPECT_GT(lost_both_copies, 0);
   EXPECT_GT(lost_directory, 0);
+}
+
+TEST(RocksStatusTest, TheCauseSurvivesRocksDbAndIgnoresPaths) {
+  const std::string path = "/a: Too many open files/b: Input/output error/store/CURRENT";
+  for (const int error : {EIO, EMFILE, ENFILE, ENOSPC, EACCES, ENOENT}) {
+    const rocksdb::Status failed = ToIoStatus(ErrnoStatus("open " + path, error));
+    EXPECT_EQ(CauseOf(ConvertWrite(failed, path)), CauseOfErrno(error));
+    // RocksDB reports a table file whose size it cannot read in this way.
+    const auto wrapped = rocksdb::Status::Corruption(failed.ToString() + "\n");
+    EXPECT_EQ(CauseOf(Convert(wrapped, path)), CauseOfErrno(error));
+  }
+  EXPECT_EQ(CauseOf(Convert(rocksdb::Status::Corruption("bad block", path), path)), Cause::kNone);
 }
 
 }  // namespace

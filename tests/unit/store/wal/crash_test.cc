@@ -365,7 +365,7 @@ TEST(WalFaultTest, FullDiskIsReported) {
   History history(3);
   const Status status = history.Run(disk, 10'000);
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status.ToString();
-  EXPECT_NE(status.ToString().find("no space left on device"), std::string::npos);
+  EXPECT_EQ(CauseOf(status), Cause::kDiskFull);
   disk.SetCapacity(~uint64_t{0});
   auto found = Recover(disk, kDir, Index(0), kOptions);
   ASSERT_TRUE(found.ok());

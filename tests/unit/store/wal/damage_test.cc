@@ -106,7 +106,7 @@ TEST(WalDamageTest, SalvageReportsDamageThatNoIntactRecordFollows) {
   SampleWal log(3);
   log.disk.FlipBit(log.Path(0), 3000, 0);
   const Salvaged salvaged = Salvage(log.disk, "/m/wal", Index(3), log.options).value();
-  EXPECT_THAT(salvaged.damage, HasSubstr("crc mismatch"));
+  EXPECT_THAT(Message(salvaged.damage), HasSubstr("crc mismatch"));
   EXPECT_EQ(salvaged.before.index, Index(2));
   EXPECT_TRUE(salvaged.entries.empty());
 }

@@ -1,13 +1,13 @@
 // Tests that every error has exactly etcd's gRPC code and text. The expected values come from etcd
 // 3.7.1, independently of Mainstay's error table.
-#include "api/rpc/errors.h"
+#include "base/common/error_table.h"
 
 #include <gtest/gtest.h>
 
 #include <set>
 #include <string>
 
-namespace mainstay::rpc {
+namespace mainstay {
 namespace {
 
 struct Golden {
@@ -89,6 +89,14 @@ constexpr Golden kGolden[] = {
     {Error::kVerifyOnly, "Unknown", "auth: token signing attempted with verify-only key"},
     {Error::kPasswordTooLong, "Unknown", "bcrypt: password length exceeds 72 bytes"},
     {Error::kLeaderNotProvided, "Unknown", "\"leader\" field must be provided"},
+    {Error::kClusterIdMismatch, "FailedPrecondition", "etcdserver: cluster ID mismatch"},
+    {Error::kNotCapable, "FailedPrecondition", "etcdserver: not capable"},
+    {Error::kNoInflightDowngrade, "FailedPrecondition", "etcdserver: no inflight downgrade job"},
+    {Error::kEmptyWatchRange, "Unknown", "mvcc: watcher range is empty"},
+    {Error::kDuplicateWatchId, "Unknown", "mvcc: duplicate watch ID provided on the WatchStream"},
+    {Error::kPageNotFound, "Unknown", "404 page not found"},
+    {Error::kCommonNameAtGateway, "Unknown", "CommonName of client sending a request against gateway will be ignored and not used as expected"},
+    {Error::kNoConnection, "Unavailable", "there is no connection available"},
 };
 // clang-format on
 
@@ -120,10 +128,28 @@ TEST(ErrorsTest, NoTwoErrorsShareAText) {
 }
 
 TEST(ErrorsTest, OkIsOk) {
-  EXPECT_TRUE(ToStatus(Error::kOk).ok());
-  EXPECT_EQ(CodeName(Code::kOk), "OK");
-  EXPECT_EQ(CodeName(Code::kCancelled), "Canceled");
+  EXPECT_TRUE(EtcdStatus(Error::kOk).ok());
+  EXPECT_EQ(CodeName(absl::StatusCode::kOk), "OK");
+  EXPECT_EQ(CodeName(absl::StatusCode::kCancelled), "Canceled");
+}
+
+TEST(ErrorsTest, EveryFormOfAnErrorIsRecognized) {
+  for (int i = 1; i < static_cast<int>(Error::kCount); ++i) {
+    const Error error = static_cast<Error>(i);
+    const Status status = EtcdStatus(error);
+    EXPECT_EQ(EtcdErrorOf(status), error);
+    EXPECT_EQ(EtcdErrorOf(Annotate(Annotate(status, "a: "), "b: ", "; c")), error);
+    EXPECT_EQ(ErrorFromText(InternalErrorText(error)), error);
+    EXPECT_EQ(ErrorFromText(RpcErrorText(status)), error);
+  }
+}
+
+TEST(ErrorsTest, AMessageThatQuotesAnErrorIsNotThatError) {
+  EXPECT_EQ(EtcdErrorOf(Status()), std::nullopt);
+  EXPECT_EQ(EtcdErrorOf(NotFound("open /etcdserver: no leader")), std::nullopt);
+  EXPECT_EQ(ErrorFromText("etcdserver: no leader/wal is missing"), std::nullopt);
+  EXPECT_EQ(ErrorFromText("rpc error: code = "), std::nullopt);
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay
