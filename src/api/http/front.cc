@@ -13,8 +13,8 @@
 #include "api/rpc/errors.h"
 #include "api/rpc/grpc_handler.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "net/http/http_text.h"
 #include "proto/mainstay/status.pb.h"
@@ -64,15 +64,6 @@ class NotFoundSink : public EndpointSink {
   using EndpointSink::EndpointSink;
   void OnEnd() override { exchange_->Text(kHttpNotFound, ErrorText(Error::kPageNotFound)); }
 };
-
-void AppendField(std::string* json, std::string_view name, std::string_view raw) {
-  if (json->size() > 1) {
-    *json += ',';
-  }
-  AppendJsonString(json, name);
-  *json += ':';
-  *json += raw;
-}
 
 // Responds with 200 if the member in the parameter `name`, or else this member, can stop without
 // costing the cluster its quorum. Responds with 503 if it cannot, and with 404 for an unknown name.
@@ -266,15 +257,13 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
 
 std::string HttpFront::VersionJson() const {
   const server::MemberStatus status = services_.server().GetStatus();
-  std::string json = "{";
-  AppendField(&json, "etcdserver", JsonString(status.version));
-  AppendField(&json, "etcdcluster",
-              JsonString(status.cluster_version.empty() ? "not_decided" : status.cluster_version));
-  AppendField(&json, "storage",
-              JsonString(status.storage_version.empty() ? "unknown" : status.storage_version));
-  AppendField(&json, "mainstay", JsonString(options_.mainstay_version));
-  AppendField(&json, "commit", JsonString(options_.commit));
-  return json + "}";
+  return JsonObject()
+      .Add("etcdserver", status.version)
+      .Add("etcdcluster", status.cluster_version.empty() ? "not_decided" : status.cluster_version)
+      .Add("storage", status.storage_version.empty() ? "unknown" : status.storage_version)
+      .Add("mainstay", options_.mainstay_version)
+      .Add("commit", options_.commit)
+      .Finish();
 }
 
 std::string HttpFront::DebugVarsJson() const {
@@ -283,26 +272,18 @@ std::string HttpFront::DebugVarsJson() const {
   const server::HeaderInfo header = services_.server().Header();
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);
-  std::string raft = "{";
-  AppendField(&raft, "id", JsonString(HexId(header.member_id.value())));
-  AppendField(&raft, "term", std::to_string(status.raft_term));
-  AppendField(&raft, "commit", std::to_string(status.raft_index));
-  AppendField(&raft, "lead", JsonString(HexId(status.leader.value())));
-  AppendField(&raft, "raftState", JsonString(health.is_leader ? "StateLeader" : "StateFollower"));
-  AppendField(&raft, "applied", std::to_string(status.raft_applied_index));
-  raft += '}';
-  std::string command_line = "[";
-  for (const std::string& argument : options_.command_line) {
-    command_line += command_line.size() > 1 ? "," : "";
-    AppendJsonString(&command_line, argument);
-  }
-  command_line += ']';
-  std::string json = "{";
-  AppendField(&json, "cmdline", command_line);
-  AppendField(&json, "file_descriptor_limit", std::to_string(files.rlim_cur));
-  AppendField(&json, "memstats", "{}");
-  AppendField(&json, "raft.status", raft);
-  return json + "}";
+  JsonWriter json = JsonObject();
+  json.Add("cmdline", options_.command_line).Add("file_descriptor_limit", files.rlim_cur);
+  json.Key("memstats").BeginObject().End();
+  json.Key("raft.status")
+      .BeginObject()
+      .Add("id", HexId(header.member_id.value()))
+      .Add("term", status.raft_term)
+      .Add("commit", status.raft_index)
+      .Add("lead", HexId(status.leader.value()))
+      .Add("raftState", health.is_leader ? "StateLeader" : "StateFollower")
+      .Add("applied", status.raft_applied_index);
+  return json.Finish();
 }
 
 }  // namespace mainstay::http

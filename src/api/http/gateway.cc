@@ -9,6 +9,7 @@
 #include "api/http/json_scan.h"
 #include "api/rpc/errors.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "base/common/limits.h"
 #include "net/grpc/grpc.h"
 
@@ -142,11 +143,13 @@ class GatewayCall : public rpc::Call {
     }
     StartStream();
     written_ += bytes.size();
-    std::string text = message_left_ == message_bytes_ ? "{\"result\":" + *json
-                                                       : "," + json->substr(json->find('[') + 1);
+    std::string text = JsonObject().Add("result", RawJson{*json}).Finish();
+    if (message_left_ < message_bytes_) {
+      text.replace(0, text.find('[') + 1, ",");
+    }
     message_left_ -= bytes.size();
     if (message_left_ == 0) {
-      text += "}\n";
+      text += '\n';
     } else {
       text.resize(text.rfind(']'));
     }
@@ -173,7 +176,8 @@ class GatewayCall : public rpc::Call {
       StartStream();
       return exchange_->End();
     }
-    const std::string error = "{\"error\":" + StatusJson(status.code, status.message) + "}\n";
+    const std::string error =
+        JsonObject().Add("error", RawJson{StatusJson(status.code, status.message)}).Finish() + "\n";
     if (!started_) {
       return exchange_->Respond(HttpStatus(status.code), {{"content-type", kJson}}, error);
     }

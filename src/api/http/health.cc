@@ -10,8 +10,8 @@
 
 #include "api/http/query.h"
 #include "api/rpc/errors.h"
-#include "base/common/go_text.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 
 namespace mainstay::http {
@@ -67,9 +67,8 @@ std::string_view SerializableRead(const server::HealthInfo& health) {
 void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view reason) {
   const bool ok = reason.empty();
   (ok ? metrics.success : metrics.failures).Add();
-  std::string body = std::string("{\"health\":\"") + (ok ? "true" : "false") + "\",\"reason\":";
-  AppendJsonString(&body, reason);
-  body += '}';
+  const std::string body =
+      JsonObject().Add("health", ok ? "true" : "false").Add("reason", reason).Finish();
   if (!ok) {
     return exchange.Text(kHttpUnavailable, body);
   }

@@ -10,8 +10,8 @@
 #include "api/http/json_message.h"
 #include "api/http/json_scan.h"
 #include "base/common/check.h"
-#include "base/common/go_text.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/v3electionpb/v3election.pb.h"
 #include "proto/v3lockpb/v3lock.pb.h"
@@ -65,10 +65,7 @@ StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes)
 }
 
 std::string StatusJson(rpc::Code code, std::string_view message) {
-  std::string json = "{\"code\":" + std::to_string(static_cast<int>(code)) + ",\"message\":";
-  AppendJsonString(&json, message);
-  json += '}';
-  return json;
+  return JsonObject().Add("code", static_cast<int>(code)).Add("message", message).Finish();
 }
 
 int HttpStatus(rpc::Code code) {

@@ -5,7 +5,7 @@
 
 #include "api/http/json_message.h"
 #include "base/common/check.h"
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/utf8.h"
 
 namespace mainstay::http {
@@ -18,38 +18,35 @@ class Encoder {
  public:
   void Message(const pb::Message& message);
   bool ok() const { return ok_; }
-  std::string TakeText() { return std::move(out_); }
+  std::string TakeText() { return out_.Finish(); }
 
  private:
   // Writes the value of `field`. For a repeated field, writes the element at `index`.
   void Value(const pb::Message& message, const FieldDescriptor& field, int index);
   void Text(const std::string& text);
 
-  std::string out_;
+  JsonWriter out_;
   bool ok_ = true;
 };
 
 void Encoder::Message(const pb::Message& message) {
   std::vector<const FieldDescriptor*> fields;
   message.GetReflection()->ListFields(message, &fields);
-  out_.push_back('{');
-  for (size_t i = 0; i < fields.size(); ++i) {
-    const FieldDescriptor& field = *fields[i];
-    out_ += i == 0 ? "\"" : ",\"";
-    out_ += field.name();
-    out_ += "\":";
-    if (!field.is_repeated()) {
-      Value(message, field, 0);
+  out_.BeginObject();
+  for (const FieldDescriptor* field : fields) {
+    out_.Key(field->name());
+    if (!field->is_repeated()) {
+      Value(message, *field, 0);
       continue;
     }
-    const int count = message.GetReflection()->FieldSize(message, &field);
+    const int count = message.GetReflection()->FieldSize(message, field);
+    out_.BeginArray();
     for (int k = 0; k < count; ++k) {
-      out_.push_back(k == 0 ? '[' : ',');
-      Value(message, field, k);
+      Value(message, *field, k);
     }
-    out_.push_back(']');
+    out_.End();
   }
-  out_.push_back('}');
+  out_.End();
 }
 
 void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, int index) {
@@ -66,37 +63,35 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
       if (field.type() == FieldDescriptor::TYPE_STRING) {
         return Text(text);
       }
-      out_.push_back('"');
-      out_ += ToBase64(text);
-      out_.push_back('"');
+      out_.Value(JsonBytes{text});
       return;
     }
     case FieldDescriptor::CPPTYPE_BOOL:
-      out_ += (many ? r.GetRepeatedBool(message, &field, index) : r.GetBool(message, &field))
-                  ? "true"
-                  : "false";
+      out_.Value(many ? r.GetRepeatedBool(message, &field, index) : r.GetBool(message, &field));
       return;
     case FieldDescriptor::CPPTYPE_INT32:
-      out_ += fmt::to_string(many ? r.GetRepeatedInt32(message, &field, index)
-                                  : r.GetInt32(message, &field));
+      out_.Value(many ? r.GetRepeatedInt32(message, &field, index) : r.GetInt32(message, &field));
       return;
     case FieldDescriptor::CPPTYPE_UINT32:
-      out_ += fmt::to_string(many ? r.GetRepeatedUInt32(message, &field, index)
-                                  : r.GetUInt32(message, &field));
+      out_.Value(many ? r.GetRepeatedUInt32(message, &field, index) : r.GetUInt32(message, &field));
       return;
     case FieldDescriptor::CPPTYPE_INT64:
-      out_ += fmt::format("\"{}\"", many ? r.GetRepeatedInt64(message, &field, index)
-                                         : r.GetInt64(message, &field));
+      out_.Value(fmt::to_string(many ? r.GetRepeatedInt64(message, &field, index)
+                                     : r.GetInt64(message, &field)));
       return;
     case FieldDescriptor::CPPTYPE_UINT64:
-      out_ += fmt::format("\"{}\"", many ? r.GetRepeatedUInt64(message, &field, index)
-                                         : r.GetUInt64(message, &field));
+      out_.Value(fmt::to_string(many ? r.GetRepeatedUInt64(message, &field, index)
+                                     : r.GetUInt64(message, &field)));
       return;
     case FieldDescriptor::CPPTYPE_ENUM: {
       const int number =
           many ? r.GetRepeatedEnumValue(message, &field, index) : r.GetEnumValue(message, &field);
       const pb::EnumValueDescriptor* const value = field.enum_type()->FindValueByNumber(number);
-      out_ += value == nullptr ? fmt::to_string(number) : fmt::format("\"{}\"", value->name());
+      if (value == nullptr) {
+        out_.Value(number);
+      } else {
+        out_.Value(value->name());
+      }
       return;
     }
     default:
@@ -106,7 +101,7 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
 
 void Encoder::Text(const std::string& text) {
   ok_ = ok_ && ValidUtf8(text);
-  AppendJsonString(&out_, text);
+  out_.Value(text);
 }
 
 }  // namespace

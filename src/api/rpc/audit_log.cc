@@ -1,15 +1,12 @@
 #include "api/rpc/audit_log.h"
 
 #include <algorithm>
-#include <iterator>
 #include <optional>
 #include <utility>
 
-#include "fmt/format.h"
-
 #include "api/rpc/handler_util.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/time_text.h"
 #include "base/wire/describe.h"
 
@@ -18,16 +15,11 @@ namespace {
 
 constexpr size_t kRefusedRequestBytesMax = 4 << 10;
 
-// Appends a JSON field with a string value. `text` may come from a client.
-void AppendAuditText(std::string& line, std::string_view name, std::string_view text) {
-  line.append(",\"").append(name).append("\":");
-  AppendJsonString(&line, wire::PrintableText(text));
-}
-
-// Returns the fields with which every line begins, without the closing brace.
-std::string BeginAuditLine(WallTime time, std::string_view member_name) {
-  std::string line = R"({"time":")" + FormatWallTime(kRfc3339Micros, time) + '"';
-  AppendAuditText(line, "member", member_name);
+// Returns an open object with the fields with which every line begins.
+JsonWriter BeginAuditLine(WallTime time, std::string_view member_name) {
+  JsonWriter line = JsonObject();
+  line.Add("time", FormatWallTime(kRfc3339Micros, time));
+  line.Add("member", wire::PrintableText(member_name));
   return line;
 }
 
@@ -54,25 +46,20 @@ struct AuditOutcome {
   bool late = false;
 
   bool refused() const { return code.has_value() && code != Code::kOk && !EndedByClient(*code); }
-  void AppendTo(std::string& line) const {
-    AppendAuditText(line, "result", code.has_value() ? CodeName(*code) : "Started");
-    const auto out = std::back_inserter(line);
-    if (!error.empty()) {
-      AppendAuditText(line, "error", error);
-    }
-    if (revision != 0) {
-      fmt::format_to(out, R"(,"revision":{})", revision);
-    }
+  void AddTo(JsonWriter& line) const {
+    line.Add("result", code.has_value() ? CodeName(*code) : "Started")
+        .AddIfSet("error", wire::PrintableText(error))
+        .AddIfSet("revision", revision);
     if (txn_succeeded.has_value()) {
-      fmt::format_to(out, R"(,"succeeded":{})", *txn_succeeded);
+      line.Add("succeeded", *txn_succeeded);
     }
     if (key_count.has_value()) {
-      fmt::format_to(out, R"(,"count":{})", *key_count);
+      line.Add("count", *key_count);
     }
     if (granted_lease != 0) {
-      AppendAuditText(line, "lease", HexId(static_cast<uint64_t>(granted_lease)));
+      line.Add("lease", HexId(static_cast<uint64_t>(granted_lease)));
     }
-    line += late ? R"(,"late":true)" : "";
+    line.AddIfSet("late", late);
   }
 };
 
@@ -158,7 +145,10 @@ class AuditObserver : public CallObserver {
         (outcome.code == Code::kUnauthenticated || outcome.code == Code::kPermissionDenied ||
          outcome.code == Code::kInvalidArgument ||
          (ServerOf(call_).authorizer().enabled() && User().empty()))) {
-      return R"({"truncated":true,"summary":)" + JsonString(wire::Describe(schema, request)) + "}";
+      return JsonObject()
+          .Add("truncated", true)
+          .Add("summary", wire::Describe(schema, request))
+          .Finish();
     }
     return json;
   }
@@ -178,15 +168,14 @@ class AuditObserver : public CallObserver {
   }
 
   void Write(std::string_view request, const AuditOutcome& outcome) {
-    std::string line =
+    JsonWriter line =
         BeginAuditLine(call_.loop().services().clock().WallNow(), options_.member_name);
-    AppendAuditText(line, "user", User());
-    AppendAuditText(line, "client", call_.trace().subject.address.view());
-    AppendAuditText(line, "method", call_.method().path);
-    line.append(R"(,"request":)").append(request);
-    outcome.AppendTo(line);
-    line += "}\n";
-    queue_.Add(line);
+    line.Add("user", wire::PrintableText(User()))
+        .Add("client", wire::PrintableText(call_.trace().subject.address.view()))
+        .Add("method", call_.method().path)
+        .Add("request", RawJson{request});
+    outcome.AddTo(line);
+    queue_.Add(line.Finish() + "\n");
   }
 
   const AuditLogOptions& options_;
@@ -224,8 +213,8 @@ RecordQueue::Params AuditQueueParams(const AuditLogOptions& options,
                    const RecordBatch& batch) mutable -> StatusOr<uint64_t> {
     std::string lines = batch.bytes;
     if (batch.dropped > 0) {
-      lines += fmt::format("{},\"dropped_records\":{}}}\n",
-                           BeginAuditLine(batch.dropped_at, member_name), batch.dropped);
+      JsonWriter line = BeginAuditLine(batch.dropped_at, member_name);
+      lines += line.Add("dropped_records", batch.dropped).Finish() + "\n";
     }
     lines.pop_back();
     if (const Status appended = append(lines); !appended.ok()) {

@@ -9,6 +9,7 @@
 
 #include "api/rpc/errors.h"
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/time_text.h"
 #include "base/wire/describe.h"
@@ -41,20 +42,22 @@ void AddTraceFields(const CallTrace& trace, uint64_t suppressed, LogLine& line) 
   }
 }
 
-std::string CostJson(const ClientCost& entry) {
+void WriteCost(const ClientCost& entry, JsonWriter& out) {
   const CallSubject& who = entry.subject;
-  std::string keys;
+  out.BeginObject()
+      .Add("address", who.address.view())
+      .Add("several-connections", entry.several_connections)
+      .Add("user", who.user.view())
+      .Add("method", entry.method);
   if (who.has_keys) {
     const std::string quoted = GoQuote(who.prefix.view());
-    keys = fmt::format(R"("prefix":{},"ranges":{},)",
-                       JsonString(quoted.substr(1, quoted.size() - 2)), who.ranges);
+    out.Add("prefix", quoted.substr(1, quoted.size() - 2)).Add("ranges", who.ranges);
   }
-  return fmt::format(
-      R"({{"address":{},"several-connections":{},"user":{},"method":"{}",{}"requests":{},)"
-      R"("received-bytes":{},"sent-bytes":{},"processor-time":"{}"}})",
-      JsonString(who.address.view()), entry.several_connections, JsonString(who.user.view()),
-      entry.method, keys, entry.usage.requests, entry.usage.received_bytes, entry.usage.sent_bytes,
-      GoDuration(ProcessorTime(entry.usage)));
+  out.Add("requests", entry.usage.requests)
+      .Add("received-bytes", entry.usage.received_bytes)
+      .Add("sent-bytes", entry.usage.sent_bytes)
+      .Add("processor-time", GoDuration(ProcessorTime(entry.usage)))
+      .End();
 }
 
 }  // namespace
@@ -177,14 +180,14 @@ void RequestLog::LogCosts() {
   if (total < options_.cost_interval / kLoadDivisor) {
     return;
   }
-  std::string clients;
+  JsonWriter clients = JsonArray();
   for (size_t i = 0; i < std::min(entries.size(), kCostliestShown); ++i) {
-    clients += (i > 0 ? "," : "") + CostJson(entries[i]);
+    WriteCost(entries[i], clients);
   }
   MS_LOG(kInfo, "clients that cost most")
       .Duration("interval", options_.cost_interval)
       .Duration("processor-time", total)
-      .Raw("clients", "[" + clients + "]");
+      .Raw("clients", clients.Finish());
 }
 
 }  // namespace mainstay::rpc

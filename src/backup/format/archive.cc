@@ -13,7 +13,7 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
 #include "base/common/time_text.h"
@@ -181,13 +181,17 @@ std::string LineageToJson(const std::optional<LineageRecord>& record) {
     return "null";
   }
   const Lineage& lineage = record->lineage;
-  return fmt::format(
-      R"({{"id":"{:016x}","parent":"{:016x}","parent_seen":"{}","start":"{}","first_revision":{},)"
-      R"("replaced":"{:016x}","replaced_seen":"{}","origin":{},"members":{}}})",
-      lineage.id, lineage.parent, TimeText(record->parent_seen), NameOf(lineage.start),
-      lineage.first_revision, record->replaced, TimeText(record->replaced_seen),
-      JsonString(lineage.origin.substr(0, kLineageTextBytesMax)),
-      JsonString(record->members.substr(0, kLineageTextBytesMax)));
+  return JsonObject(JsonEscapes::kMarshal)
+      .Add("id", fmt::format("{:016x}", lineage.id))
+      .Add("parent", fmt::format("{:016x}", lineage.parent))
+      .Add("parent_seen", TimeText(record->parent_seen))
+      .Add("start", NameOf(lineage.start))
+      .Add("first_revision", lineage.first_revision)
+      .Add("replaced", fmt::format("{:016x}", record->replaced))
+      .Add("replaced_seen", TimeText(record->replaced_seen))
+      .Add("origin", lineage.origin.substr(0, kLineageTextBytesMax))
+      .Add("members", record->members.substr(0, kLineageTextBytesMax))
+      .Finish();
 }
 
 std::optional<LineageRecord> LineageFromJson(const Json& json) {
@@ -286,14 +290,24 @@ StatusOr<std::vector<Label>> Archive::ListBackups(std::vector<Label>* orphans) {
 }
 
 Status Archive::WriteManifest(const Manifest& m) {
-  const std::string json = fmt::format(
-      R"({{"format":{},"cluster":"{:x}","member":{},"version":{},"time":"{}","revision":{},)"
-      R"("compact_revision":{},"hash":{},"keys":{},"size":{},"packed_size":{},"sha256":"{}",)"
-      R"("fingerprint":"{}","auth_enabled":{},"history":{},"requested":{}}})",
-      kFormat, dir_.cluster.value(), JsonString(m.member), JsonString(m.version),
-      TimeText(m.label.time), m.label.revision, m.compact_revision, m.hash, m.keys, m.size,
-      m.packed_size, m.sha256, m.fingerprint, m.auth_enabled, LineageToJson(m.lineage),
-      m.requested);
+  const std::string json = JsonObject(JsonEscapes::kMarshal)
+                               .Add("format", kFormat)
+                               .Add("cluster", HexId(dir_.cluster.value()))
+                               .Add("member", m.member)
+                               .Add("version", m.version)
+                               .Add("time", TimeText(m.label.time))
+                               .Add("revision", m.label.revision)
+                               .Add("compact_revision", m.compact_revision)
+                               .Add("hash", m.hash)
+                               .Add("keys", m.keys)
+                               .Add("size", m.size)
+                               .Add("packed_size", m.packed_size)
+                               .Add("sha256", m.sha256)
+                               .Add("fingerprint", m.fingerprint)
+                               .Add("auth_enabled", m.auth_enabled)
+                               .Add("history", RawJson{LineageToJson(m.lineage)})
+                               .Add("requested", m.requested)
+                               .Finish();
   const std::string name = ManifestName(m.label);
   return PutAndCompare(name, codec_.Sign(name, json));
 }
@@ -403,11 +417,15 @@ Status Archive::WriteSegment(const ArchivedSegment& segment) {
   MS_CHECK(segment.label.first == segment.before.index + 1 &&
            segment.label.index == segment.before.index + segment.entries.size());
   const std::string name = SegmentName(segment.label);
-  std::string plain = fmt::format(
-      R"({{"format":{},"name":"{}","follows":"{}","not_before":{},"as_of":{},"keys":{},)"
-      R"("auth_enabled":{}}})",
-      kFormat, name, segment.before.fingerprint, segment.not_before.count(), segment.as_of.count(),
-      segment.keys, segment.auth_enabled);
+  std::string plain = JsonObject(JsonEscapes::kMarshal)
+                          .Add("format", kFormat)
+                          .Add("name", name)
+                          .Add("follows", segment.before.fingerprint)
+                          .Add("not_before", segment.not_before.count())
+                          .Add("as_of", segment.as_of.count())
+                          .Add("keys", segment.keys)
+                          .Add("auth_enabled", segment.auth_enabled)
+                          .Finish();
   plain += '\n';
   uint64_t index = segment.before.index;
   for (const raft::Entry& entry : segment.entries) {

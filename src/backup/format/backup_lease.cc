@@ -7,9 +7,9 @@
 #include <string>
 #include <utility>
 
-#include "fmt/format.h"
-
 #include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 
 namespace mainstay::backup {
@@ -128,14 +128,23 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
     }
   }
   foreign_changes_ = 0;
-  const std::string fields = fmt::format(
-      R"("member":"{:x}","offered":{},"index":{},"fingerprint":"{}","as_of":"{}",)"
-      R"("series":{},"saved":{},"log_failing":{},"gap":{},"revision":{},"keys":{},)"
-      R"("log_every_ms":{},"history":{},"nonce":{})",
-      own.member.value(), own.offered, own.point.index, own.point.fingerprint, TimeText(own.as_of),
-      own.timeline, own.saved, own.log_failing, own.gap, own.revision, own.keys,
-      own.log_every.count(), LineageToJson(own.lineage), env_.random.Next64());
-  Status status = store_.Write(fields, &last_written_);
+  const std::string json = JsonObject(JsonEscapes::kMarshal)
+                               .Add("member", HexId(own.member.value()))
+                               .Add("offered", own.offered)
+                               .Add("index", own.point.index)
+                               .Add("fingerprint", own.point.fingerprint)
+                               .Add("as_of", TimeText(own.as_of))
+                               .Add("series", own.timeline)
+                               .Add("saved", own.saved)
+                               .Add("log_failing", own.log_failing)
+                               .Add("gap", own.gap)
+                               .Add("revision", own.revision)
+                               .Add("keys", own.keys)
+                               .Add("log_every_ms", own.log_every.count())
+                               .Add("history", RawJson{LineageToJson(own.lineage)})
+                               .Add("nonce", env_.random.Next64())
+                               .Finish();
+  Status status = store_.Write(json, &last_written_);
   if (absl::IsResourceExhausted(status) && !held_) {
     // The backup target is full, so the write failed. Free space by deleting unfinished uploads,
     // which the member that previously wrote the backups may have left behind.

@@ -10,6 +10,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crypto.h"
+#include "base/common/json_writer.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
 #include "base/compress/codec.h"
@@ -28,6 +29,7 @@ constexpr std::string_view kEncryptedMagic = "MSE1";
 constexpr size_t kKeyIdBytes = 4;
 constexpr size_t kKeyBytes = 32;
 constexpr size_t kKeyFileBytesMax = 64 << 10;
+// The texts before and after the content of a signed document.
 constexpr std::string_view kContentField = ",\"content\":";
 constexpr std::string_view kDocumentEnd = "}\n";
 
@@ -37,9 +39,10 @@ std::string KeyId(std::string_view key) {
 
 std::string SignedDocument(std::string_view key, std::string_view name, std::string_view json) {
   const std::string statement = fmt::format("document\n{}\n{}", name, json);
-  return fmt::format(R"({{"key":"{}","check":"{}"{}{}{})", Hex(KeyId(key)),
-                     Hex(key.empty() ? Sha256Of(statement) : HmacSha256(key, statement)),
-                     kContentField, json, kDocumentEnd);
+  const std::string check = Hex(key.empty() ? Sha256Of(statement) : HmacSha256(key, statement));
+  JsonWriter document = JsonObject(JsonEscapes::kMarshal);
+  document.Add("key", Hex(KeyId(key))).Add("check", check).Add("content", RawJson{json});
+  return document.Finish() + "\n";
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
@@ -157,12 +158,12 @@ Status LeaseStore::FindNewestRecord() {
   return absl::OkStatus();
 }
 
-Status LeaseStore::Write(std::string_view fields, std::string* written) {
+Status LeaseStore::Write(std::string_view json, std::string* written) {
   if (in_records_ && (newest_.value_or(0) + 1) % kRecordsPerRetry != 0) {
-    return WriteRecord(fields, written);
+    return WriteRecord(json, written);
   }
   const std::string name = PlainLeaseName(archive_);
-  *written = archive_.codec().Sign(name, fmt::format("{{{}}}", fields));
+  *written = archive_.codec().Sign(name, json);
   Status refusal = archive_.target().Put(name, *written);
   if (!IsRefused(refusal)) {
     return refusal;
@@ -178,7 +179,7 @@ Status LeaseStore::Write(std::string_view fields, std::string* written) {
   if (current_ != before) {
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(WriteRecord(fields, written));
+  MS_RETURN_IF_ERROR(WriteRecord(json, written));
   if (!std::exchange(announced_, true)) {
     MS_LOG(kInfo, "the backup target is immutable; each renewal of the backup lease adds an object")
         .Str("reason", Message(refusal));
@@ -186,7 +187,7 @@ Status LeaseStore::Write(std::string_view fields, std::string* written) {
   return absl::OkStatus();
 }
 
-Status LeaseStore::WriteRecord(std::string_view fields, std::string* written) {
+Status LeaseStore::WriteRecord(std::string_view json, std::string* written) {
   MS_CHECK(plain_.has_value());
   const uint64_t number = newest_ ? *newest_ + 1 : 0;
   if (number == kRecordGroupsMax * kRecordsPerGroup) {
@@ -196,8 +197,10 @@ Status LeaseStore::WriteRecord(std::string_view fields, std::string* written) {
         RecordName(archive_, number - 1)));
   }
   const std::string name = RecordName(archive_, number);
-  *written = archive_.codec().Sign(
-      name, fmt::format(R"({{{},"supersedes":"{}"}})", fields, Hex(Sha256Of(*plain_))));
+  *written = archive_.codec().Sign(name, JsonObject(JsonEscapes::kMarshal)
+                                             .AddFieldsOf(json)
+                                             .Add("supersedes", Hex(Sha256Of(*plain_)))
+                                             .Finish());
   MS_RETURN_IF_ERROR(archive_.AcceptExisting(name, archive_.target().Put(name, *written)));
   newest_ = number;
   return absl::OkStatus();

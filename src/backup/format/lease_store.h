@@ -41,11 +41,11 @@ class LeaseStore {
   // changed since the previous call, a record that already supersedes it is found only by the next
   // call.
   StatusOr<StoredLease> Read();
-  // Stores the version that follows the one from the last Read(). `fields` is a JSON object without
-  // its braces. Sets `written` to the signed document, even if the write fails. A result of OK does
+  // Stores the version that follows the one from the last Read(). `json` is a JSON object.
+  // Sets `written` to the signed document, even if the write fails. A result of OK does
   // not prove that the document was stored, because another member's write may have won.
   // REQUIRES: The last Read() returned a version or NotFound.
-  Status Write(std::string_view fields, std::string* written);
+  Status Write(std::string_view json, std::string* written);
   // Deletes the records that are no longer needed, oldest first. Stops without an error at the
   // first record that IsProtected().
   Status RemoveOldRecords();
@@ -56,7 +56,7 @@ class LeaseStore {
   StatusOr<StoredLease> ReadNewestRecord();
   // Raises `newest_` to the highest number that the target lists.
   Status FindNewestRecord();
-  Status WriteRecord(std::string_view fields, std::string* written);
+  Status WriteRecord(std::string_view json, std::string* written);
 
   Archive& archive_;
   // The content of duty.json at the last Read(). Empty if the object was missing, and nullopt if

@@ -192,34 +192,6 @@ std::optional<std::string> GoUnquote(std::string_view quoted) {
   return out;
 }
 
-void AppendJsonString(std::string* out, std::string_view s, JsonEscapes escapes) {
-  const bool marshal = escapes == JsonEscapes::kMarshal;
-  constexpr std::string_view kNames = "nrt\\\"bf";
-  const std::string_view values = marshal ? "\n\r\t\\\"\b\f" : "\n\r\t\\\"";
-  constexpr std::u32string_view kUnsafeInHtml = U"<>&\u2028\u2029";
-  out->push_back('"');
-  while (!s.empty()) {
-    const Rune rune = DecodeRune(s);
-    if (const size_t named = values.find(s[0]); named != values.npos) {
-      out->push_back('\\');
-      out->push_back(kNames[named]);
-    } else if (!rune.valid || rune.code < 0x20 ||
-               (marshal && kUnsafeInHtml.find(rune.code) != kUnsafeInHtml.npos)) {
-      *out += fmt::format("\\u{:04x}", static_cast<uint32_t>(rune.code));
-    } else {
-      *out += s.substr(0, rune.size);
-    }
-    s.remove_prefix(rune.size);
-  }
-  out->push_back('"');
-}
-
-std::string JsonString(std::string_view s) {
-  std::string out;
-  AppendJsonString(&out, s, JsonEscapes::kMarshal);
-  return out;
-}
-
 std::string ToBase64(std::string_view bytes, Base64Form form) {
   return form == Base64Form::kUrlBare ? absl::WebSafeBase64Escape(ToAbsl(bytes))
                                       : absl::Base64Escape(ToAbsl(bytes));

@@ -1,6 +1,5 @@
 // Parses and formats text the way Go's standard library does, so that Mainstay's flags, output and
-// error messages match etcd's. It covers quoted strings, numbers, durations, JSON strings, base64
-// and byte sizes.
+// error messages match etcd's. It covers quoted strings, numbers, durations, base64 and byte sizes.
 //
 // Threads     All functions are thread-safe.
 #pragma once
@@ -28,16 +27,6 @@ std::string GoQuote(std::string_view s);
 // Decodes a string in double quotes or backquotes, like Go's strconv.Unquote. Returns nullopt if
 // the syntax is invalid.
 std::optional<std::string> GoUnquote(std::string_view quoted);
-enum class JsonEscapes : uint8_t {
-  kMinimal,  // Escape only what JSON requires, as etcd's server log does.
-  kMarshal,  // Also escape <, >, &, U+2028 and U+2029, as Go's encoding/json does.
-};
-// Appends `s` as a JSON string with quotes. Each byte that is not UTF-8 becomes U+FFFD.
-void AppendJsonString(std::string* out,
-                      std::string_view s,
-                      JsonEscapes escapes = JsonEscapes::kMinimal);
-// Returns `s` as a quoted JSON string, escaped as Go's encoding/json does.
-std::string JsonString(std::string_view s);
 // Returns each byte as a \x escape, for example `\x61\x62`. This is the format of etcdctl's --hex.
 std::string HexEscaped(std::string_view bytes);
 

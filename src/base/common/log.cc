@@ -12,7 +12,7 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/log_limit.h"
 #include "base/common/log_peers.h"
 #include "base/common/mutex.h"
@@ -230,59 +230,49 @@ LogLine::~LogLine() {
     return;
   }
   const std::string_view level = kLevelNames[static_cast<size_t>(level_)];
+  const std::string fields = fields_.Finish();
   std::string out;
   if (g_format.load(std::memory_order_relaxed) == LogFormat::kConsole) {
     out = fmt::format("{}\t{}\t{}\t{}", Timestamp(), level, Caller(file_, line_), message_);
-    if (!fields_.empty()) {
-      out += "\t{" + fields_.substr(1) + "}";
+    if (fields != "{}") {
+      out += "\t" + fields;
     }
   } else {
-    out = fmt::format(R"({{"level":"{}","ts":"{}","caller":"{}","msg":)", level, Timestamp(),
-                      Caller(file_, line_));
-    AppendJsonString(&out, message_);
-    out += fields_;
-    out.push_back('}');
+    out = JsonObject()
+              .Add("level", level)
+              .Add("ts", Timestamp())
+              .Add("caller", Caller(file_, line_))
+              .Add("msg", message_)
+              .AddFieldsOf(fields)
+              .Finish();
   }
   Sink().Write(level_, out);
 }
 
-void LogLine::Key(std::string_view key) {
-  fields_.push_back(',');
-  AppendJsonString(&fields_, key);
-  fields_.push_back(':');
-}
 LogLine& LogLine::Str(std::string_view key, std::string_view value) {
-  Key(key);
-  const size_t start = fields_.size();
   // Truncate the value if it would exceed kLogFieldBytesMax after JSON escaping. Escaping can make
   // a string up to six times longer, so keep halving the length until the escaped text fits.
   for (size_t kept = std::min(value.size(), kLogFieldBytesMax);; kept /= 2) {
-    if (kept == value.size()) {
-      AppendJsonString(&fields_, value);
-    } else {
-      AppendJsonString(&fields_,
-                       fmt::format("{}... ({} bytes)", value.substr(0, kept), value.size()));
+    std::string text(value.substr(0, kept));
+    if (kept < value.size()) {
+      text += fmt::format("... ({} bytes)", value.size());
     }
-    if (fields_.size() - start <= kLogFieldBytesMax) {
-      break;
+    if (const std::string json = JsonWriter().Value(text).Finish();
+        json.size() <= kLogFieldBytesMax) {
+      return Raw(key, json);
     }
-    fields_.resize(start);
   }
-  return *this;
 }
 LogLine& LogLine::Num(std::string_view key, int64_t value) {
-  Key(key);
-  fields_ += fmt::to_string(value);
+  fields_.Add(key, value);
   return *this;
 }
 LogLine& LogLine::Unsigned(std::string_view key, uint64_t value) {
-  Key(key);
-  fields_ += fmt::to_string(value);
+  fields_.Add(key, value);
   return *this;
 }
 LogLine& LogLine::Bool(std::string_view key, bool value) {
-  Key(key);
-  fields_ += value ? "true" : "false";
+  fields_.Add(key, value);
   return *this;
 }
 LogLine& LogLine::Hex(std::string_view key, uint64_t id) {
@@ -305,17 +295,12 @@ LogLine& LogLine::Duration(std::string_view key, std::chrono::nanoseconds value)
   return Str(key, GoDuration(value));
 }
 LogLine& LogLine::Strings(std::string_view key, const std::vector<std::string>& values) {
-  std::string items;
-  for (const std::string& value : values) {
-    items += items.empty() ? "" : ",";
-    AppendJsonString(&items, value);
-  }
-  return Raw(key, "[" + items + "]");
+  fields_.Add(key, values);
+  return *this;
 }
 
 LogLine& LogLine::Raw(std::string_view key, std::string_view json) {
-  Key(key);
-  fields_ += json;
+  fields_.Add(key, RawJson{json});
   return *this;
 }
 

@@ -15,6 +15,8 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/json_writer.h"
+
 namespace mainstay {
 
 enum class LogLevel : uint8_t { kDebug, kInfo, kWarn, kError, kDpanic, kPanic, kFatal };
@@ -63,9 +65,8 @@ class LogLine {
   LogLine& Error(std::string_view text) { return Str("error", text); }
 
  private:
-  void Key(std::string_view key);
   LogLevel level_;
-  std::string fields_;
+  JsonWriter fields_ = JsonObject();
   std::string message_;
   const char* file_;
   int line_;

@@ -7,6 +7,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 
 namespace mainstay::wire {
 namespace {
@@ -76,53 +77,46 @@ void DescribeFields(const Descriptor& type,
   }
 }
 
-void AppendJsonNumber(const FieldDescriptor& field, uint64_t number, std::string& out) {
+void WriteNumber(const FieldDescriptor& field, uint64_t number, JsonWriter& out) {
   if (std::ranges::count(kIdFields, field.name()) > 0) {
-    out += '"' + HexId(number) + '"';
+    out.Value(HexId(number));
   } else if (field.enum_type() != nullptr) {
-    out += '"' + DescribeNumber(field, number) + '"';
+    out.Value(DescribeNumber(field, number));
   } else {
-    out += DescribeNumber(field, number);
+    out.Value(RawJson{DescribeNumber(field, number)});
   }
 }
 
-// Appends the comma that precedes a field, unless the field is the first of its object.
-void AppendJsonSeparator(std::string& out) {
-  if (out.back() != '{') {
-    out += ',';
-  }
-}
+void WriteObject(const Descriptor& type, std::string_view bytes, int depth, JsonWriter& out);
 
-void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth, std::string& out);
-
-// Appends the value of the field at which `r` is positioned. Appends several values, separated by
-// commas, if the field is a packed list of numbers.
-void AppendJsonValue(const FieldDescriptor& field,
-                     const WireReader& r,
-                     int depth,
-                     std::string& out) {
+// Writes the value of the field at which `r` is positioned. Writes several values if the field is a
+// packed list of numbers.
+void WriteValue(const FieldDescriptor& field, const WireReader& r, int depth, JsonWriter& out) {
   if (field.message_type() != nullptr && depth < kJsonDepthMax) {
-    AppendJsonObject(*field.message_type(), r.bytes(), depth + 1, out);
+    WriteObject(*field.message_type(), r.bytes(), depth + 1, out);
   } else if (field.message_type() != nullptr) {
     std::string text;
     DescribeFields(*field.message_type(), r.bytes(), kJsonLimits, text);
-    AppendJsonString(&out, text);
-  } else if (field.cpp_type() != FieldDescriptor::CPPTYPE_STRING) {
+    out.Value(text);
+  } else if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
+    if (field.name() == "value") {
+      out.Value(r.bytes().size());
+    } else {
+      out.Value(PrintableText(r.bytes()));
+    }
+  } else if (field.is_repeated()) {
     int count = 0;
     ForEachVarint(r, [&](uint64_t number) {
-      out += count++ == 0 ? "" : ",";
-      AppendJsonNumber(field, number, out);
-      return count < kJsonPackedNumbersMax;
+      WriteNumber(field, number, out);
+      return ++count < kJsonPackedNumbersMax;
     });
-  } else if (field.name() == "value") {
-    out += std::to_string(r.bytes().size());
   } else {
-    AppendJsonString(&out, PrintableText(r.bytes()));
+    WriteNumber(field, r.varint(), out);
   }
 }
 
-void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth, std::string& out) {
-  out += '{';
+void WriteObject(const Descriptor& type, std::string_view bytes, int depth, JsonWriter& out) {
+  out.BeginObject();
   // The repeated field whose array is open. In canonical form, its elements are adjacent.
   const FieldDescriptor* list = nullptr;
   for (WireReader r(bytes); r.Next();) {
@@ -134,18 +128,21 @@ void AppendJsonObject(const Descriptor& type, std::string_view bytes, int depth,
       continue;
     }
     if (field != list) {
-      out += list != nullptr ? "]" : "";
+      if (list != nullptr) {
+        out.End();
+      }
       list = field->is_repeated() ? field : nullptr;
-      AppendJsonSeparator(out);
-      out.append("\"").append(field->name()).append(size_only ? "_size\":" : "\":");
-      out += list != nullptr ? "[" : "";
-    } else {
-      out += ',';
+      out.Key(size_only ? "value_size" : std::string_view(field->name()));
+      if (list != nullptr) {
+        out.BeginArray();
+      }
     }
-    AppendJsonValue(*field, r, depth, out);
+    WriteValue(*field, r, depth, out);
   }
-  out += list != nullptr ? "]" : "";
-  out += '}';
+  if (list != nullptr) {
+    out.End();
+  }
+  out.End();
 }
 
 }  // namespace
@@ -165,9 +162,9 @@ std::string PrintableText(std::string_view text) {
 }
 
 std::string DescribeAsJson(const Schema& schema, std::string_view bytes) {
-  std::string out;
-  AppendJsonObject(schema.type(), bytes, 1, out);
-  return out;
+  JsonWriter out;
+  WriteObject(schema.type(), bytes, 1, out);
+  return out.Finish();
 }
 
 std::string Describe(const Schema& schema, std::string_view bytes) {

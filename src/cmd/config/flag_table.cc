@@ -785,9 +785,7 @@ void AddSettings(const Config& config, LogLine& line) {
     } else if (row.is_switch() || row.value.type == FlagValue::Type::kNumber) {
       line.Raw(row.name, text);
     } else if (row.value.is_list) {
-      const auto quote = [](std::string* to, const std::string& s) { AppendJsonString(to, s); };
-      const std::string items = text.empty() ? "" : absl::StrJoin(SplitComma(text), ",", quote);
-      line.Raw(row.name, "[" + items + "]");
+      line.Strings(row.name, text.empty() ? std::vector<std::string>() : SplitComma(text));
     } else {
       line.Str(row.name, text);
     }

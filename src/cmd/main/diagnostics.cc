@@ -8,6 +8,7 @@
 #include "absl/strings/str_replace.h"
 
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/secrets.h"
 #include "base/common/text.h"
 #include "base/common/utf8.h"
@@ -132,8 +133,7 @@ std::vector<Setting> EffectiveSettings(const Config& config) {
 std::string HideSecretsInLog(const Config& config, std::string log) {
   for (const char* flag : kTokenFlags) {
     const std::string token = FindFlag(flag)->value.get(config);
-    std::string quoted;
-    AppendJsonString(&quoted, token);
+    const std::string quoted = JsonWriter().Value(token).Finish();
     const std::string hidden = kHiddenSecret;
     // A token appears as the value of a field, or as a part of a key in the discovery cluster.
     if (!token.empty()) {

@@ -6,8 +6,8 @@
 #include <array>
 #include <utility>
 
-#include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
@@ -148,13 +148,15 @@ void ProxyDirectory::Register() {
 }
 
 void ProxyDirectory::PutRegistration(int64_t lease) {
-  std::string metadata = R"({"name":)", value = R"({"Op":0,"Addr":)";
-  AppendJsonString(&metadata, OwnHostName());
-  AppendJsonString(&value, options_.advertised);
-  AppendJsonString(&value.append(R"(,"Metadata":)"), metadata + "}");
+  const std::string metadata =
+      JsonObject(JsonEscapes::kMinimal).Add("name", OwnHostName()).Finish();
   etcdserverpb::PutRequest request;
   request.set_key(context_.key_prefix + options_.resolver_prefix + "/" + options_.advertised);
-  request.set_value(value + "}");
+  request.set_value(JsonObject(JsonEscapes::kMinimal)
+                        .Add("Op", 0)
+                        .Add("Addr", options_.advertised)
+                        .Add("Metadata", metadata)
+                        .Finish());
   request.set_lease(lease);
   registration_call_ = context_.upstream.Unary(OwnCall("KV/Put"), wire::Serialize(request),
                                                [this, lease](const StatusOr<Buffer>& response) {

@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "base/common/error_table.h"
-#include "base/common/go_text.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "base/wire/parse.h"
 #include "client/probe.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -86,11 +86,11 @@ class ProxyHttpHandler::HttpRequest : public net::StreamSink, public net::Respon
       // health check sends no token, so it gets such an error whenever authentication is on.
       if (response.ok() || absl::IsPermissionDenied(response.status()) ||
           EtcdErrorOf(response.status()) == Error::kUserEmpty) {
-        return Respond(kHttpOk, R"({"health":"true","reason":""})");
+        return Respond(kHttpOk, JsonObject().Add("health", "true").Add("reason", "").Finish());
       }
-      std::string json = R"({"health":"false","reason":)";
-      AppendJsonString(&json, "GET ERROR:" + error);
-      Respond(kHttpUnavailable, json + "}\n");
+      Respond(
+          kHttpUnavailable,
+          JsonObject().Add("health", "false").Add("reason", "GET ERROR:" + error).Finish() + "\n");
     };
     etcdserverpb::RangeRequest request;
     request.set_key(pages_.context_.key_prefix + "a");

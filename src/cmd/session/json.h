@@ -16,8 +16,5 @@ std::string ToJson(const google::protobuf::Message& message);
 // Like ToJson(), but member and cluster IDs are hexadecimal strings. The `member` commands use this
 // form with --hex.
 std::string ToJsonWithHexIds(const google::protobuf::Message& message);
-// Like ToJson(), but without the enclosing braces, so that the fields can be embedded in another
-// object.
-std::string JsonFields(const google::protobuf::Message& message);
 
 }  // namespace mainstay::cli

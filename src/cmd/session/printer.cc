@@ -4,6 +4,7 @@
 #include <google/protobuf/message.h>
 
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 #include "cmd/session/json.h"
 #include "mainstay/client.h"
@@ -242,15 +243,17 @@ Printed Printer::Txn(const pb::TxnResponse& response) const {
 Printed Printer::Watch(const client::WatchResult& result) const {
   Printed printed;
   if (format_ == Format::kJson) {
-    std::string events;
+    JsonWriter json = JsonObject(JsonEscapes::kMarshal);
+    json.Add("Header", RawJson{ToJson(result.header)}).Key("Events").BeginArray();
     for (const mvccpb::Event& event : result.events) {
-      events += (events.empty() ? "" : ",") + ToJson(event);
+      json.Value(RawJson{ToJson(event)});
     }
-    printed.out = fmt::format(
-        "{{\"Header\":{},\"Events\":{},\"CompactRevision\":{},\"Canceled\":{},\"Created\":false,"
-        "\"CancelReason\":{}}}\n",
-        ToJson(result.header), result.events.empty() ? "null" : "[" + events + "]",
-        result.compact_revision, result.canceled, JsonString(result.cancel_reason));
+    json.EndOrNull()
+        .Add("CompactRevision", result.compact_revision)
+        .Add("Canceled", result.canceled)
+        .Add("Created", false)
+        .Add("CancelReason", result.cancel_reason);
+    printed.out = json.Finish() + "\n";
     return printed;
   }
   pb::WatchResponse response;
@@ -310,7 +313,7 @@ Printed Printer::Render(const EndpointResponses& responses) const {
     case Format::kTable:
       return Tabular(responses.head, responses.rows);
     case Format::kJson:
-      return {.out = responses.json.empty() ? "null\n" : "[" + Join(responses.json, ",") + "]\n"};
+      return {.out = JsonWriter(responses.json).EndOrNull().Finish() + "\n"};
     case Format::kFields:
       return {.out = responses.fields};
     default:

@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/json_writer.h"
 #include "cmd/cli/table.h"
 #include "mainstay/watch.h"
 #include "proto/etcdserverpb/rpc.pb.h"
@@ -114,7 +115,7 @@ class Printer {
   struct EndpointResponses {
     std::vector<std::string> head;
     std::vector<std::vector<std::string>> rows{};
-    std::vector<std::string> json{};
+    JsonWriter json = JsonArray(JsonEscapes::kMarshal);
     std::string fields{};
   };
   Printed Render(const EndpointResponses& responses) const;

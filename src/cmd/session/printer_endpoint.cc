@@ -37,9 +37,12 @@ Printed Printer::Health(const std::vector<EndpointHealth>& endpoints) const {
   Printed simple;
   for (const EndpointHealth& e : endpoints) {
     responses.rows.push_back({e.endpoint, e.healthy ? "true" : "false", e.took, e.error});
-    responses.json.push_back(fmt::format(
-        R"({{"endpoint":{},"health":{},"took":{}{}}})", JsonString(e.endpoint), e.healthy,
-        JsonString(e.took), e.error.empty() ? "" : ",\"error\":" + JsonString(e.error)));
+    responses.json.BeginObject()
+        .Add("endpoint", e.endpoint)
+        .Add("health", e.healthy)
+        .Add("took", e.took)
+        .AddIfSet("error", e.error)
+        .End();
     responses.fields +=
         fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
                     GoQuote(e.endpoint), e.healthy, e.took, e.error);
@@ -85,8 +88,10 @@ Printed Printer::Statuses(const std::vector<EndpointStatus>& endpoints) const {
                                        "downgrade enabled"}};
   for (const EndpointStatus& e : endpoints) {
     responses.rows.push_back(StatusRow(e));
-    responses.json.push_back(
-        fmt::format(R"({{"Endpoint":{},"Status":{}}})", JsonString(e.endpoint), ToJson(e.status)));
+    responses.json.BeginObject()
+        .Add("Endpoint", e.endpoint)
+        .Add("Status", RawJson{ToJson(e.status)})
+        .End();
     responses.fields += StatusFields(e);
   }
   return Render(responses);
@@ -97,8 +102,10 @@ Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
   for (const EndpointHash& e : endpoints) {
     responses.rows.push_back(
         {e.endpoint, std::to_string(e.hash.hash()), std::to_string(e.hash.hash_revision())});
-    responses.json.push_back(
-        fmt::format(R"({{"Endpoint":{},"HashKV":{}}})", JsonString(e.endpoint), ToJson(e.hash)));
+    responses.json.BeginObject()
+        .Add("Endpoint", e.endpoint)
+        .Add("HashKV", RawJson{ToJson(e.hash)})
+        .End();
     responses.fields += Header(e.hash.header());
     responses.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
                                     GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "cmd/session/json.h"
 #include "cmd/session/printer.h"
 
@@ -16,19 +17,18 @@ uint64_t AsUnsigned(int64_t id) {
   return static_cast<uint64_t>(id);
 }
 
-// Returns one JSON object that contains the fields of `header`, followed by the fields in `rest`.
-Printed FlatJson(const pb::ResponseHeader& header, const std::string& rest) {
-  const std::string fields = JsonFields(header);
-  return {.out = "{" + fields + (fields.empty() ? "" : ",") + rest + "}\n"};
+// Returns an open JSON object that begins with the fields of `header`.
+JsonWriter FlatJson(const pb::ResponseHeader& header) {
+  return JsonObject(JsonEscapes::kMarshal).AddFieldsOf(ToJson(header));
 }
 
 }  // namespace
 
 Printed Printer::LeaseGrant(const pb::LeaseGrantResponse& response) const {
   if (format_ == Format::kJson) {
-    return FlatJson(response.header(),
-                    fmt::format("\"ID\":{},\"TTL\":{},\"Error\":{}", response.id(), response.ttl(),
-                                JsonString(response.error())));
+    JsonWriter json = FlatJson(response.header());
+    json.Add("ID", response.id()).Add("TTL", response.ttl()).Add("Error", response.error());
+    return {.out = json.Finish() + "\n"};
   }
   const auto simple = [&] {
     return fmt::format("lease {:016x} granted with TTL({}s)\n", AsUnsigned(response.id()),
@@ -52,8 +52,9 @@ Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response
 
 Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) const {
   if (format_ == Format::kJson) {
-    return FlatJson(response.header(),
-                    fmt::format("\"ID\":{},\"TTL\":{}", response.id(), response.ttl()));
+    JsonWriter json = FlatJson(response.header());
+    json.Add("ID", response.id()).Add("TTL", response.ttl());
+    return {.out = json.Finish() + "\n"};
   }
   const auto simple = [&] {
     return fmt::format("lease {:016x} keepalived with TTL({})\n", AsUnsigned(response.id()),
@@ -68,14 +69,15 @@ Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) cons
 
 Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bool keys) const {
   if (format_ == Format::kJson) {
-    std::string list;
+    JsonWriter json = FlatJson(response.header());
+    json.Add("id", response.id())
+        .Add("ttl", response.ttl())
+        .Add("granted-ttl", response.grantedttl());
+    json.Key("keys").BeginArray();
     for (const std::string& key : response.keys()) {
-      list += (list.empty() ? "\"" : ",\"") + ToBase64(key) + "\"";
+      json.Value(JsonBytes{key});
     }
-    return FlatJson(response.header(),
-                    fmt::format("\"id\":{},\"ttl\":{},\"granted-ttl\":{},\"keys\":{}",
-                                response.id(), response.ttl(), response.grantedttl(),
-                                response.keys().empty() ? "null" : "[" + list + "]"));
+    return {.out = json.EndOrNull().Finish() + "\n"};
   }
   const auto simple = [&] {
     if (response.grantedttl() == 0 && response.ttl() == -1) {
@@ -103,11 +105,12 @@ Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bo
 
 Printed Printer::LeaseList(const pb::LeaseLeasesResponse& response) const {
   if (format_ == Format::kJson) {
-    std::string list;
+    JsonWriter json = FlatJson(response.header());
+    json.Key("leases").BeginArray();
     for (const pb::LeaseStatus& lease : response.leases()) {
-      list += fmt::format("{}{{\"id\":{}}}", list.empty() ? "" : ",", lease.id());
+      json.BeginObject().Add("id", lease.id()).End();
     }
-    return FlatJson(response.header(), "\"leases\":[" + list + "]");
+    return {.out = json.Finish() + "\n"};
   }
   const auto simple = [&] {
     std::string out = fmt::format("found {} leases\n", response.leases_size());

@@ -12,7 +12,7 @@
 
 #include "absl/strings/ascii.h"
 
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/time_text.h"
@@ -34,22 +34,23 @@ std::string EnvironmentName(std::string_view flag) {
   return name;
 }
 
-// Prints a JSON log line to stderr, in the format of etcdctl's logger. `field` holds additional
-// JSON members in the form "name":value, and may be empty.
+// Prints a JSON log line to stderr, in the format of etcdctl's logger. `fields` is a JSON object
+// with additional fields.
 void PrintLogLine(std::string_view level,
                   std::string_view caller,
                   std::string_view message,
-                  std::string_view field) {
+                  std::string_view fields) {
   const WallTime now = std::chrono::system_clock::now().time_since_epoch();
-  Err(
-      fmt::format("{{\"level\":\"{}\",\"ts\":\"{}\",\"caller\":\"{}\","
-                  "\"msg\":{}{}{}}}\n",
-                  level, FormatWallTime(kRfc3339Micros, now), caller, JsonString(message),
-                  field.empty() ? "" : ",", field));
+  JsonWriter line = JsonObject(JsonEscapes::kMarshal);
+  line.Add("level", level)
+      .Add("ts", FormatWallTime(kRfc3339Micros, now))
+      .Add("caller", caller)
+      .Add("msg", message);
+  Err(line.AddFieldsOf(fields).Finish() + "\n");
 }
 
 std::string VariableField(std::string_view variable) {
-  return "\"environment-variable\":" + JsonString(variable);
+  return JsonObject(JsonEscapes::kMarshal).Add("environment-variable", variable).Finish();
 }
 
 // Prints a warning with the reason when an endpoint cannot be reached, at most once for each
@@ -72,11 +73,12 @@ class ConnectionLog {
     ConnectionLog& log = Instance();
     MutexLock lock(log.mu_);
     if (log.reported_.insert(endpoint).second) {
-      PrintLogLine(
-          "warn", "cmd/session/session.cc", "cannot connect",
-          fmt::format(
-              "\"endpoint\":{},\"error\":{}{}", JsonString(endpoint), JsonString(reason),
-              log.tls_error_.empty() ? "" : ",\"last-tls-error\":" + JsonString(log.tls_error_)));
+      PrintLogLine("warn", "cmd/session/session.cc", "cannot connect",
+                   JsonObject(JsonEscapes::kMarshal)
+                       .Add("endpoint", endpoint)
+                       .Add("error", reason)
+                       .AddIfSet("last-tls-error", log.tls_error_)
+                       .Finish());
     }
   }
 

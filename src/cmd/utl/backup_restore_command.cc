@@ -12,7 +12,7 @@
 
 #include "fmt/format.h"
 
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/env/file_system.h"
@@ -348,29 +348,34 @@ std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) 
 }
 
 std::string RestoreJson(const Invocation& in, const RestoreResult& result) {
-  const auto strings = [](std::vector<std::string> list) {
-    std::ranges::transform(list, list.begin(), JsonString);
-    return "[" + Join(list, ",") + "]";
-  };
-  std::vector<std::string> members;
-  for (const auto& [name, urls] : result.cluster.members) {
-    members.push_back(fmt::format(R"({{"name":{},"peer_urls":{},"command":{}}})", JsonString(name),
-                                  strings(urls), JsonString(CommandForMember(in, result, name))));
-  }
   const RebuiltState& state = result.state;
-  std::string out = fmt::format(
-      R"({{"written":{},"plan":"{}","history":"{}","backup":"{}","index":{},"revision":{},)"
-      R"("time":"{}","hash":{},"keys":{},"last_revision":{},"start_revision":{},"members":[{}],)"
-      R"("left_out":{})",
-      result.written, result.plan.Text(), backup::LineageName(state.lineage),
-      state.base.label.Text(), state.index, state.revision, TimeText(state.time), state.hash,
-      state.keys, result.last_revision, result.plan.start_revision, Join(members, ","),
-      strings(result.cluster.left_out));
-  if (result.written) {
-    out += fmt::format(R"(,"name":{},"data_dir":{},"owner":{})", JsonString(result.member.name),
-                       JsonString(AbsolutePath(result.member.data_dir)), JsonString(result.owner));
+  JsonWriter out = JsonObject();
+  out.Add("written", result.written)
+      .Add("plan", result.plan.Text())
+      .Add("history", backup::LineageName(state.lineage))
+      .Add("backup", state.base.label.Text())
+      .Add("index", state.index)
+      .Add("revision", state.revision)
+      .Add("time", TimeText(state.time))
+      .Add("hash", state.hash)
+      .Add("keys", state.keys)
+      .Add("last_revision", result.last_revision)
+      .Add("start_revision", result.plan.start_revision);
+  out.Key("members").BeginArray();
+  for (const auto& [name, urls] : result.cluster.members) {
+    out.BeginObject()
+        .Add("name", name)
+        .Add("peer_urls", urls)
+        .Add("command", CommandForMember(in, result, name))
+        .End();
   }
-  return out + "}\n";
+  out.End().Add("left_out", result.cluster.left_out);
+  if (result.written) {
+    out.Add("name", result.member.name)
+        .Add("data_dir", AbsolutePath(result.member.data_dir))
+        .Add("owner", result.owner);
+  }
+  return out.Finish() + "\n";
 }
 
 Status RestoreFromBackups(const Invocation& in) {

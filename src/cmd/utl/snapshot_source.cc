@@ -17,6 +17,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 #include "base/common/variables.h"
 #include "base/env/file_system.h"
@@ -331,15 +332,15 @@ Status PrintRows(const FlagSet& flags,
   if (format != "json") {
     return InvalidArgument("unsupported output format " + format);
   }
-  std::vector<std::string> objects;
+  JsonWriter out = JsonArray();
   for (const std::vector<std::string>& row : rows) {
-    std::vector<std::string> fields;
+    out.BeginObject();
     for (size_t i = 0; i < head.size(); ++i) {
-      fields.push_back(JsonString(head[i]) + ":" + JsonString(row[i]));
+      out.Add(head[i], row[i]);
     }
-    objects.push_back("{" + Join(fields, ",") + "}");
+    out.End();
   }
-  Out("[" + Join(objects, ",") + "]\n");
+  Out(out.Finish() + "\n");
   return absl::OkStatus();
 }
 

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/status.h"
 #include "base/env/file_system.h"
 #include "cmd/cli/standard_commands.h"
@@ -47,20 +48,24 @@ int Print(Invocation& in, const std::vector<Column>& columns) {
     return Fail(kExitError, "protobuf not supported as output format");
   }
   std::vector<std::string> heads, values;
-  std::string fields, json;
+  std::string fields;
+  JsonWriter json = JsonObject(JsonEscapes::kMarshal);
   for (const Column& column : columns) {
     heads.push_back(column.head);
     values.push_back(column.value);
     fields += fmt::format("\"{}\" : {}\n", column.field, column.number);
-    json += fmt::format("{}\"{}\":{}", json.empty() ? "{" : ",", column.json,
-                        column.json == "version" ? "\"" + column.number + "\"" : column.number);
+    if (column.json == "version") {
+      json.Add(column.json, column.number);
+    } else {
+      json.Add(column.json, RawJson{column.number});
+    }
   }
   switch (*format) {
     case Format::kFields:
       Out(fields);
       break;
     case Format::kJson:
-      Out(json + "}\n");
+      Out(json.Finish() + "\n");
       break;
     case Format::kTable:
       Out(RenderTable(heads, {values}, TableStyleFromEnvironment()));

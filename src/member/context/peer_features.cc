@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 
 namespace mainstay::server {
@@ -35,7 +36,7 @@ std::string OwnFeatures() {
   for (const auto& [feature, name] : kFeatureNames) {
     names.emplace_back(name);
   }
-  return R"({"features":[")" + Join(names, R"(",")") + R"("]})";
+  return JsonObject().Add("features", names).Finish();
 }
 
 void PeerFeatures::Tick(MonoTime now) {

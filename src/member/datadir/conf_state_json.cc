@@ -3,8 +3,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 
 namespace mainstay::server {
@@ -20,17 +20,17 @@ constexpr std::pair<const char*, std::vector<MemberId> raft::ConfState::*> kConf
 }  // namespace
 
 std::string ConfStateToJson(const raft::ConfState& state) {
-  std::string out = "{";
+  JsonWriter out = JsonObject(JsonEscapes::kMarshal);
   for (const auto& [name, list] : kConfLists) {
-    std::vector<std::string> ids;
-    for (const MemberId id : state.*list) {
-      ids.push_back(std::to_string(id.value()));
-    }
-    if (!ids.empty()) {
-      out += JsonString(name) + ":[" + Join(ids, ",") + "],";
+    if (!(state.*list).empty()) {
+      out.Key(name).BeginArray();
+      for (const MemberId id : state.*list) {
+        out.Value(id.value());
+      }
+      out.End();
     }
   }
-  return out + "\"auto_leave\":" + (state.auto_leave ? "true}" : "false}");
+  return out.Add("auto_leave", state.auto_leave).Finish();
 }
 
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {

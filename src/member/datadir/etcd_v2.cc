@@ -6,12 +6,12 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "fmt/format.h"
-#include "fmt/ranges.h"
 
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
@@ -40,25 +40,55 @@ constexpr uint32_t kV2IdField = 1, kV2MethodField = 2, kV2PathField = 3, kV2Valu
                    kV2DirField = 5, kV2PrevValueField = 6, kV2PrevIndexField = 7,
                    kV2RecursiveField = 12, kV2LastField = 17;
 
-std::string V2Strings(std::vector<std::string> list) {
-  for (std::string& item : list) {
-    item = JsonString(item);
+// Opens a node of the v2 store, which is a field of its directory's "Children".
+JsonWriter& BeginV2Node(JsonWriter& out, std::string_view path) {
+  return out.Key(path == "/" ? "Root" : path.substr(path.rfind('/') + 1))
+      .BeginObject()
+      .Add("Path", path);
+}
+
+void AddV2Key(JsonWriter& out, std::string_view path, std::string_view value) {
+  BeginV2Node(out, path).Add("Children", kJsonNull).Add("Value", value).End();
+}
+
+void AddV2Directory(JsonWriter& out,
+                    std::string_view path,
+                    absl::FunctionRef<void()> add_children) {
+  BeginV2Node(out, path).Key("Children").BeginObject();
+  add_children();
+  out.End().End();
+}
+
+void AddV2Member(JsonWriter& out, MemberId id, const membership::Member& member) {
+  const std::string path = fmt::format("{}/{:x}", kV2Members, id.value());
+  AddV2Directory(out, path, [&] {
+    AddV2Key(out, path + kV2RaftAttributes,
+             JsonObject(JsonEscapes::kMarshal)
+                 .Add("peerURLs", member.peer_urls)
+                 .Add("isLearner", member.is_learner)
+                 .Finish());
+    AddV2Key(out, path + kV2Attributes,
+             JsonObject(JsonEscapes::kMarshal)
+                 .Add("name", member.name)
+                 .Add("clientURLs", member.client_urls)
+                 .Finish());
+  });
+}
+
+void AddV2Cluster(JsonWriter& out, const membership::View& cluster) {
+  AddV2Directory(out, kV2Members, [&] {
+    for (const auto& [id, member] : cluster.members) {
+      AddV2Member(out, id, member);
+    }
+  });
+  AddV2Directory(out, kV2Removed, [&] {
+    for (const MemberId id : cluster.removed) {
+      AddV2Key(out, fmt::format("{}/{:x}", kV2Removed, id.value()), "");
+    }
+  });
+  if (!cluster.cluster_version.empty()) {
+    AddV2Key(out, kV2Version, cluster.cluster_version);
   }
-  return fmt::format("[{}]", fmt::join(list, ","));
-}
-
-// Returns the JSON of one v2 store node, in the form "<name>":{"Path":<path>,<content>}.
-std::string V2Node(std::string_view path, std::string_view content) {
-  return fmt::format(R"("{}":{{"Path":"{}",{}}})",
-                     path == "/" ? "Root" : path.substr(path.rfind('/') + 1), path, content);
-}
-
-std::string V2Key(std::string_view path, std::string_view value) {
-  return V2Node(path, R"("Children":null,"Value":)" + JsonString(value));
-}
-
-std::string V2Directory(std::string_view path, const std::vector<std::string>& children) {
-  return V2Node(path, fmt::format(R"("Children":{{{}}})", fmt::join(children, ",")));
 }
 
 // Returns the member ID from a path of the form "<directory>/<hex ID><suffix>", or nullopt for any
@@ -154,28 +184,14 @@ V2Request TranslateV2Put(uint64_t id, std::string_view path, std::string_view va
 }  // namespace
 
 std::string EncodeV2Store(const membership::View& cluster) {
-  std::vector<std::string> members, removed;
-  for (const auto& [id, member] : cluster.members) {
-    const std::string path = fmt::format("{}/{:x}", kV2Members, id.value());
-    const std::string for_peers = fmt::format(R"({{"peerURLs":{},"isLearner":{}}})",
-                                              V2Strings(member.peer_urls), member.is_learner);
-    const std::string for_clients = fmt::format(
-        R"({{"name":{},"clientURLs":{}}})", JsonString(member.name), V2Strings(member.client_urls));
-    members.push_back(V2Directory(path, {V2Key(path + kV2RaftAttributes, for_peers),
-                                         V2Key(path + kV2Attributes, for_clients)}));
-  }
-  for (const MemberId id : cluster.removed) {
-    removed.push_back(V2Key(fmt::format("{}/{:x}", kV2Removed, id.value()), ""));
-  }
-  std::vector<std::string> parts = {V2Directory(kV2Members, members),
-                                    V2Directory(kV2Removed, removed)};
-  if (!cluster.cluster_version.empty()) {
-    parts.push_back(V2Key(kV2Version, cluster.cluster_version));
-  }
+  JsonWriter out = JsonObject(JsonEscapes::kMarshal);
+  AddV2Directory(out, "/", [&] {
+    AddV2Directory(out, "/0", [&] { AddV2Cluster(out, cluster); });
+    AddV2Directory(out, "/1", [] {});
+  });
   // Omit the statistics and the event history that etcd's own JSON has. etcd does not need them: it
   // keeps its existing values for any fields that are missing from the JSON.
-  return fmt::format(R"({{{},"CurrentVersion":2}})",
-                     V2Directory("/", {V2Directory("/0", parts), V2Directory("/1", {})}));
+  return out.Add("CurrentVersion", 2).Finish();
 }
 
 StatusOr<membership::View> DecodeV2Store(std::string_view json,

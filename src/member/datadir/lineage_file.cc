@@ -5,7 +5,7 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
@@ -43,11 +43,14 @@ uint64_t LineageIdOfEntry(std::string_view entry) {
 }
 
 std::string LineageToJson(const Lineage& lineage) {
-  std::string out = fmt::format(
-      R"({{"id":"{:016x}","parent":"{:016x}","start":"{}","first_revision":{},"origin":)",
-      lineage.id, lineage.parent, NameOf(lineage.start), lineage.first_revision);
-  AppendJsonString(&out, lineage.origin);
-  return out + fmt::format(R"(,"began_ms":{}}})", lineage.began_ms);
+  return JsonObject(JsonEscapes::kMinimal)
+      .Add("id", fmt::format("{:016x}", lineage.id))
+      .Add("parent", fmt::format("{:016x}", lineage.parent))
+      .Add("start", NameOf(lineage.start))
+      .Add("first_revision", lineage.first_revision)
+      .Add("origin", lineage.origin)
+      .Add("began_ms", lineage.began_ms)
+      .Finish();
 }
 
 std::optional<Lineage> LineageFromJson(const Json& json) {
@@ -87,8 +90,10 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
 }
 
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {
-  const std::string text =
-      fmt::format(R"({{"history":{},"unused":{}}})", LineageToJson(stored.lineage), stored.unused);
+  const std::string text = JsonObject(JsonEscapes::kMinimal)
+                               .Add("history", RawJson{LineageToJson(stored.lineage)})
+                               .Add("unused", stored.unused)
+                               .Finish();
   return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(text));
 }
 

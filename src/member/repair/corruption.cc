@@ -9,6 +9,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "member/context/fan_out.h"
@@ -113,7 +114,7 @@ Pending<PeerHashResponse> CorruptionMonitor::HashOwnStore() {
 Pending<MemberResponses> CorruptionMonitor::AskPeers(int64_t revision,
                                                      std::chrono::nanoseconds own_hash_took) {
   const std::string body =
-      "{\"revision\":" + std::to_string(revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)) + "}";
+      JsonObject().Add("revision", revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)).Finish();
   return c_.Ask(c_.Others(), CallOf(transport::kHashKvRoute, body),
                 kRequestTimeout + kPeerSlowness * own_hash_took);
 }

@@ -3,6 +3,7 @@
 #include "fmt/format.h"
 
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "member/datadir/lineage_file.h"
 
 namespace mainstay::server {
@@ -45,11 +46,15 @@ std::string_view Contradiction(const LineageClaim& witness, const LineageClaim& 
 }  // namespace
 
 std::string EncodeClaim(const LineageClaim& claim) {
-  return fmt::format(
-      R"({{"history":{},"unused":{},"awaits_id":{},"served":{},"receiver":"{}","revision":{},)"
-      R"("recovering":{}}})",
-      LineageToJson(claim.lineage), claim.unused, claim.awaits_id, claim.served,
-      kServiceNames[static_cast<size_t>(claim.receiver)], claim.revision, claim.recovering);
+  return JsonObject(JsonEscapes::kMinimal)
+      .Add("history", RawJson{LineageToJson(claim.lineage)})
+      .Add("unused", claim.unused)
+      .Add("awaits_id", claim.awaits_id)
+      .Add("served", claim.served)
+      .Add("receiver", kServiceNames[static_cast<size_t>(claim.receiver)])
+      .Add("revision", claim.revision)
+      .Add("recovering", claim.recovering)
+      .Finish();
 }
 
 std::optional<LineageClaim> DecodeClaim(std::string_view text) {

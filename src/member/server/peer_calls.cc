@@ -9,6 +9,7 @@
 #include "base/common/failpoint.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
@@ -56,7 +57,8 @@ CallResponse PromoteError(Error error) {
       return TextResponse(mapping.status, InternalErrorText(error));
     }
   }
-  return {kHttpInternalError, transport::kJsonBody, "{\"message\":\"Internal Server Error\"}"};
+  return {kHttpInternalError, transport::kJsonBody,
+          JsonObject().Add("message", "Internal Server Error").Finish()};
 }
 
 CallResponse HashError(Error error) {
@@ -72,32 +74,22 @@ CallResponse LeaseError(Error error) {
                             "waiting for node to catch up its applied index has timed out");
 }
 
-void AppendJsonNumber(std::string* out, std::string_view name, int64_t value) {
-  if (value != 0) {
-    *out += out->back() == '{' ? "\"" : ",\"";
-    *out += name;
-    *out += "\":" + std::to_string(value);
-  }
-}
-
 std::string HashJson(const Reply& reply) {
   const auto& hash = std::get<HashKvResult>(reply.body);
-  std::string out = "{\"header\":{";
-  AppendJsonNumber(&out, "revision", reply.revision);
-  out += '}';
-  AppendJsonNumber(&out, "hash", hash.hash);
-  AppendJsonNumber(&out, "compact_revision", hash.compact_revision);
-  AppendJsonNumber(&out, "hash_revision", hash.hash_revision);
-  return out + "}";
+  JsonWriter out = JsonObject();
+  out.Key("header").BeginObject().AddIfSet("revision", reply.revision).End();
+  return out.AddIfSet("hash", hash.hash)
+      .AddIfSet("compact_revision", hash.compact_revision)
+      .AddIfSet("hash_revision", hash.hash_revision)
+      .Finish();
 }
 
 std::string MembersToJson(const membership::View& view) {
-  std::string out = "[";
+  JsonWriter out = JsonArray();
   for (const auto& [id, member] : view.members) {
-    out += out.size() > 1 ? "," : "";
-    out += membership::MemberToJson(member);
+    out.Value(RawJson{membership::MemberToJson(member)});
   }
-  return out + "]\n";
+  return out.Finish() + "\n";
 }
 
 std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
@@ -127,9 +119,11 @@ void ServeVersion(Components& member, PeerCall call) {
   // The same Raft entry sets the cluster version and the storage version.
   const std::string version = member.boot.cluster->view()->cluster_version;
   call.respond({kHttpOk, transport::kJsonBody,
-                "{\"etcdserver\":\"" + std::string(kServerVersion) + "\",\"etcdcluster\":\"" +
-                    (version.empty() ? "not_decided" : version) + "\",\"storage\":\"" +
-                    (version.empty() ? "unknown" : version) + "\"}"});
+                JsonObject()
+                    .Add("etcdserver", kServerVersion)
+                    .Add("etcdcluster", version.empty() ? "not_decided" : version)
+                    .Add("storage", version.empty() ? "unknown" : version)
+                    .Finish()});
 }
 
 Error CheckIsAdmin(Components& member, std::string_view token) {

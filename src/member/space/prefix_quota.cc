@@ -5,6 +5,7 @@
 #include "fmt/format.h"
 
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/utf8.h"
 
 namespace mainstay::server {
@@ -57,8 +58,11 @@ Status CheckQuota(const PrefixQuota& quota) {
 }
 
 std::string EncodeQuota(const PrefixQuota& quota) {
-  return fmt::format(R"({{"bytes":{},"keys":{},"warn-only":{}}})", quota.bytes, quota.keys,
-                     quota.warn_only);
+  return JsonObject(JsonEscapes::kMarshal)
+      .Add("bytes", quota.bytes)
+      .Add("keys", quota.keys)
+      .Add("warn-only", quota.warn_only)
+      .Finish();
 }
 
 StatusOr<PrefixQuota> DecodeQuota(std::string_view key, std::string_view value) {

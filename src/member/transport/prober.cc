@@ -9,6 +9,7 @@
 #include "base/common/coding.h"
 #include "base/common/http_status.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/time_text.h"
 
@@ -22,7 +23,8 @@ constexpr size_t kProbeResponseBytesMax = 1024;
 }  // namespace
 
 std::string ProbeResponse(WallTime now) {
-  return R"({"OK":true,"Now":")" + FormatWallTime(kRfc3339Nanos, now) + "\"}\n";
+  const std::string time = FormatWallTime(kRfc3339Nanos, now);
+  return JsonObject().Add("OK", true).Add("Now", time).Finish() + "\n";
 }
 
 std::optional<WallTime> ParseProbeResponse(std::string_view json) {

@@ -13,10 +13,9 @@
 #include <functional>
 #include <utility>
 
-#include "fmt/format.h"
-
 #include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 
 namespace mainstay::auth {
@@ -162,13 +161,14 @@ class KeyedJwt : public Jwt {
       return Error::kVerifyOnly;
     }
     const auto end = std::chrono::duration_cast<std::chrono::seconds>(now + options_.ttl);
-    std::string payload =
-        fmt::format("{{\"exp\":{},\"revision\":{},\"username\":", end.count(), claims.revision);
-    AppendJsonString(&payload, claims.user);
-    payload += '}';
-    std::string out =
-        ToBase64(fmt::format("{{\"alg\":\"{}\",\"typ\":\"JWT\"}}", method_.name), kText) + "." +
-        ToBase64(payload, kText);
+    const std::string header =
+        JsonObject(JsonEscapes::kMinimal).Add("alg", method_.name).Add("typ", "JWT").Finish();
+    const std::string payload = JsonObject(JsonEscapes::kMinimal)
+                                    .Add("exp", end.count())
+                                    .Add("revision", claims.revision)
+                                    .Add("username", claims.user)
+                                    .Finish();
+    const std::string out = ToBase64(header, kText) + "." + ToBase64(payload, kText);
     const std::optional<std::string> signature = Signature(out);
     if (!signature.has_value()) {
       MS_LOG(kError, "failed to sign a JWT token").Str("user-name", claims.user);

@@ -7,8 +7,8 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "store/membership/buckets.h"
@@ -25,8 +25,10 @@ StatusOr<MemberId> IdFromHex(std::string_view key) {
 }
 
 std::string DowngradeToJson(const DowngradeInfo& info) {
-  return fmt::format(R"({{"target-version":{},"enabled":{}}})", JsonString(info.target_version),
-                     info.enabled);
+  return JsonObject(JsonEscapes::kMarshal)
+      .Add("target-version", info.target_version)
+      .Add("enabled", info.enabled)
+      .Finish();
 }
 
 StatusOr<DowngradeInfo> DowngradeFromJson(std::string_view json) {

@@ -7,8 +7,8 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
 #include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 
 namespace mainstay::membership {
@@ -20,12 +20,6 @@ uint64_t Sha1Head(std::string_view bytes) {
   MS_CHECK(EVP_Digest(bytes.data(), bytes.size(), digest, &length, EVP_sha1(), nullptr) == 1);
   MS_CHECK_EQ(length, 20U);
   return LoadBE64(reinterpret_cast<const char*>(digest));
-}
-
-// Returns a JSON array of strings. An empty list becomes `null`, as Go encodes a nil slice.
-std::string JsonList(std::vector<std::string> items) {
-  std::transform(items.begin(), items.end(), items.begin(), JsonString);
-  return items.empty() ? "null" : "[" + Join(items, ",") + "]";
 }
 
 Member ReadMember(const Json& json) {
@@ -83,18 +77,17 @@ StatusOr<std::vector<Member>> MembersFromJson(std::string_view json) {
 
 std::string ChangeContextToJson(const ChangeContext& context) {
   const Member& member = context.member;
-  std::string out =
-      fmt::format("{{\"id\":{},\"peerURLs\":{}", member.id.value(), JsonList(member.peer_urls));
-  if (member.is_learner) {
-    out += ",\"isLearner\":true";
+  JsonWriter out = JsonObject(JsonEscapes::kMarshal);
+  out.Add("id", member.id.value()).Key("peerURLs").BeginArray();
+  for (const std::string& url : member.peer_urls) {
+    out.Value(url);
   }
-  if (!member.name.empty()) {
-    out += ",\"name\":" + JsonString(member.name);
-  }
-  if (!member.client_urls.empty()) {
-    out += ",\"clientURLs\":" + JsonList(member.client_urls);
-  }
-  return out + (context.is_promote ? ",\"isPromote\":true}" : "}");
+  return out.EndOrNull()
+      .AddIfSet("isLearner", member.is_learner)
+      .AddIfSet("name", member.name)
+      .AddIfSet("clientURLs", member.client_urls)
+      .AddIfSet("isPromote", context.is_promote)
+      .Finish();
 }
 
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json) {

@@ -8,8 +8,8 @@
 #include <string_view>
 #include <utility>
 
-#include "base/common/go_text.h"
 #include "base/common/http_status.h"
+#include "base/common/json_writer.h"
 #include "base/common/text.h"
 #include "cmd/ctl/console/files.h"
 #include "net/io/loop_gate.h"
@@ -53,8 +53,10 @@ ConsoleResponse CallWithJson(client::AdminClient& admin,
   const StatusOr<Response> response = admin.Call<Response>(request, call);
   if (!response.ok()) {
     return {kHttpUnavailable,
-            fmt::format(R"({{"code":{},"message":{}}})", static_cast<int>(response.status().code()),
-                        JsonString(Message(response.status()))),
+            JsonObject()
+                .Add("code", static_cast<int>(response.status().code()))
+                .Add("message", Message(response.status()))
+                .Finish(),
             kConsoleJsonType};
   }
   util::JsonPrintOptions options;
@@ -172,8 +174,10 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
     // If another user has stolen the token, this line is how the operator notices.
     Err("A browser has opened the link.\n");
     Respond({kHttpOk,
-             fmt::format(R"({{"secret":"{}","endpoints":{}}})", *secret,
-                         JsonString(Join(handler_.session_.endpoints(), ", "))),
+             JsonObject()
+                 .Add("secret", *secret)
+                 .Add("endpoints", Join(handler_.session_.endpoints(), ", "))
+                 .Finish(),
              kConsoleJsonType});
   }
 

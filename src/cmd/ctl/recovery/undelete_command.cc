@@ -9,6 +9,7 @@
 
 #include "base/common/error_table.h"
 #include "base/common/go_text.h"
+#include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
@@ -106,25 +107,31 @@ void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink pr
 void PrintUndeleteJson(const Plan& plan,
                        bool written,
                        const std::vector<std::string>& deleted_again) {
-  const auto array = [](std::vector<std::string> texts) {
-    std::ranges::transform(texts, texts.begin(),
-                           [](const std::string& text) { return JsonString(EscapedText(text)); });
-    return "[" + Join(texts, ",") + "]";
+  const auto escaped = [](std::vector<std::string> texts) {
+    for (std::string& text : texts) {
+      text = EscapedText(text);
+    }
+    return texts;
   };
-  Out(fmt::format(
-      R"({{"written":{},"revision":{},"deleted_time_ms":{},"source":{},"never_deleted":{},)"
-      R"("needs_stopped_controllers":{},"notes":{},"warnings":{},"deleted_again":{},"keys":[)",
-      written, plan.revision, plan.deleted_ms, JsonString(plan.source), plan.never_deleted,
-      plan.needs_stopped_controllers, array(plan.notes), array(plan.warnings),
-      array(deleted_again)));
+  JsonWriter out = JsonObject();
+  out.Add("written", written)
+      .Add("revision", plan.revision)
+      .Add("deleted_time_ms", plan.deleted_ms)
+      .Add("source", plan.source)
+      .Add("never_deleted", plan.never_deleted)
+      .Add("needs_stopped_controllers", plan.needs_stopped_controllers)
+      .Add("notes", escaped(plan.notes))
+      .Add("warnings", escaped(plan.warnings))
+      .Add("deleted_again", escaped(deleted_again));
+  out.Key("keys").BeginArray();
   for (const Item& item : plan.items) {
-    Out(fmt::format(R"({}{{"key":{},"action":{}}})", &item == plan.items.data() ? "" : ",",
-                    JsonString(EscapedText(item.key)),
-                    item.skip_reason.empty()
-                        ? R"("restore")"
-                        : R"("skip","reason":)" + JsonString(item.skip_reason)));
+    out.BeginObject()
+        .Add("key", EscapedText(item.key))
+        .Add("action", item.skip_reason.empty() ? "restore" : "skip")
+        .AddIfSet("reason", item.skip_reason)
+        .End();
   }
-  Out("]}\n");
+  Out(out.Finish() + "\n");
 }
 
 int ReadUndeleteSelection(const Invocation& in, Selection& selection) {

@@ -159,12 +159,6 @@ TEST(GoDurationTest, PrintsAsGo) {
   EXPECT_EQ(GoDuration(-std::chrono::seconds(2)), "-2s");
 }
 
-TEST(JsonStringTest, EscapesAndReplacesInvalidUtf8) {
-  std::string out;
-  AppendJsonString(&out, "a\"\\\n\x01é\xff");
-  EXPECT_EQ(out, "\"a\\\"\\\\\\n\\u0001é\\ufffd\"");
-}
-
 TEST(MetricsTest, TextFormat) {
   MetricRegistry registry;
   registry.AddCounter("b_total", "counts", {{"x", "1"}}).Add(2);

@@ -41,14 +41,6 @@ TEST(GoQuoteTest, UnquoteRejectsTheSameInputsAsGo) {
   EXPECT_EQ(GoUnquote(R"("\101\x42\u0043")"), "ABC");
 }
 
-TEST(JsonStringTest, EscapesAsEncodingJson) {
-  EXPECT_EQ(JsonString("a<b>&\"\\"), R"("a\u003cb\u003e\u0026\"\\")");
-  EXPECT_EQ(JsonString("\b\f\n\r\t\x01"), R"("\b\f\n\r\t\u0001")");
-  EXPECT_EQ(JsonString("\xff"
-                       "é\u2029"),
-            "\"\\ufffdé\\u2029\"");
-}
-
 TEST(Base64Test, PadsToFour) {
   EXPECT_EQ(ToBase64(""), "");
   EXPECT_EQ(ToBase64("f"), "Zg==");
