@@ -5,7 +5,7 @@ set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto
   leasepb/lease.proto mainstay/peer.proto membershippb/membership.proto migrationpb/migration.proto
-  mvccpb/kv.proto raftpb/raft.proto snappb/snap.proto
+  mvccpb/kv.proto otlppb/trace.proto pprofpb/profile.proto raftpb/raft.proto snappb/snap.proto
   v3electionpb/v3election.proto v3lockpb/v3lock.proto versionpb/version.proto walpb/record.proto)
 # The service mainstay.Admin has a library of its own, ms_proto_admin. It has no generated stubs,
 # because client::AdminClient calls its methods by name.

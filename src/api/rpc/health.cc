@@ -6,8 +6,6 @@
 
 #include "api/rpc/handler_util.h"
 #include "api/rpc/protobuf.h"
-#include "base/common/coding.h"
-#include "base/common/field_numbers.h"
 #include "proto/grpc/health/v1/health.pb.h"
 
 namespace mainstay::rpc {
@@ -82,15 +80,9 @@ std::unique_ptr<StreamHandler> HealthWatch(const CallPtr& call) {
 }
 
 void HealthList(const CallPtr& call, Buffer /*request*/) {
-  // Encode the response's `statuses` map by hand instead of with the generated class. The generated
-  // map does not work in ThreadSanitizer builds, where the protobuf headers assume a different
-  // memory layout than Debian's precompiled protobuf library.
-  std::string entry;
-  AppendBytesField(&entry, field::map_entry::kKey, "");
-  AppendBytesField(&entry, field::map_entry::kValue, EncodeStatus(StatusOf(*call, "")));
-  std::string response;
-  AppendBytesField(&response, grpc::health::v1::HealthListResponse::kStatusesFieldNumber, entry);
-  call->Reply(BufferChain(Buffer::Copy(response)));
+  grpc::health::v1::HealthListResponse response;
+  (*response.mutable_statuses())[""].set_status(StatusOf(*call, ""));
+  ReplyWith(call, response);
 }
 
 }  // namespace mainstay::rpc

@@ -9,73 +9,10 @@
 namespace mainstay::rpc::otlp {
 namespace {
 
-// The field numbers of OTLP's messages.
-enum ExportRequestField : uint8_t { kResourceSpans = 1 };
-enum ExportResponseField : uint8_t { kPartialSuccess = 1 };
-enum PartialSuccessField : uint8_t { kRejectedSpans = 1 };
-enum ResourceSpansField : uint8_t { kResource = 1, kScopeSpans = 2 };
-enum ResourceField : uint8_t { kResourceAttributes = 1 };
-enum ScopeSpansField : uint8_t { kScope = 1, kSpans = 2 };
-enum ScopeField : uint8_t { kScopeName = 1, kScopeVersion = 2 };
-enum KeyValueField : uint8_t { kAttributeKey = 1, kAttributeValue = 2 };
-enum AnyValueField : uint8_t { kStringValue = 1, kBoolValue = 2, kIntValue = 3 };
-enum EventField : uint8_t { kEventTime = 1, kEventName = 2 };
-enum StatusField : uint8_t { kStatusMessage = 2, kStatusCode = 3 };
-enum SpanField : uint8_t {
-  kTraceId = 1,
-  kSpanId = 2,
-  kTraceState = 3,
-  kParentSpanId = 4,
-  kSpanName = 5,
-  kSpanKind = 6,
-  kStartTime = 7,
-  kEndTime = 8,
-  kSpanAttributes = 9,
-  kSpanEvents = 11,
-  kSpanStatus = 15,
-  kSpanFlags = 16,
-};
-
-constexpr uint64_t kStatusCodeError = 2;
 // The bits of a span's flags. The first one is also a flag of the `traceparent` header.
 constexpr uint32_t kSampledFlag = 1, kHasRemoteParentFlag = 0x100, kRemoteParentFlag = 0x200;
 // Version 0 of `traceparent` defines only the flags "sampled" and "random".
 constexpr uint8_t kDefinedTraceFlags = 3;
-
-template <class Number>
-void AppendFixedField(std::string& to, uint32_t number, Number value) {
-  AppendVarint(&to, WireTag(number, sizeof value == 8 ? WireType::kFixed64 : WireType::kFixed32));
-  char bytes[sizeof value];
-  StoreLE(bytes, value);
-  to.append(bytes, sizeof value);
-}
-
-// Returns a message whose only field is `number`, with the content `bytes`.
-std::string MessageWith(uint32_t number, std::string_view bytes) {
-  std::string message;
-  AppendBytesField(&message, number, bytes);
-  return message;
-}
-
-// Returns an AnyValue with a number. Unlike most fields, this one must be present even if it is 0.
-std::string NumberValue(AnyValueField type, uint64_t value) {
-  std::string message;
-  AppendVarint(&message, VarintTag(type));
-  AppendVarint(&message, value);
-  return message;
-}
-
-std::string TextValue(std::string_view text) {
-  return MessageWith(kStringValue, wire::PrintableText(text));
-}
-
-void AppendAttribute(std::string& to,
-                     uint32_t number,
-                     std::string_view key,
-                     std::string_view value) {
-  AppendBytesField(&to, number,
-                   MessageWith(kAttributeKey, key) + MessageWith(kAttributeValue, value));
-}
 
 // Decodes `size` bytes from lowercase hex. Returns an empty string if `text` is anything else.
 std::string HeaderBytes(std::string_view text, size_t size) {
@@ -110,80 +47,84 @@ std::optional<SpanContext> ParseTraceParent(std::string_view header) {
   return context;
 }
 
+otlppb::Attribute::Value& Attributes::Add(std::string_view key) {
+  otlppb::Attribute& attribute = *list_.Add();
+  attribute.set_key(std::string(key));
+  return *attribute.mutable_value();
+}
+
 Attributes& Attributes::Text(std::string_view key, std::string_view text) {
-  AppendAttribute(encoded_, kSpanAttributes, key, TextValue(text));
+  Add(key).set_text(wire::PrintableText(text));
   return *this;
 }
 
 Attributes& Attributes::Int(std::string_view key, int64_t value) {
-  AppendAttribute(encoded_, kSpanAttributes, key,
-                  NumberValue(kIntValue, static_cast<uint64_t>(value)));
+  Add(key).set_number(value);
   return *this;
 }
 
 Attributes& Attributes::Bool(std::string_view key, bool value) {
-  AppendAttribute(encoded_, kSpanAttributes, key, NumberValue(kBoolValue, value ? 1 : 0));
+  Add(key).set_flag(value);
   return *this;
 }
 
 SpanEncoder::SpanEncoder(const SpanContext& context,
                          std::string_view id,
                          std::string_view name,
-                         SpanKind kind,
+                         otlppb::Span::Kind kind,
                          const Attributes& attributes) {
-  AppendBytesField(&encoded_, kTraceId, context.trace_id);
-  AppendBytesField(&encoded_, kSpanId, id);
-  AppendBytesField(&encoded_, kTraceState, context.trace_state);
-  AppendBytesField(&encoded_, kParentSpanId, context.parent_id);
-  AppendBytesField(&encoded_, kSpanName, name);
-  AppendVarintField(&encoded_, kSpanKind, static_cast<uint64_t>(kind));
-  AppendFixedField(
-      encoded_, kSpanFlags,
-      kSampledFlag | kHasRemoteParentFlag | (context.remote_parent ? kRemoteParentFlag : 0));
-  encoded_ += attributes.encoded();
+  span_.set_trace_id(context.trace_id);
+  span_.set_span_id(std::string(id));
+  span_.set_trace_state(context.trace_state);
+  span_.set_parent_span_id(context.parent_id);
+  span_.set_name(std::string(name));
+  span_.set_kind(kind);
+  span_.set_flags(kSampledFlag | kHasRemoteParentFlag |
+                  (context.remote_parent ? kRemoteParentFlag : 0));
+  *span_.mutable_attributes() = attributes.list();
 }
 
 void SpanEncoder::AddEvent(std::string_view name, WallTime time) {
-  std::string event = MessageWith(kEventName, name);
-  AppendFixedField(event, kEventTime, time.count());
-  AppendBytesField(&encoded_, kSpanEvents, event);
+  otlppb::Span::Event& event = *span_.add_events();
+  event.set_name(std::string(name));
+  event.set_time(static_cast<uint64_t>(time.count()));
 }
 
 void SpanEncoder::SetError(std::string_view message) {
-  std::string status = MessageWith(kStatusMessage, message);
-  AppendVarintField(&status, kStatusCode, kStatusCodeError);
-  AppendBytesField(&encoded_, kSpanStatus, status);
+  span_.mutable_status()->set_message(std::string(message));
+  span_.mutable_status()->set_code(otlppb::Span::Status::FAILED);
 }
 
 void SpanEncoder::AppendTo(std::string& spans, WallTime began, WallTime ended) {
-  AppendFixedField(encoded_, kStartTime, began.count());
-  AppendFixedField(encoded_, kEndTime, ended.count());
-  AppendBytesField(&spans, kSpans, encoded_);
+  span_.set_start_time(static_cast<uint64_t>(began.count()));
+  span_.set_end_time(static_cast<uint64_t>(ended.count()));
+  spans += holder_.SerializeAsString();
 }
 
 std::string EncodeExportRequest(const std::map<std::string, std::string>& resource,
                                 std::string_view version,
                                 std::string_view spans) {
-  std::string attributes;
+  Attributes attributes;
   for (const auto& [key, value] : resource) {
-    AppendAttribute(attributes, kResourceAttributes, wire::PrintableText(key), TextValue(value));
+    attributes.Text(wire::PrintableText(key), value);
   }
-  std::string scope_spans = MessageWith(
-      kScope, MessageWith(kScopeName, "mainstay") + MessageWith(kScopeVersion, version));
-  scope_spans += spans;
-  return MessageWith(kResourceSpans,
-                     MessageWith(kResource, attributes) + MessageWith(kScopeSpans, scope_spans));
+  otlppb::ScopeSpans head;
+  head.mutable_scope()->set_name("mainstay");
+  head.mutable_scope()->set_version(std::string(version));
+  otlppb::ExportRequest request;
+  otlppb::ResourceSpans& content = *request.mutable_resource_spans();
+  *content.mutable_resource()->mutable_attributes() = attributes.list();
+  // Protobuf parses concatenated messages as one message with the fields of all.
+  content.set_scope_spans(head.SerializeAsString().append(spans));
+  return request.SerializeAsString();
 }
 
-uint64_t RejectedSpans(std::string_view response) {
-  for (WireReader outer(response); outer.Next();) {
-    for (WireReader r(outer.bytes()); outer.tag() == BytesTag(kPartialSuccess) && r.Next();) {
-      if (r.tag() == VarintTag(kRejectedSpans)) {
-        return r.varint();
-      }
-    }
+StatusOr<uint64_t> RejectedSpans(const std::string& response) {
+  otlppb::ExportResponse parsed;
+  if (!parsed.ParseFromString(response)) {
+    return Internal("the collector's response is malformed");
   }
-  return 0;
+  return static_cast<uint64_t>(parsed.partial_success().rejected_spans());
 }
 
 }  // namespace mainstay::rpc::otlp

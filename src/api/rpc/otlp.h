@@ -1,5 +1,4 @@
-// Reads W3C trace contexts, and encodes spans in the OpenTelemetry protocol (OTLP). The few
-// messages are encoded by hand, so that the server needs none of OpenTelemetry's .proto files.
+// Reads W3C trace contexts, and encodes spans in the OpenTelemetry protocol (OTLP).
 //
 // Threads     All functions are thread-safe.
 // Sources     W3C Trace Context, level 2. open-telemetry/opentelemetry-proto, version 1:
@@ -12,7 +11,9 @@
 #include <string>
 #include <string_view>
 
+#include "base/common/status.h"
 #include "base/env/clock.h"
+#include "proto/otlppb/trace.pb.h"
 
 namespace mainstay::rpc::otlp {
 
@@ -39,14 +40,13 @@ class Attributes {
   Attributes& Text(std::string_view key, std::string_view text);
   Attributes& Int(std::string_view key, int64_t value);
   Attributes& Bool(std::string_view key, bool value);
-  // Returns the attributes as encoded fields of a Span message.
-  const std::string& encoded() const { return encoded_; }
+  const google::protobuf::RepeatedPtrField<otlppb::Attribute>& list() const { return list_; }
 
  private:
-  std::string encoded_;
-};
+  otlppb::Attribute::Value& Add(std::string_view key);
 
-enum class SpanKind : uint8_t { kInternal = 1, kServer = 2 };
+  google::protobuf::RepeatedPtrField<otlppb::Attribute> list_;
+};
 
 // Encodes one span.
 class SpanEncoder {
@@ -55,8 +55,10 @@ class SpanEncoder {
   SpanEncoder(const SpanContext& context,
               std::string_view id,
               std::string_view name,
-              SpanKind kind,
+              otlppb::Span::Kind kind,
               const Attributes& attributes);
+  SpanEncoder(const SpanEncoder&) = delete;
+  SpanEncoder& operator=(const SpanEncoder&) = delete;
   void AddEvent(std::string_view name, WallTime time);
   // Marks the span as failed. `message` must be UTF-8.
   void SetError(std::string_view message);
@@ -64,7 +66,8 @@ class SpanEncoder {
   void AppendTo(std::string& spans, WallTime began, WallTime ended);
 
  private:
-  std::string encoded_;
+  otlppb::ScopeSpans holder_;
+  otlppb::Span& span_ = *holder_.add_spans();
 };
 
 // Returns an ExportTraceServiceRequest with `spans`. `resource` has the attributes that describe
@@ -72,7 +75,8 @@ class SpanEncoder {
 std::string EncodeExportRequest(const std::map<std::string, std::string>& resource,
                                 std::string_view version,
                                 std::string_view spans);
-// Returns the number of spans that an ExportTraceServiceResponse reports as rejected.
-uint64_t RejectedSpans(std::string_view response);
+// Returns the number of spans that an ExportTraceServiceResponse reports as rejected, or
+// Internal if the response is malformed.
+StatusOr<uint64_t> RejectedSpans(const std::string& response);
 
 }  // namespace mainstay::rpc::otlp

@@ -188,7 +188,7 @@ class SpanObserver : public CallObserver {
       ExportChild(*operation_, trace.began, now);
     }
     const std::string_view name = std::string_view(call_.method().path).substr(1);
-    otlp::SpanEncoder span(context_, id_, name, otlp::SpanKind::kServer,
+    otlp::SpanEncoder span(context_, id_, name, otlppb::Span::SERVER,
                            ServerAttributes(name, status.code));
     if (IsServerFailure(status.code)) {
       span.SetError(FixedErrorText(status));
@@ -219,7 +219,7 @@ class SpanObserver : public CallObserver {
   void ExportChild(const OperationSpan& operation, MonoTime began, MonoTime ended) {
     const otlp::SpanContext context{
         .trace_id = context_.trace_id, .parent_id = id_, .trace_state = context_.trace_state};
-    otlp::SpanEncoder span(context, NewSpanId(random_), operation.name, otlp::SpanKind::kInternal,
+    otlp::SpanEncoder span(context, NewSpanId(random_), operation.name, otlppb::Span::INTERNAL,
                            operation.attributes);
     if (const CallTrace& trace = call_.trace(); trace.applied_at != MonoTime{0}) {
       span.AddEvent("Send raft proposal", std::max(began, trace.proposed_at) + wall_offset_);

@@ -133,8 +133,4 @@ namespace conf_change_v2 {  // raftpb.ConfChangeV2
 inline constexpr uint32_t kTransition = 1, kChanges = 2, kContext = 3;
 }  // namespace conf_change_v2
 
-namespace map_entry {  // The key-value message that protobuf uses to encode a map field.
-inline constexpr uint32_t kKey = 1, kValue = 2;
-}  // namespace map_entry
-
 }  // namespace mainstay::field

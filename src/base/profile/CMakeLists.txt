@@ -1,4 +1,4 @@
 mainstay_library(profile
   SRCS cpu.cc heap.cc pprof.cc symbols.cc
   DEPS common
-  LIBS absl::cleanup)
+  LIBS ms_proto absl::cleanup)

@@ -188,5 +188,11 @@ TEST(TraceParentTest, FollowsTheW3cRules) {
   }
 }
 
+TEST(OtlpTest, ReadsTheNumberOfRejectedSpans) {
+  EXPECT_EQ(otlp::RejectedSpans("").value(), 0U);
+  EXPECT_EQ(otlp::RejectedSpans("\x0a\x05\x08\x07\x12\x01x").value(), 7U);
+  EXPECT_FALSE(otlp::RejectedSpans("\x0a\x05").ok());
+}
+
 }  // namespace
 }  // namespace mainstay::rpc
