@@ -8,5 +8,5 @@ mainstay_library(rpc
        lease.cc lock.cc loop.cc maintenance.cc methods.cc migration.cc response_streamer.cc range.cc read_txn.cc reflection.cc services.cc snapshot.cc
        lock_queue.cc cost_table.cc request_log.cc stream_digest.cc txn_response.cc watch.cc
        audit_log.cc otlp.cc record_queue.cc tracer.cc
-  DEPS common wire env net server space mvcc watch lease auth membership
+  DEPS common wire env fetch net server space mvcc watch lease auth membership
   LIBS ms_proto ms_proto_admin absl::flat_hash_map absl::hash absl::any_invocable absl::time)

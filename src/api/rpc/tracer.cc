@@ -13,7 +13,7 @@
 #include "api/rpc/record_queue.h"
 #include "base/common/coding.h"
 #include "base/common/utf8.h"
-#include "net/client/grpc_call.h"
+#include "base/fetch/grpc_call.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::rpc {
@@ -251,11 +251,13 @@ RecordQueue::Params SpanQueueParams(TracerOptions options, MetricRegistry& metri
     if (batch.count == 0) {
       return uint64_t{0};
     }
+    const net::Url& to = options.collector;
     MS_ASSIGN_OR_RETURN(
         const std::string response,
-        net::CallGrpc(options.collector, otlp::kExportMethod,
-                      otlp::EncodeExportRequest(options.resource, options.version, batch.bytes),
-                      kExportTimeout));
+        fetch::CallGrpc("http://" + to.authority() + std::string(otlp::kExportMethod),
+                        to.unix_socket ? to.host : "",
+                        otlp::EncodeExportRequest(options.resource, options.version, batch.bytes),
+                        kExportTimeout));
     return otlp::RejectedSpans(response);
   };
   return {.bytes_max = 8 << 20,

@@ -1,4 +1,4 @@
-// fetch::HttpClient is a blocking HTTP/1.1 client, built on libcurl.
+// fetch::HttpClient is a blocking HTTP client, built on libcurl.
 //
 // Role        Backups use it for S3 and for the services that issue credentials, and mainstayctl
 //             uses it to read metrics. Members reach each other with net::Client instead, which
@@ -45,11 +45,13 @@ struct HttpRequest {
   // The time limit for the name lookup, the connection and the TLS handshake.
   std::chrono::milliseconds connect_timeout = std::chrono::seconds(10);
   size_t response_bytes_max = 1 << 20;
+  bool http2 = false;         // Speaks HTTP/2 from the first byte, instead of HTTP/1.1.
+  std::string unix_socket{};  // If set, the path to connect to instead of the URL's host.
 };
 
 struct HttpResponse {
   int status = 0;
-  std::map<std::string, std::string> headers;  // The names are in lower case.
+  std::map<std::string, std::string> headers;  // Includes trailers. Names are in lower case.
   std::string body;
 
   // Returns the value of the header field with the lower-case `name`, or "" if there is none.

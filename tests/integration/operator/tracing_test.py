@@ -1,7 +1,9 @@
 """Tests the spans that a member exports, with a collector that speaks just enough gRPC and OTLP."""
 import collections
 import re
+import socket
 import socketserver
+import tempfile
 import threading
 
 from harness import FastTestCase, encode, http2, main, wait_until
@@ -69,9 +71,10 @@ class ExportHandler(socketserver.StreamRequestHandler):
 class Collector(socketserver.TCPServer):
     """Collects spans. It responds only while `awake` is set, and fails the next exports with the codes in `errors`."""
 
-    def __init__(self):
-        super().__init__(('127.0.0.1', 0), ExportHandler)
-        self.address = '%s:%d' % self.server_address
+    def __init__(self, path=None):
+        self.address_family = socket.AF_UNIX if path else socket.AF_INET
+        super().__init__(path or ('127.0.0.1', 0), ExportHandler)
+        self.address = f'unix://{path}' if path else '%s:%d' % self.server_address
         self.awake, self.errors, self.spans, self.resource, self.received = threading.Event(), [], {}, None, b''
         self.awake.set()
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
@@ -96,8 +99,8 @@ def spans_metric(member, what):
 
 
 class TracingTest(FastTestCase):
-    def start(self, *flags, **environment):
-        self.collector = Collector()
+    def start(self, *flags, path=None, **environment):
+        self.collector = Collector(path)
         self.addCleanup(self.collector.close)
         member, = self.cluster(1).members
         member.environment = environment
@@ -195,6 +198,12 @@ class TracingTest(FastTestCase):
         self.assertEqual(len(self.collector.spans) + dropped, 2 * requests)
         self.assertGreater(dropped, dropped_while_full, 'the rejected export is not counted')
         self.assertIn('failed to export spans', member.log())
+
+    def test_spans_reach_a_collector_on_a_unix_socket(self):
+        member = self.start(TRACE_ALL, path=self.enterContext(tempfile.TemporaryDirectory()) + '/otlp')
+        member.put({'a': ''})
+        member.stop()
+        self.assertEqual(len(self.collector.named('put')), 1)
 
     def test_an_unavailable_collector_does_not_keep_the_member_from_stopping(self):
         member = self.start(TRACE_ALL)

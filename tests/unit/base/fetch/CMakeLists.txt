@@ -1,1 +1,1 @@
-mainstay_test(fetch_test SRCS http_client_test.cc DEPS fetch)
+mainstay_test(fetch_test SRCS grpc_call_test.cc http_client_test.cc DEPS fetch)

@@ -11,19 +11,18 @@
 #include <string_view>
 
 #include "base/common/status.h"
-#include "net/http/url.h"
 
-namespace mainstay::net {
+namespace mainstay::fetch {
 
-// Sends the encoded message `request` to the method `path` of `server`, and returns the encoded
-// response. `timeout` applies to each of the server's IP addresses, and does not cover the lookup
-// of its host name.
+// Sends the encoded message `request` to `url`, which has the form http://HOST:PORT/SERVICE/METHOD,
+// and returns the encoded response. Connects to the path `unix_socket` unless that is empty.
 //
 // Returns Unavailable if the connection fails or `timeout` passes. Otherwise, an error is the
-// status with which the server has ended the call.
-StatusOr<std::string> CallGrpc(const Url& server,
-                               std::string_view path,
+// status with which the server has ended the call. With libcurl 7.88, that status can become
+// Unavailable if the server has not read the whole request.
+StatusOr<std::string> CallGrpc(const std::string& url,
+                               const std::string& unix_socket,
                                std::string_view request,
                                std::chrono::milliseconds timeout);
 
-}  // namespace mainstay::net
+}  // namespace mainstay::fetch
