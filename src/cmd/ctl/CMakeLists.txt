@@ -18,16 +18,6 @@ mainstay_library(ctl
   LIBS ms_proto_admin absl::strings absl::time ${NCURSES_LINK_LIBRARIES})
 set_source_files_properties(inspect/screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
 
-# dtl 1.20 has a const method that assigns to a field, which Clang 19 rejects. Use a corrected copy of
-# its headers.
-find_path(DTL_INCLUDE_DIR dtl/dtl.hpp REQUIRED)
-set(dtl_copy ${CMAKE_BINARY_DIR}/generated)
-file(COPY ${DTL_INCLUDE_DIR}/dtl DESTINATION ${dtl_copy} PATTERN Diff.hpp EXCLUDE)
-file(READ ${DTL_INCLUDE_DIR}/dtl/Diff.hpp dtl_diff)
-string(REPLACE "enableTrivial () const" "enableTrivial ()" dtl_diff "${dtl_diff}")
-file(CONFIGURE OUTPUT ${dtl_copy}/dtl/Diff.hpp CONTENT "@dtl_diff@" @ONLY)
-target_include_directories(ms_ctl SYSTEM PRIVATE ${dtl_copy})
-
 # Embeds the console's web page and Chart.js. The generated file is compiled separately, so that a
 # change to the page does not recompile the commands.
 find_file(MAINSTAY_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js NO_CMAKE_FIND_ROOT_PATH

@@ -1,11 +1,12 @@
 #include "cmd/ctl/inspect/value_diff.h"
 
-#include <dtl/dtl.hpp>
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cstdint>
 #include <span>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "base/common/go_text.h"
@@ -16,11 +17,61 @@ namespace mainstay::cli {
 namespace {
 
 constexpr size_t kDiffContextLines = 3;
+constexpr size_t kDiffStepsMax = 2'000'000;
 
 struct DiffLine {
   char mark;  // '-' for a removed line, '+' for an added line and ' ' for an unchanged line.
   std::string_view text;
 };
+
+// Returns the positions in `a` and `b` of a longest common subsequence, in ascending order. After
+// kDiffStepsMax steps, returns the common elements that it has found so far.
+// Source: Wu, Manber, Myers and Miller, "An O(NP) Sequence Comparison Algorithm".
+std::vector<std::pair<size_t, size_t>> CommonPositions(std::span<const size_t> a,
+                                                       std::span<const size_t> b) {
+  // A step skips one element, and then passes `equal` common elements to reach a[x] and b[y].
+  struct Step {
+    uint32_t x = 0, y = 0, equal = 0, previous = 0;
+  };
+  std::vector<Step> steps(1);  // Index 0 means "no step".
+  // The step that has come furthest on each diagonal. Diagonal k has the points with k = start + y - x.
+  std::vector<uint32_t> furthest(a.size() + b.size() + 3);
+  const size_t start = a.size() + 1, goal = b.size() + 1;
+  const auto advance = [&](size_t k) {
+    const uint32_t below = furthest[k - 1], above = furthest[k + 1];
+    Step step;
+    if (below != 0 && (above == 0 || steps[below].y >= steps[above].y)) {
+      step = {.x = steps[below].x, .y = steps[below].y + 1, .previous = below};
+    } else if (above != 0) {
+      step = {.x = steps[above].x + 1, .y = steps[above].y, .previous = above};
+    }
+    for (; step.x < a.size() && step.y < b.size() && a[step.x] == b[step.y]; ++step.equal) {
+      ++step.x;
+      ++step.y;
+    }
+    furthest[k] = static_cast<uint32_t>(steps.size());
+    steps.push_back(step);
+  };
+  size_t detours = 0;  // How many steps of a path may lead away from the goal's diagonal.
+  do {
+    for (size_t k = std::min(start, goal) - detours; k < goal; ++k) {
+      advance(k);
+    }
+    for (size_t k = std::max(start, goal) + detours; k >= goal; --k) {
+      advance(k);
+    }
+    ++detours;
+  } while (steps.back().y < b.size() && steps.size() < kDiffStepsMax);
+
+  std::vector<std::pair<size_t, size_t>> common;
+  for (uint32_t i = furthest[goal]; i != 0; i = steps[i].previous) {
+    for (uint32_t back = 1; back <= steps[i].equal; ++back) {
+      common.emplace_back(steps[i].x - back, steps[i].y - back);
+    }
+  }
+  std::ranges::reverse(common);
+  return common;
+}
 
 // Returns all lines of both values in the order of a unified diff. The result points into the arguments.
 std::vector<DiffLine> AlignLines(const std::vector<std::string>& before,
@@ -34,30 +85,22 @@ std::vector<DiffLine> AlignLines(const std::vector<std::string>& before,
     }
     return out;
   };
-  dtl::Diff<size_t> diff(numbered(before), numbered(after));
-  diff.onUnserious();  // Give up at dtl's limit of steps, instead of starting another search.
-  diff.compose();
-
   std::vector<DiffLine> lines;
-  size_t removed = 0, added = 0, next_before = 0, next_after = 0;
-  const auto add_changes = [&] {
-    for (; removed > 0; --removed) {
+  size_t next_before = 0, next_after = 0;
+  const auto add_changes = [&](size_t end_before, size_t end_after) {
+    while (next_before < end_before) {
       lines.push_back({'-', before[next_before++]});
     }
-    for (; added > 0; --added) {
+    while (next_after < end_after) {
       lines.push_back({'+', after[next_after++]});
     }
   };
-  for (const auto& [id, edit] : diff.getSes().getSequence()) {
-    if (edit.type == dtl::SES_COMMON) {
-      add_changes();
-      lines.push_back({' ', before[next_before++]});
-      ++next_after;
-    } else {
-      ++(edit.type == dtl::SES_DELETE ? removed : added);
-    }
+  for (const auto& [in_before, in_after] : CommonPositions(numbered(before), numbered(after))) {
+    add_changes(in_before, in_after);
+    lines.push_back({' ', before[next_before++]});
+    ++next_after;
   }
-  add_changes();
+  add_changes(before.size(), after.size());
   return lines;
 }
 

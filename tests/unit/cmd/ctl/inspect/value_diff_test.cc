@@ -94,6 +94,34 @@ TEST(ValueDiffTest, HostileValuesGivePrintableLinesOfLimitedWidth) {
   EXPECT_EQ(DiffValues("", "größe"), "@@ -0,0 +1,1 @@\n+größe\n");
 }
 
+// Returns the length of the longest common subsequence, by trying all of them.
+size_t CommonLength(std::string_view a, std::string_view b) {
+  if (a.empty() || b.empty()) {
+    return 0;
+  }
+  return a[0] == b[0] ? 1 + CommonLength(a.substr(1), b.substr(1))
+                      : std::max(CommonLength(a.substr(1), b), CommonLength(a, b.substr(1)));
+}
+
+TEST(ValueDiffTest, ChangesAsFewLinesAsPossible) {
+  // Each word has up to four letters, and its text has one line for each letter.
+  std::vector<std::pair<std::string, std::string>> words(1);
+  for (size_t i = 0; words[i].first.size() < 4; ++i) {
+    for (const char letter : {'a', 'b', 'c'}) {
+      words.emplace_back(words[i].first + letter, words[i].second + letter + '\n');
+    }
+  }
+  for (const auto& [a, a_text] : words) {
+    for (const auto& [b, b_text] : words) {
+      const auto changes = std::ranges::count_if(
+          Split(DiffValues(a_text + "end", b_text + "end"), '\n'),
+          [](const std::string& line) { return line.starts_with('-') || line.starts_with('+'); });
+      ASSERT_EQ(static_cast<size_t>(changes), a.size() + b.size() - 2 * CommonLength(a, b))
+          << a << " " << b;
+    }
+  }
+}
+
 TEST(ValueDiffTest, ShowsEveryLineWhenTheSearchGivesUp) {
   const std::string diff = DiffValues(NumberedLines(1, 3000), NumberedLines(3001, 5000));
   EXPECT_THAT(diff, ::testing::StartsWith("@@ -1,3000 +1,2000 @@\n-1\n"));
