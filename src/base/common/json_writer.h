@@ -1,4 +1,4 @@
-// JsonWriter writes all of Mainstay's JSON. The output has no white space, and fields appear in the
+// JsonWriter writes a JSON document. The output has no white space, and fields appear in the
 // order in which they were added.
 //
 //   JsonObject().Add("revision", 7).AddIfSet("hash", 0).Finish()             {"revision":7}

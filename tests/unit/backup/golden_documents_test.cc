@@ -1,5 +1,5 @@
 // Pins the bytes of the JSON documents that are hashed, signed, stored or sent to other members.
-// The expected texts are what release 0.2.0 writes. Members of different versions must agree on them.
+// Members of different versions must agree on these bytes.
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
