@@ -1,7 +1,6 @@
 #include "api/http/websocket.h"
 
 #include <openssl/evp.h>
-#include <wslay/wslay.h>
 
 #include <algorithm>
 #include <array>
@@ -11,7 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_split.h"
 
-#include "base/common/check.h"
+#include "base/common/coding.h"
 #include "base/common/http_status.h"
 #include "base/common/status.h"
 
@@ -21,6 +20,33 @@ namespace {
 constexpr std::string_view kGuid = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 constexpr size_t kKeyChars = 24;  // The length of a 16-byte key in base64.
 constexpr uint64_t kControlMax = 125;
+
+// A frame header has two bytes, an extended length of 0, 2 or 8 bytes, and a client's masking key.
+// See section 5.2 of RFC 6455. These are the fields of the first byte.
+constexpr int kFinalBit = 0x80, kReservedBits = 0x70, kOpcodeBits = 0x0F, kControlBit = 0x08;
+// These are the fields of the second byte, and the lengths that announce an extended length.
+constexpr int kMaskedBit = 0x80, kLengthBits = 0x7F, kLength16 = 126, kLength64 = 127;
+constexpr size_t kMaskBytes = 4;
+
+// Returns the length field of the shortest header for this payload.
+int LengthFieldFor(uint64_t payload_bytes) {
+  if (payload_bytes < kLength16) {
+    return static_cast<int>(payload_bytes);
+  }
+  return payload_bytes <= UINT16_MAX ? kLength16 : kLength64;
+}
+
+size_t ExtendedLengthBytes(int length_field) {
+  if (length_field < kLength16) {
+    return 0;
+  }
+  return length_field == kLength16 ? 2 : 8;
+}
+
+bool IsCompleteHead(std::string_view head) {
+  return head.size() >= 2 && head.size() == 2 + ExtendedLengthBytes(head[1] & kLengthBits) +
+                                                ((head[1] & kMaskedBit) != 0 ? kMaskBytes : 0);
+}
 
 // Returns true if a header field called `name` contains `token` in its comma-separated list,
 // ignoring case.
@@ -78,20 +104,11 @@ std::string AcceptKey(std::string_view key) {
 }
 
 std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes, bool final) {
-  std::string out;
-  wslay_frame_callbacks callbacks{};
-  callbacks.send_callback = [](const uint8_t* data, size_t size, int, void* to) {
-    static_cast<std::string*>(to)->append(reinterpret_cast<const char*>(data), size);
-    return static_cast<ssize_t>(size);
-  };
-  wslay_frame_iocb frame{};
-  frame.fin = final ? 1 : 0;
-  frame.opcode = static_cast<uint8_t>(opcode);
-  frame.payload_length = payload_bytes;
-  wslay_frame_context* wslay = nullptr;
-  MS_CHECK(wslay_frame_context_init(&wslay, &callbacks, &out) == 0);
-  MS_CHECK(wslay_frame_send(wslay, &frame) == 0);
-  wslay_frame_context_free(wslay);
+  const int length_field = LengthFieldFor(payload_bytes);
+  std::string out{static_cast<char>((final ? kFinalBit : 0) | static_cast<int>(opcode)),
+                  static_cast<char>(length_field)};
+  AppendBE64(&out, payload_bytes);
+  out.erase(2, sizeof(payload_bytes) - ExtendedLengthBytes(length_field));
   return out;
 }
 
@@ -104,32 +121,14 @@ std::string CloseFrame(CloseCode code) {
 }
 
 FrameReader::FrameReader(size_t message_bytes_max, Events events)
-    : message_bytes_max_(message_bytes_max), events_(std::move(events)) {
-  wslay_frame_callbacks callbacks{};
-  callbacks.recv_callback = [](uint8_t* to, size_t size, int, void* from) {
-    auto& input = *static_cast<std::string_view*>(from);
-    const size_t n = input.copy(reinterpret_cast<char*>(to), size);
-    input.remove_prefix(n);
-    return n > 0 ? static_cast<ssize_t>(n) : -1;
-  };
-  MS_CHECK(wslay_frame_context_init(&wslay_, &callbacks, &input_) == 0);
-}
-
-FrameReader::~FrameReader() {
-  wslay_frame_context_free(wslay_);
-}
+    : message_bytes_max_(message_bytes_max), events_(std::move(events)) {}
 
 void FrameReader::Add(std::string_view bytes) {
-  input_ = bytes;
-  while (!stopped_) {
-    wslay_frame_iocb part{};
-    const ssize_t result = wslay_frame_recv(wslay_, &part);
-    if (result >= 0) {
-      OnPart(part);
-    } else if (result != WSLAY_ERR_WANT_READ) {
-      Fail(CloseCode::kProtocolError);
-    } else if (input_.empty()) {
-      return;
+  while (!stopped_ && !bytes.empty()) {
+    if (IsCompleteHead(head_)) {
+      ReadPayload(bytes);
+    } else {
+      ReadHead(bytes);
     }
   }
 }
@@ -139,11 +138,12 @@ void FrameReader::Fail(CloseCode why) {
   events_.on_error(why);
 }
 
-bool FrameReader::Allowed(const wslay_frame_iocb& frame) const {
-  if (frame.rsv != 0 || frame.mask == 0) {
+bool FrameReader::HeadIsAllowed() const {
+  if ((head_[0] & kReservedBits) != 0 || (head_[1] & kMaskedBit) == 0 ||
+      (head_[1] & kLengthBits) != LengthFieldFor(payload_bytes_) || payload_bytes_ > INT64_MAX) {
     return false;
   }
-  switch (static_cast<SocketOpcode>(frame.opcode)) {
+  switch (static_cast<SocketOpcode>(head_[0] & kOpcodeBits)) {
     case SocketOpcode::kContinuation:
       return in_message_;
     case SocketOpcode::kText:
@@ -152,32 +152,53 @@ bool FrameReader::Allowed(const wslay_frame_iocb& frame) const {
     case SocketOpcode::kClose:
     case SocketOpcode::kPing:
     case SocketOpcode::kPong:
-      return frame.fin != 0 && frame.payload_length <= kControlMax;
+      return (head_[0] & kFinalBit) != 0 && payload_bytes_ <= kControlMax;
   }
   return false;
 }
 
-void FrameReader::OnPart(const wslay_frame_iocb& part) {
-  const bool control = wslay_is_ctrl_frame(part.opcode) != 0;
-  if (payload_left_ == 0) {
-    if (!Allowed(part)) {
-      return Fail(CloseCode::kProtocolError);
+void FrameReader::ReadHead(std::string_view& bytes) {
+  while (!IsCompleteHead(head_)) {
+    if (bytes.empty()) {
+      return;
     }
-    if (!control && part.payload_length > message_bytes_max_ - message_.size()) {
-      return Fail(CloseCode::kTooBig);
-    }
-    payload_left_ = part.payload_length;
+    head_ += bytes.front();
+    bytes.remove_prefix(1);
   }
-  (control ? control_ : message_)
-      .append(reinterpret_cast<const char*>(part.data), part.data_length);
-  payload_left_ -= part.data_length;
-  if (payload_left_ > 0) {
+  const int length_field = head_[1] & kLengthBits;
+  payload_read_ = 0;
+  payload_bytes_ = length_field < kLength16 ? static_cast<uint64_t>(length_field) : 0;
+  for (const char byte : head_.substr(2, ExtendedLengthBytes(length_field))) {
+    payload_bytes_ = payload_bytes_ << 8 | static_cast<uint8_t>(byte);
+  }
+  if (!HeadIsAllowed()) {
+    return Fail(CloseCode::kProtocolError);
+  }
+  if ((head_[0] & kControlBit) == 0 && payload_bytes_ > message_bytes_max_ - message_.size()) {
+    return Fail(CloseCode::kTooBig);
+  }
+  if (payload_bytes_ == 0) {
+    ReadPayload(bytes);  // The frame is complete, even if no more input follows.
+  }
+}
+
+void FrameReader::ReadPayload(std::string_view& bytes) {
+  const char first = head_[0];
+  const bool control = (first & kControlBit) != 0;
+  const std::string mask = head_.substr(head_.size() - kMaskBytes);
+  const std::string_view part = bytes.substr(0, payload_bytes_ - payload_read_);
+  bytes.remove_prefix(part.size());
+  for (const char byte : part) {
+    (control ? control_ : message_) += static_cast<char>(byte ^ mask[payload_read_++ % kMaskBytes]);
+  }
+  if (payload_read_ < payload_bytes_) {
     return;
   }
+  head_.clear();
   if (control) {
-    return OnControlFrame(static_cast<SocketOpcode>(part.opcode));
+    return OnControlFrame(static_cast<SocketOpcode>(first & kOpcodeBits));
   }
-  in_message_ = part.fin == 0;
+  in_message_ = (first & kFinalBit) == 0;
   if (!in_message_) {
     events_.on_message(std::exchange(message_, {}));
   }

@@ -1,5 +1,5 @@
 // The server side of the WebSocket protocol (RFC 6455). This file validates the handshake, and
-// reads and writes frames with the wslay library.
+// reads and writes frames.
 //
 // Threads     The free functions are thread-safe. FrameReader is not.
 // Errors      FrameReader reports an error as the close code that should be sent to the client.
@@ -14,9 +14,6 @@
 
 #include "base/common/buffer.h"
 #include "net/http/http.h"
-
-struct wslay_frame_context;
-struct wslay_frame_iocb;
 
 namespace mainstay::http {
 
@@ -64,7 +61,6 @@ class FrameReader {
   FrameReader(size_t message_bytes_max, Events events);
   FrameReader(const FrameReader&) = delete;
   FrameReader& operator=(const FrameReader&) = delete;
-  ~FrameReader();
   // Parses the next `bytes` from the client. Invokes a callback from Events for each message or
   // control frame that is now complete.
   void Add(std::string_view bytes);
@@ -73,17 +69,19 @@ class FrameReader {
   size_t held_bytes() const { return message_.size() + control_.size(); }
 
  private:
-  void OnPart(const wslay_frame_iocb& part);
-  bool Allowed(const wslay_frame_iocb& frame) const;
+  // These two consume the start of `bytes`, up to the end of the frame's header or payload.
+  void ReadHead(std::string_view& bytes);
+  void ReadPayload(std::string_view& bytes);
+  bool HeadIsAllowed() const;
   void OnControlFrame(SocketOpcode opcode);
   void Fail(CloseCode why);
 
   const size_t message_bytes_max_;
   const Events events_;
-  wslay_frame_context* wslay_ = nullptr;
-  std::string_view input_;     // The part of Add()'s input that wslay has not read yet.
-  uint64_t payload_left_ = 0;  // Payload bytes of the current frame that have not arrived yet.
-  bool in_message_ = false;    // True while a fragmented message waits for its final frame.
+  std::string head_;            // The part of the current frame's header that has arrived.
+  uint64_t payload_bytes_ = 0;  // The length that the complete header announces.
+  uint64_t payload_read_ = 0;
+  bool in_message_ = false;  // True while a fragmented message waits for its final frame.
   std::string message_;
   std::string control_;
   bool stopped_ = false;

@@ -90,6 +90,21 @@ TEST(FrameReaderTest, RejectsProtocolViolations) {
   }
 }
 
+TEST(FrameReaderTest, RejectsALengthThatIsPaddedOrHasItsTopBitSet) {
+  using std::string_literals::operator""s;
+  for (const std::string& length :
+       {"\xfe\0\x7d"s, "\xff\0\0\0\0\0\0\xff\xff"s, "\xff\x80\0\0\0\0\0\0\0"s}) {
+    EXPECT_EQ(Read("\x81" + length + "mask"), Events{"error 1002"});
+  }
+}
+
+TEST(FrameReaderTest, ReadsTheLengthsAtTheEdgesOfEachEncoding) {
+  for (const size_t size : {0u, 125u, 126u, 65535u, 65536u}) {
+    const std::string payload(size, 'x');
+    EXPECT_EQ(Read(Frame(kText, payload), 3, size), Events{"message " + payload}) << size;
+  }
+}
+
 TEST(FrameReaderTest, RejectsAnOversizedMessageAtItsFirstByte) {
   EXPECT_EQ(Read(Frame(kText, std::string(1000, 'x'))).size(), 1u);
   EXPECT_EQ(Read(Frame(kText, std::string(1001, 'x')).substr(0, 9)), Events{"error 1009"});
