@@ -416,7 +416,7 @@ Status AdminClient::Call(const google::protobuf::Message& request,
                          CallOptions call,
                          Retry retry) {
   constexpr std::string_view kSuffix = "Request";
-  const std::string& type = request.GetDescriptor()->name();
+  const std::string type(request.GetDescriptor()->name());
   const std::string path = "/mainstay.Admin/" + type.substr(0, type.size() - kSuffix.size());
   return transport_->Unary(
       retry == Retry::kYes, call,

@@ -21,13 +21,7 @@ bool IsInGrpcLibrary(const void* code) {
 // By default, gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
 // With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
 // --auto-tls key. Some --cipher-suites settings fail too.
-//
-// SSL_new() at the end of this file calls this function for every new connection in the process.
-// The function recognizes gRPC's connections by their verify callback and ignores all others.
 void OfferWhatGoOffers(SSL* ssl) {
-  if (!IsInGrpcLibrary(reinterpret_cast<const void*>(SSL_get_verify_callback(ssl)))) {
-    return;
-  }
   // Set the curves and cipher suites, ignoring errors. If OpenSSL rejects a list, gRPC's default
   // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard such an error, so that a later
   // TLS call does not report it as its own.
@@ -46,7 +40,7 @@ void OfferWhatGoOffers(SSL* ssl) {
 extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) {
   static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
   SSL* const ssl = create(ctx);
-  if (ssl != nullptr) {
+  if (ssl != nullptr && mainstay::client::IsInGrpcLibrary(__builtin_return_address(0))) {
     mainstay::client::OfferWhatGoOffers(ssl);
   }
   return ssl;

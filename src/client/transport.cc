@@ -115,6 +115,9 @@ class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
   const std::string host_;
 };
 
+// Current gRPC deprecates the static certificate provider, but Debian's gRPC lacks its successor.
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
 StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls,
                                                                    const std::string& host) {
   namespace e = grpc::experimental;
@@ -150,6 +153,7 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   }
   return e::TlsCredentials(options);
 }
+#pragma GCC diagnostic pop
 
 // Sends one Status request on `channel` without waiting for a connection. If the channel is down,
 // the request fails with the connection error as its message. gRPC offers no other way to learn why

@@ -418,7 +418,7 @@ bool Decoder::Scalar(pb::Message* message, const FieldDescriptor& field) {
     return false;
   }
   // Sets a singular field, or appends to a repeated field.
-  const auto put = [&](auto set, auto add, auto value) {
+  const auto put = [&]<class Setter>(Setter set, Setter add, auto value) {
     (r.*(field.is_repeated() ? add : set))(message, &field, std::move(value));
     return true;
   };
@@ -463,7 +463,8 @@ bool Decoder::Scalar(pb::Message* message, const FieldDescriptor& field) {
       ok = number(uint64_t{}, &R::SetUInt64, &R::AddUInt64);
       break;
     default:
-      MS_CHECK_MSG(false, field.full_name());  // No message of the API has a field of another type.
+      // No message of the API has a field of another type.
+      MS_CHECK_MSG(false, std::string(field.full_name()));
   }
   return ok || Error(fmt::format("{}: invalid value for {} field {}: {}", Position(token.at),
                                  field.type_name(), field.json_name(), token.raw));

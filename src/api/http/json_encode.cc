@@ -95,7 +95,8 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
       return;
     }
     default:
-      MS_CHECK_MSG(false, field.full_name());  // No message of the API has a floating-point field.
+      // No message of the API has a floating-point field.
+      MS_CHECK_MSG(false, std::string(field.full_name()));
   }
 }
 

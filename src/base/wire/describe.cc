@@ -44,7 +44,8 @@ std::string DescribeNumber(const FieldDescriptor& field, uint64_t number) {
       field.enum_type() != nullptr
           ? field.enum_type()->FindValueByNumber(static_cast<int32_t>(number))
           : nullptr;
-  return named != nullptr ? named->name() : std::to_string(static_cast<int64_t>(number));
+  return named != nullptr ? std::string(named->name())
+                          : std::to_string(static_cast<int64_t>(number));
 }
 
 // Appends a description of each field in `bytes` to `out`, each followed by a space.
@@ -61,7 +62,7 @@ void DescribeFields(const Descriptor& type,
     if (field == nullptr) {
       continue;
     }
-    const std::string& name = field->name();
+    const std::string name(field->name());
     if (r.type() == WireType::kVarint) {
       out += name + ":" + DescribeNumber(*field, r.varint()) + " ";
     } else if (field->message_type() != nullptr) {

@@ -156,7 +156,8 @@ bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
 Buffer Serialize(const pb::Message& message) {
   const size_t size = message.ByteSizeLong();
   MutableBuffer out(size);
-  message.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(out.data()));
+  auto* const start = reinterpret_cast<uint8_t*>(out.data());
+  MS_CHECK(message.SerializeWithCachedSizesToArray(start) == start + size);
   return std::move(out).Finish(size);
 }
 

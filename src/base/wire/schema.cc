@@ -44,7 +44,7 @@ class Schema::Registry {
         return Kind::kString;
       default:
         MS_CHECK_MSG(field.type() == FieldDescriptor::TYPE_MESSAGE && !field.is_map(),
-                     field.full_name());
+                     std::string(field.full_name()));
         return Kind::kMessage;
     }
   }

@@ -21,7 +21,7 @@ bool EndsAfter(const KeyInterval& interval, const std::string& key) {
 const google::protobuf::FieldDescriptor* LockField(const google::protobuf::Message& message,
                                                    const char* field) {
   const google::protobuf::Descriptor& type = *message.GetDescriptor();
-  const std::string& package = type.file()->package();
+  const std::string_view package = type.file()->package();
   return package == "v3lockpb" || package == "v3electionpb" ? type.FindFieldByName(field) : nullptr;
 }
 

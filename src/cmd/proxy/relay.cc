@@ -123,13 +123,13 @@ class RelayedCall : public SingleRequestCall {
  private:
   // Returns true if the request or the response of this method can contain keys.
   bool has_keys() const {
-    const std::string& service = in().method.service()->name();
+    const std::string_view service = in().method.service()->name();
     return service == "KV" || service == "Lock" || service == "Election" ||
            in().method.name() == "LeaseTimeToLive";
   }
 
   void OnRequest(Buffer bytes) override {
-    const std::string& name = in().method.name();
+    const std::string_view name = in().method.name();
     if (wire::Schema::Of(*in().method.input_type())
             .Inspect(bytes.view(), wire::kRequestFieldsMax) == wire::Form::kTooComplex) {
       return Finish(EtcdStatus(Error::kTooManyOps));
@@ -223,7 +223,7 @@ class RelayedCall : public SingleRequestCall {
   // Sends the request to a member. A call that can have a large response first waits for its turn,
   // and for free space in the memory budget of the client's connection.
   void Forward(Buffer request) {
-    const std::string& name = in().method.name();
+    const std::string_view name = in().method.name();
     if (name == "RangeStream" || name == "Snapshot") {
       WaitForTurn(reads_.streams, kStreamsOfConnectionMax, std::move(request));
     } else if (name == "Observe") {

@@ -1,5 +1,7 @@
 #include "cmd/proxy/served_call.h"
 
+#include <fmt/format.h>
+
 #include <string_view>
 #include <utility>
 
@@ -41,12 +43,12 @@ void ServedCall::SetInputPaused(bool paused) {
 }
 
 UpstreamHead ServedCall::head() const {
-  return {"/" + in_.method.service()->full_name() + "/" + in_.method.name(), in_.caller};
+  return {fmt::format("/{}/{}", in_.method.service()->full_name(), in_.method.name()), in_.caller};
 }
 
 MetricLabels ServedCall::Labels() const {
-  return {{"grpc_method", in_.method.name()},
-          {"grpc_service", in_.method.service()->full_name()},
+  return {{"grpc_method", std::string(in_.method.name())},
+          {"grpc_service", std::string(in_.method.service()->full_name())},
           {"grpc_type", in_.method.client_streaming()   ? "bidi_stream"
                         : in_.method.server_streaming() ? "server_stream"
                                                         : "unary"}};

@@ -199,7 +199,7 @@ std::string ExplainNoConnection(const client::Options& options,
     return "refuses connections because nothing listens there; start the member, or correct "
            "--endpoints";
   }
-  if (Mentions(probe, "DNS resolution")) {
+  if (Mentions(probe, "DNS resolution") || Mentions(probe, "errors resolving")) {
     return "has a host name that does not resolve; correct --endpoints or the name service";
   }
   if (Mentions(probe, "Failed to connect") || Mentions(probe, "unreachable")) {

@@ -1,6 +1,7 @@
 #include "cmd/session/printer.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <google/protobuf/message.h>
 
 #include "base/common/go_text.h"

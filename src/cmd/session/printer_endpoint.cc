@@ -1,6 +1,7 @@
 // Implements the Printer methods for `endpoint health`, `endpoint status` and `endpoint hashkv`,
 // which print one result for each endpoint.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/common/go_text.h"
 #include "cmd/session/json.h"

@@ -4,6 +4,7 @@
 // fields at the top level, and its protobuf output contains only the header. The cause is that
 // etcd's Go client converts these responses into structs that embed the header.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"

@@ -1,7 +1,6 @@
 #include "cmd/session/session.h"
 
 #include <fmt/format.h>
-#include <grpc/support/log.h>
 #include <termios.h>
 #include <unistd.h>
 
@@ -18,6 +17,7 @@
 #include "base/common/time_text.h"
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
+#include "cmd/session/grpc_log.h"
 
 extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
@@ -61,8 +61,7 @@ std::string VariableField(std::string_view variable) {
 // warning, because gRPC reports TLS errors nowhere else.
 class ConnectionLog {
  public:
-  static void OnGrpcLog(gpr_log_func_args* args) {
-    const std::string_view text = args->message;
+  static void OnGrpcLog(std::string_view text) {
     if (text.find("SSL routines:") != std::string_view::npos) {
       ConnectionLog& log = Instance();
       MutexLock lock(log.mu_);
@@ -247,7 +246,7 @@ int Session::Open(Invocation& invocation) {
     }
   }
   if (!flags.Bool("debug")) {
-    gpr_set_log_function(ConnectionLog::OnGrpcLog);
+    RedirectGrpcLog(ConnectionLog::OnGrpcLog);
   }
   options_.on_unreachable = ConnectionLog::OnUnreachable;
   options_.on_no_response = NoteNoResponse;

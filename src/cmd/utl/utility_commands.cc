@@ -2,6 +2,7 @@
 // mainstayctl also offers `snapshot status`, because etcdctl had it before 3.6 and many runbooks
 // still use it.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"

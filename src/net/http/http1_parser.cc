@@ -2,6 +2,7 @@
 
 #include <boost/beast/http/basic_parser.hpp>
 #include <boost/beast/http/status.hpp>
+#include <boost/version.hpp>
 
 #include <algorithm>
 #include <string>
@@ -91,6 +92,9 @@ class BeastParser final : public beast::http::basic_parser<kIsRequest> {
     out_.head.headers.Add(absl::AsciiStrToLower(absl::string_view(name.data(), name.size())),
                           {value.data(), value.size()});
   }
+#if BOOST_VERSION >= 109000
+  void on_trailer_field_impl(Name, Text, Text, Code&) override {}
+#endif
   void on_header_impl(Code&) override {
     out_.head_done = true;
     out_.keep_alive = this->keep_alive();
@@ -232,11 +236,12 @@ class Http1Parser::Impl {
       // together with the next chunk's size line.
       part_ = Part::kChunkSize;
     } else if (part_ == Part::kChunkSize) {
-      // Pass the chunk size line to Boost.Beast. If Beast consumes the line, the chunk's data comes
-      // next. Otherwise this is the final, empty chunk, which Beast parses only together with the
-      // trailer that follows.
+      // The final, empty chunk is followed by the trailer. Older versions of Boost.Beast consume its
+      // size line only together with that trailer, so keep what was not consumed.
       part_ = Part::kTrailer;
-      if (Put(lines_) > 0) {
+      lines_.erase(0, Put(lines_));
+      line_at_ = lines_.size();
+      if (parsed_.left > 0) {
         Expect(Part::kData);
       }
     } else if (empty) {

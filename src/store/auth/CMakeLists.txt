@@ -1,5 +1,4 @@
 find_package(OpenSSL REQUIRED)
-find_package(Protobuf REQUIRED)
 
 # libxcrypt (`crypt`) provides the bcrypt password hash through crypt_r().
 mainstay_library(auth

@@ -3,7 +3,7 @@ find_package(RocksDB REQUIRED)
 # to RocksDB's thread-local counters costs a function call. Sanitizer builds still use the shared
 # library, because the sanitizers must be able to tell RocksDB's code from ours.
 set(rocksdb_library RocksDB::rocksdb)
-if(MAINSTAY_SANITIZER)
+if(MAINSTAY_SANITIZER OR NOT TARGET RocksDB::rocksdb)
   set(rocksdb_library RocksDB::rocksdb-shared)
 endif()
 mainstay_library(backend

@@ -19,6 +19,7 @@
 #include <deque>
 #include <optional>
 #include <thread>
+#include <utility>
 
 #include "fmt/format.h"
 
@@ -269,9 +270,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     MS_RETURN_IF_ERROR(Convert(o.env->CreateDirIfMissing(dir), "make " + dir));
     MS_RETURN_IF_ERROR(CheckTablesAreListed(environment_.files, dir));
     MS_RETURN_IF_ERROR(CheckNoFlushIsLost(environment_.files, o, dir));
-    rocksdb::DB* db = nullptr;
+    OpenedDb db = nullptr;
     MS_RETURN_IF_ERROR(Convert(rocksdb::DB::Open(o, dir, &db), "open " + dir));
-    db_.reset(db);
+    db_ = std::unique_ptr<rocksdb::DB>(std::exchange(db, nullptr));
     return OpenValueLog(dir);
   }
 

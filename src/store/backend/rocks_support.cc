@@ -7,6 +7,7 @@
 #include <cstdarg>
 #include <cstdio>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 #include "fmt/format.h"
@@ -170,9 +171,9 @@ Status CheckNoFlushIsLost(FileSystem& files,
   if (flushed == Index(0)) {
     return absl::OkStatus();
   }
-  rocksdb::DB* opened = nullptr;
+  OpenedDb opened = nullptr;
   MS_RETURN_IF_ERROR(Convert(rocksdb::DB::OpenForReadOnly(options, dir, &opened), "open " + dir));
-  const std::unique_ptr<rocksdb::DB> db(opened);
+  const std::unique_ptr<rocksdb::DB> db(std::exchange(opened, nullptr));
   MS_ASSIGN_OR_RETURN(const StoredPosition position, ReadDurablePosition(*db));
   if (position.applied.index >= flushed) {
     return absl::OkStatus();

@@ -10,6 +10,7 @@
 #include <rocksdb/options.h>
 #include <rocksdb/slice.h>
 #include <rocksdb/status.h>
+#include <rocksdb/version.h>
 
 #include <array>
 #include <cstdint>
@@ -17,10 +18,15 @@
 #include <string>
 #include <string_view>
 #include <tuple>
+#include <type_traits>
 
 #include "store/backend/backend.h"
 
 namespace mainstay::backend {
+
+// The type through which RocksDB returns an opened database. The caller owns the database.
+using OpenedDb =
+    std::conditional_t<ROCKSDB_MAJOR >= 10, std::unique_ptr<rocksdb::DB>, rocksdb::DB*>;
 
 inline rocksdb::Slice ToSlice(std::string_view s) {
   return {s.data(), s.size()};

@@ -1,6 +1,7 @@
 // Implements the cluster maintenance commands `endpoint`, `defrag`, `alarm`, `move-leader` and
 // `downgrade`.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <chrono>

@@ -60,7 +60,11 @@ ConsoleResponse CallWithJson(client::AdminClient& admin,
             kConsoleJsonType};
   }
   util::JsonPrintOptions options;
+#if GOOGLE_PROTOBUF_VERSION >= 5026000
+  options.always_print_fields_with_no_presence = true;
+#else
   options.always_print_primitive_fields = true;
+#endif
   options.preserve_proto_field_names = true;
   std::string body;
   if (const auto printed = util::MessageToJsonString(*response, &body, options); !printed.ok()) {

@@ -147,7 +147,7 @@ std::string WithAllTexts(const google::protobuf::Descriptor& type, int depth) {
     if (field.message_type() != nullptr) {
       AppendBytesField(&bytes, number, WithAllTexts(*field.message_type(), depth - 1));
     } else if (field.cpp_type() == google::protobuf::FieldDescriptor::CPPTYPE_STRING) {
-      AppendBytesField(&bytes, number, "<" + field.name() + ">");
+      AppendBytesField(&bytes, number, "<" + std::string(field.name()) + ">");
     }
   }
   return bytes;
