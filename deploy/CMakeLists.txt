@@ -1,6 +1,9 @@
 # Defines the files that `cmake --install` installs. See docs/operations/install.md.
 include(GNUInstallDirs)
 set(programs mainstay mainstayctl mainstayutl mainstay-proxy)
+if(NOT MAINSTAY_TOOLS)
+  set(programs mainstay)
+endif()
 add_custom_target(programs DEPENDS ${programs})
 
 install(TARGETS ${programs})
@@ -16,6 +19,9 @@ install(FILES systemd/mainstay.sysusers DESTINATION lib/sysusers.d RENAME mainst
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/docs/ TYPE DOC REGEX "mkdocs|__pycache__" EXCLUDE)
 install(DIRECTORY compose kubernetes monitoring systemd DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS)
 
+if(NOT MAINSTAY_TOOLS)
+  return()
+endif()
 # The client library, its headers and its CMake package. `--component client` installs only these.
 include(CMakePackageConfigHelpers)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/Mainstay)

@@ -41,6 +41,7 @@ nav:
   - Operations:
       - operations/index.md
       - operations/install.md
+      - operations/build.md
       - operations/bill-of-materials.md
       - operations/bootstrap.md
       - operations/discovery.md

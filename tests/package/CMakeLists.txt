@@ -1,6 +1,10 @@
 # ./run is not a CTest test, because it needs root and external tools.
 mainstay_script_test(recipes recipes_test.py)
 mainstay_script_test(hardening hardening_test.py)
+if(NOT CMAKE_CROSSCOMPILING)
+  mainstay_script_test(server_only server_only_test.sh
+    ARGS -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DBoost_USE_STATIC_LIBS=${Boost_USE_STATIC_LIBS})
+endif()
 
 add_test(NAME reference_pages COMMAND ${CMAKE_SOURCE_DIR}/tools/write_reference --check ${CMAKE_BINARY_DIR}/bin)
 mainstay_timeout(reference_pages 600)

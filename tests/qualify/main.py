@@ -30,6 +30,7 @@ STEPS = {
     'packages': ReleaseStep(f'{SUITE} packages', minutes=15),
     'debian12': ReleaseStep(f'{SUITE} debian12', minutes=25),
     'debian13': ReleaseStep(f'{SUITE} debian13', minutes=25),
+    'conda_forge': ReleaseStep(f'{SUITE} conda_forge', minutes=80),
     'asan': ReleaseStep('tools/sanitize address', minutes=45),
     'tsan': ReleaseStep('tools/sanitize thread', minutes=45),
     'coverage': ReleaseStep('tools/coverage', minutes=45),

@@ -113,6 +113,27 @@ def follow_readme(version):
     debian.follow_readme(version)
 
 
+def conda_forge():
+    if not shutil.which('micromamba'):
+        cannot_run('the build with conda-forge needs micromamba in the PATH')
+    run('tools/install_dependencies', 'test')  # The tests run programs that the environment lacks.
+    prefix, build = conda.PREFIXES / 'mainstay', ROOT / 'build/conda-forge'
+    # Start anew, because the step is about the current versions.
+    run('rm', '-rf', prefix, build)
+    run('micromamba', 'create', '--yes', '--prefix', prefix, '--file', 'tools/environment.yml')
+
+    def run_inside(*command):
+        # A new compiler may add warnings at any time. The prefix path is for the client library's example.
+        run('micromamba', 'run', '--prefix', prefix, *command, MAINSTAY_WERROR='OFF', CMAKE_PREFIX_PATH=prefix)
+
+    run_inside('npm', 'install', '--global', '--prefix', prefix, 'chart.js@3.9.1')
+    for tools in 'OFF', 'ON':
+        run_inside('cmake', '--preset', 'conda-forge', '-DCMAKE_UNITY_BUILD=OFF', f'-DMAINSTAY_TOOLS={tools}')
+        run_inside('cmake', '--build', build)
+    run_inside('ctest', '--test-dir', build, '--output-on-failure', '--no-tests=error', '-j', os.cpu_count())
+    print("The quick tier passes with conda-forge's current libraries and without unity mode.")
+
+
 def faults():
     require_root('network namespaces')
     binaries = build_programs('namespaces')
@@ -121,7 +142,7 @@ def faults():
     print('Three members lost nothing in 1,000 process, network and disk faults.')
 
 
-SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, seaweedfs, packages, faults)} | {
+SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, seaweedfs, packages, conda_forge, faults)} | {
     'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13)}
 
 if __name__ == '__main__':

@@ -1,7 +1,10 @@
 # The compiler flags for all targets, and the functions mainstay_library() and mainstay_test().
 
-# Emit only the debug information that stack traces need. Full debug information slows the build.
-add_compile_options(-g1)
+# Full debug information slows the build, so only a plain Debug build has it. The others have what
+# stack traces need.
+if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug" OR MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
+  add_compile_options(-g1)
+endif()
 # Keep the path of the checkout out of the object files, so that several checkouts can share a ccache.
 add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
 if(MAINSTAY_PLANTED_FAULTS)
@@ -16,7 +19,11 @@ include(${CMAKE_CURRENT_LIST_DIR}/hardening.cmake)
 find_package(Threads REQUIRED)
 find_package(absl REQUIRED)
 find_package(fmt REQUIRED)
-find_package(Protobuf REQUIRED)
+# Only protobuf's own package knows which Abseil libraries it needs. Debian does not ship that package.
+find_package(Protobuf CONFIG QUIET)
+if(NOT Protobuf_FOUND)
+  find_package(Protobuf REQUIRED)
+endif()
 if(MAINSTAY_TESTS)
   find_package(GTest REQUIRED)
 endif()
@@ -67,10 +74,25 @@ if(MAINSTAY_COVERAGE)
 endif()
 target_link_libraries(mainstay_flags INTERFACE Threads::Threads)
 
-find_program(MOLD mold)
-if(MOLD AND NOT CMAKE_CROSSCOMPILING)
+# Finding mold is not enough, because version 2.40 cannot read the linker scripts of GCC 16.
+include(CheckLinkerFlag)
+check_linker_flag(CXX -fuse-ld=mold MOLD_WORKS)
+if(MOLD_WORKS AND NOT CMAKE_CROSSCOMPILING)
   add_link_options(-fuse-ld=mold)
 endif()
+
+# Lowers the optimization of a library that does little or no work for each read, write or watch event.
+# -O1 saves about 30% of the compile time. -Og saves 40%, and suffices for the command-line tools.
+# All other libraries are appended to the global property MAINSTAY_HOT_LIBRARIES.
+function(mainstay_choose_optimization target)
+  if(target MATCHES "^ms_(cli|ctl|session|undelete|utl)$")
+    target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-Og>)
+  elseif(target MATCHES "^ms_(admin|backup|bootstrap|config|fetch|main|objstore|profile|proto.*|repair|takeover|x509)$")
+    target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-O1>)
+  else()
+    set_property(GLOBAL APPEND PROPERTY MAINSTAY_HOT_LIBRARIES ${target})
+  endif()
+endfunction()
 
 # mainstay_library(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...)
 #
@@ -85,6 +107,7 @@ function(mainstay_library name)
     target_link_libraries(${target} PUBLIC ms_${dep})
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
+  mainstay_choose_optimization(${target})
   # Optimizing instrumented code doubles the compile time, so sanitizer builds optimize only the
   # libraries in which the tests spend the most time.
   if(MAINSTAY_SANITIZER AND name MATCHES "^(backend|common|env|mvcc|wal)$")

@@ -12,9 +12,6 @@
 #include "base/common/check.h"
 #include "base/common/http_status.h"
 #include "base/common/json_writer.h"
-#include "proto/etcdserverpb/rpc.pb.h"
-#include "proto/v3electionpb/v3election.pb.h"
-#include "proto/v3lockpb/v3lock.pb.h"
 
 namespace mainstay::http {
 namespace {
@@ -22,10 +19,6 @@ namespace {
 namespace pb = google::protobuf;
 
 std::unique_ptr<pb::Message> NewMessage(std::string_view type) {
-  // These calls keep the linker from dropping descriptors that no other code refers to.
-  v3lockpb::LockRequest::descriptor();
-  v3electionpb::LeaderRequest::descriptor();
-  etcdserverpb::RangeRequest::descriptor();
   const pb::Descriptor* descriptor =
       pb::DescriptorPool::generated_pool()->FindMessageTypeByName(std::string(type));
   MS_CHECK_MSG(descriptor != nullptr, std::string(type));

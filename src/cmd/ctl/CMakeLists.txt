@@ -18,12 +18,12 @@ mainstay_library(ctl
   LIBS ms_proto_admin absl::strings absl::time ${NCURSES_LINK_LIBRARIES})
 set_source_files_properties(inspect/screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
 
-# Embeds the console's web page and Chart.js. The generated file is compiled separately, so that a
-# change to the page does not recompile the commands.
+# Embeds the console's web page and Chart.js. The generated file is a library of its own, so that
+# the commands neither wait for it nor are recompiled after a change to the page.
 find_file(MAINSTAY_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js NO_CMAKE_FIND_ROOT_PATH
-  DOC "The file chart.min.js of Chart.js 3.9")
+  PATH_SUFFIXES lib/node_modules/chart.js/dist DOC "The file chart.min.js of Chart.js 3.9")
 if(NOT MAINSTAY_CHART_JS)
-  message(FATAL_ERROR "Chart.js is missing. Run tools/install_dependencies, or set MAINSTAY_CHART_JS.")
+  message(FATAL_ERROR "Chart.js is missing. docs/operations/build.md says how to install it.")
 endif()
 set(page_files api.js charts.js clients.js console.css dom.js format.js history.js icon.svg index.html
   main.js overview.js space.js treemap.js)
@@ -33,8 +33,10 @@ set(embedded ${CMAKE_BINARY_DIR}/generated/console_files.cc)
 add_custom_command(OUTPUT ${embedded} DEPENDS ${page_files} console/embed_files.cmake VERBATIM
   COMMAND ${CMAKE_COMMAND} "-DFILES=${page_files}" -DOUTPUT=${embedded}
           -P ${CMAKE_CURRENT_SOURCE_DIR}/console/embed_files.cmake)
-target_sources(ms_ctl PRIVATE ${embedded})
-set_source_files_properties(${embedded} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+add_library(ms_console_files STATIC ${embedded})
+target_link_libraries(ms_console_files PRIVATE mainstay_flags)
+set_target_properties(ms_console_files PROPERTIES UNITY_BUILD OFF)
+target_link_libraries(ms_ctl PRIVATE ms_console_files)
 
 add_executable(mainstayctl main.cc)
 target_link_libraries(mainstayctl PRIVATE ms_ctl ms_tls_offer)

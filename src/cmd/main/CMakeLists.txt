@@ -10,7 +10,9 @@ mainstay_library(main
   LIBS spdlog::spdlog ZLIB::ZLIB)
 
 add_executable(mainstay main.cc)
-target_link_libraries(mainstay PRIVATE ms_main)
+# The linker keeps the first copy of an inline function, so load the fully optimized libraries first.
+get_property(hot_libraries GLOBAL PROPERTY MAINSTAY_HOT_LIBRARIES)
+target_link_libraries(mainstay PRIVATE -Wl,--whole-archive ${hot_libraries} -Wl,--no-whole-archive ms_main)
 if(MAINSTAY_FAILPOINTS)
   target_sources(mainstay PRIVATE disk_failpoints.cc failpoint_server.cc)
 endif()

@@ -36,7 +36,6 @@ def prepare(what, function):
 def build_preset(preset, *targets):
     """Builds the targets with a CMake preset, and returns the directory of the binaries."""
     build = ROOT / 'build' / preset
-    if not (build / 'build.ninja').exists():
-        run_or_exit('cmake', '--preset', preset, cwd=ROOT)
+    run_or_exit('cmake', '--preset', preset, cwd=ROOT)
     run_or_exit('cmake', '--build', build, '--target', *targets)
     return build / 'bin'

@@ -1,0 +1,42 @@
+# A conda-forge environment that builds Mainstay without root. See docs/operations/build.md.
+# No version has an upper limit, so that tools/qualify tests the current libraries.
+name: mainstay
+channels:
+  - conda-forge
+  - nodefaults
+dependencies:
+  # The build tools.
+  - binutils
+  - gcc
+  - gxx
+  - cmake
+  - ninja
+  - pkg-config
+  - ccache
+  # The server.
+  - c-ares
+  - expat
+  - fmt
+  - jemalloc
+  - libabseil
+  - libboost-devel
+  - libcurl
+  - libnghttp2
+  - libprotobuf
+  - libxcrypt
+  - openssl
+  - rocksdb
+  - spdlog>=1.15  # Older packages contain their own, conflicting copy of fmt.
+  - utfcpp
+  - yaml-cpp
+  - zlib
+  - zstd
+  # The command-line tools, the proxy and the client library.
+  - libgrpc
+  - libzip
+  - ncurses
+  - nodejs  # Its npm installs Chart.js, which conda-forge lacks.
+  # The tests.
+  - make
+  - gtest
+  - gmock
