@@ -40,7 +40,11 @@ std::string_view CodeName(absl::StatusCode code) {
 }
 
 Status WithCause(Status status, Cause cause) {
-  status.SetPayload(kCausePayload, absl::Cord(ToAbsl(std::string(1, static_cast<char>(cause)))));
+  if (cause == Cause::kNone) {
+    status.ErasePayload(kCausePayload);
+  } else {
+    status.SetPayload(kCausePayload, absl::Cord(ToAbsl(std::string(1, static_cast<char>(cause)))));
+  }
   return status;
 }
 
