@@ -9,6 +9,7 @@
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/wire/parse.h"
+#include "member/request/reply.h"
 #include "member/space/prefix_usage.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 

@@ -9,11 +9,10 @@
 #include <string>
 #include <vector>
 
-#include "google/protobuf/stubs/logging.h"
-
 #include "api/http/json.h"
 #include "api/http/json_scan.h"
 #include "api/http/query.h"
+#include "tests/support/protobuf_log.h"
 
 namespace mainstay::http {
 namespace {
@@ -158,7 +157,7 @@ std::vector<std::string> Split(std::string_view body, size_t chunk) {
 
 // Silences protobuf, which logs every rejected input to stderr.
 extern "C" int LLVMFuzzerInitialize(int*, char***) {
-  google::protobuf::SetLogHandler(nullptr);
+  mainstay::SilenceProtobufLog();
   return 0;
 }
 

@@ -98,7 +98,7 @@ class MessageBuilder {
 
   int EnumNumber(const FieldDescriptor& field) {
     const google::protobuf::EnumDescriptor& type = *field.enum_type();
-    const bool is_open = field.file()->syntax() == google::protobuf::FileDescriptor::SYNTAX_PROTO3;
+    const bool is_open = type.file()->package() != "raftpb";  // Only raftpb has proto2 enums.
     return is_open && in_.OneIn(32) ? in_.Pick({-1, 9, 256, INT32_MAX})
                                     : type.value(in_.Byte() % type.value_count())->number();
   }

@@ -707,7 +707,8 @@ TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimi
   pb::CompactionRequest request;
   request.set_revision(Put("k", "v").header().revision());
   request.set_physical(true);
-  request.GetReflection()->MutableUnknownFields(&request)->AddLengthDelimited(99)->resize(20'000);
+  request.GetReflection()->MutableUnknownFields(&request)->AddLengthDelimited(
+      99, std::string(20'000, '\0'));
   grpc::ClientContext context;
   std::thread client([&] {
     pb::CompactionResponse response;

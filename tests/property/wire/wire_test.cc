@@ -24,6 +24,7 @@
 #include "raft/codec.h"
 #include "store/mvcc/request.h"
 #include "tests/property/wire/inputs.h"
+#include "tests/support/protobuf_log.h"
 
 namespace mainstay::wire {
 namespace {
@@ -319,7 +320,7 @@ void Compare(const Subject& subject, const Schema& schema, const std::string& by
 }
 
 TEST(WireTest, RandomInputsDecodeAsInProtobuf) {
-  const google::protobuf::LogSilencer quiet;
+  SilenceProtobufLog();
   const uint64_t total = Setting("WIRE_INPUTS", 80'000);
   RandomInputs inputs(Setting("WIRE_SEED", 1));
   std::ofstream dump;
@@ -347,7 +348,7 @@ TEST(WireTest, RandomInputsDecodeAsInProtobuf) {
 }
 
 TEST(WireTest, KnownDifferencesFollowGo) {
-  const google::protobuf::LogSilencer quiet;
+  SilenceProtobufLog();
   std::ifstream table(WIRE_TEST_DIR "/differences.txt");
   ASSERT_TRUE(table.is_open());
   for (std::string line; std::getline(table, line);) {
