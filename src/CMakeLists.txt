@@ -8,7 +8,7 @@ foreach(directory
     member/transport member/request member/state member/context member/space member/datadir member/takeover member/replication member/apply
     member/repair member/server
     backup
-    api/rpc api/http
+    api/rpc api/etcd api/observe api/admin api/http
     cmd/config cmd/bootstrap cmd/main)
   add_subdirectory(${directory})
 endforeach()

@@ -31,6 +31,6 @@ if(MAINSTAY_BENCH)
     micro/response_bench.cc micro/index_bench.cc micro/log_bench.cc micro/store_bench.cc micro/wire_bench.cc
     grpc_client.cc)
   target_include_directories(micro PRIVATE ${CMAKE_SOURCE_DIR})
-  target_link_libraries(micro PRIVATE ms_mvcc ms_wal ms_rpc ms_watch ms_net PkgConfig::NGHTTP2 OpenSSL::SSL
+  target_link_libraries(micro PRIVATE ms_mvcc ms_wal ms_etcd ms_watch ms_net PkgConfig::NGHTTP2 OpenSSL::SSL
     benchmark::benchmark_main PkgConfig::JEMALLOC)
 endif()

@@ -10,6 +10,8 @@
 #include <utility>
 #include <vector>
 
+#include "api/admin/service.h"
+#include "api/etcd/methods.h"
 #include "api/http/front.h"
 #include "api/rpc/grpc_handler.h"
 #include "api/rpc/services.h"
@@ -51,7 +53,7 @@ class TestFront : public rpc::GrpcFront {
   TestFront(rpc::Services& services, rpc::StreamFn snapshot)
       : GrpcFront(services),
         services_(services),
-        snapshot_(*services.Find("/etcdserverpb.Maintenance/Snapshot")) {
+        snapshot_(*services.methods().Find("/etcdserverpb.Maintenance/Snapshot")) {
     snapshot_.stream = snapshot;
   }
   std::unique_ptr<net::GrpcSink> OnCall(net::GrpcCall& call) override {
@@ -138,6 +140,7 @@ class TestMember {
     grpc_handler_.reset();
     grpc_front_.reset();
     http_front_.reset();
+    admin_.reset();
     services_.reset();
     server_.reset();
     executor_.reset();
@@ -167,8 +170,10 @@ class TestMember {
         config_.services, *server_, SystemClock(), *pool_,
         config_.long_response_pool != nullptr ? *config_.long_response_pool : *pool_,
         *maintenance_pool_, *metrics_, config_.open_snapshot});
+    rpc::RegisterEtcdServices(services_->methods());
+    admin_ = std::make_unique<rpc::admin::Service>(*services_, nullptr);
     grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
-    http_front_ = std::make_unique<http::HttpFront>(*services_, config_.http);
+    http_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), config_.http);
     net::GrpcOptions grpc;
     grpc.receive_bytes_max = config_.services.request_bytes_max + kGrpcOverheadBytes;
     grpc_handler_ = net::NewGrpcHandler(*grpc_front_, grpc);
@@ -197,6 +202,7 @@ class TestMember {
   testing::SilentPeers peers_;
   std::unique_ptr<server::Server> server_;
   std::unique_ptr<rpc::Services> services_;
+  std::unique_ptr<rpc::admin::Service> admin_;
   std::unique_ptr<rpc::GrpcFront> grpc_front_;
   std::unique_ptr<http::HttpFront> http_front_;
   std::unique_ptr<net::Handler> grpc_handler_;

@@ -4,8 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "api/admin/cluster_status.h"
 #include "base/common/check.h"
-#include "member/server/cluster_status.h"
 #include "member/server/space_monitor.h"
 
 namespace mainstay::sim {
@@ -338,7 +338,7 @@ void Network::Links::SendCall(MemberId to,
                  ? call.path.starts_with("/mainstay/")
                  : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
                                                   call.path == transport::kFeaturesRoute.path ||
-                                                  call.path == server::kReportRoute.path))) {
+                                                  call.path == rpc::admin::kReportRoute.path))) {
           return caller->Complete(number, transport::CallResponse{kHttpNotFound});
         }
         if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&

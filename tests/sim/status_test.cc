@@ -3,9 +3,11 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <map>
+#include <memory>
 #include <optional>
 
-#include "proto/mainstay/status.pb.h"
+#include "api/admin/cluster_status.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/requests.h"
 
@@ -19,6 +21,12 @@ using ::testing::HasSubstr;
 class ClusterStatusTest : public ::testing::Test {
  protected:
   ClusterStatusTest() {
+    for (int node = 0; node < 3; ++node) {
+      At(node).SetCompanion([this, node](MetricRegistry&) {
+        return collectors_[node] =
+                   std::make_shared<rpc::admin::StatusCollector>(At(node).server(), nullptr);
+      });
+    }
     cluster_.StartAll();
     Settle();
   }
@@ -39,9 +47,11 @@ class ClusterStatusTest : public ::testing::Test {
   }
   ClusterStatusResponse StatusFrom(int node) {
     std::optional<server::Reply> reply;
-    At(node).server().ClusterStatus(Into(reply));
+    const auto status = std::make_shared<ClusterStatusResponse>();
+    collectors_[node]->Collect(status, Into(reply));
     cluster_.world.RunFor(milliseconds(900));
-    return *std::get<server::ClusterStatusResult>(reply.value().body).status;
+    EXPECT_EQ(reply.value().error, Error::kOk);
+    return *status;
   }
   // Lets the cluster elect a leader, and returns the reason that the leader's status gives.
   std::string NextReason() {
@@ -59,6 +69,8 @@ class ClusterStatusTest : public ::testing::Test {
     return options;
   }
 
+  // A collector must exist until its member has stopped.
+  std::map<int, std::shared_ptr<rpc::admin::StatusCollector>> collectors_;
   Cluster cluster_{1, Lenient()};
   int leader_ = 0, follower_ = 0;
 };
@@ -162,7 +174,7 @@ TEST_F(ClusterStatusTest, EtcdMemberIsJudgedWithoutAReport) {
 TEST_F(ClusterStatusTest, WaitingRequestsAreLimitedAndGetAResponseAtShutdown) {
   std::vector<std::optional<server::Reply>> replies(1026);
   for (std::optional<server::Reply>& reply : replies) {
-    At(leader_).server().ClusterStatus(Into(reply));
+    collectors_[leader_]->Collect(std::make_shared<ClusterStatusResponse>(), Into(reply));
   }
   EXPECT_EQ(replies.back().value().error, Error::kTooManyRequests);
   EXPECT_FALSE(replies[1024].has_value());

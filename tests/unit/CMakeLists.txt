@@ -7,7 +7,7 @@ foreach(directory
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
     member member/transport
     objstore backup
-    api/rpc api/http
+    api/rpc api/etcd api/observe api/admin api/http
     client
     cmd)
   add_subdirectory(${directory})

@@ -3,8 +3,10 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <atomic>
 #include <utility>
 
+#include "api/admin/cluster_status.h"
 #include "api/http/gateway.h"
 #include "api/http/gateway_socket.h"
 #include "api/http/profiles.h"
@@ -26,7 +28,9 @@ constexpr std::string_view kGatewayPrefix = "/v3/";
 constexpr std::string_view kOldPrefix = "/v3beta/";
 // Limit on concurrent /metrics requests. They share the worker pool with reads and must not fill
 // its queue.
-constexpr double kScrapesMax = 128;
+constexpr int kScrapesMax = 128;
+// The limit applies to all ports of the process together.
+std::atomic<int> g_scrapes = 0;
 
 bool Contains(const std::vector<std::string>& list, std::string_view value) {
   return std::find(list.begin(), list.end(), value) != list.end();
@@ -67,16 +71,19 @@ class NotFoundSink : public EndpointSink {
 
 // Responds with 200 if the member in the parameter `name`, or else this member, can stop without
 // costing the cluster its quorum. Responds with 503 if it cannot, and with 404 for an unknown name.
-void ServeCanStop(rpc::Loop& loop, const ExchangePtr& exchange) {
+void ServeCanStop(rpc::admin::StatusCollector& collector,
+                  rpc::Loop& loop,
+                  const ExchangePtr& exchange) {
   server::Server& server = loop.services().server();
   const Query query(exchange->head().query);
   const std::string name =
       query.Has("name") ? query.First("name") : HexId(server.Header().member_id.value());
-  server.ClusterStatus(loop.Await([exchange, name](server::Reply&& reply) {
+  const auto status = std::make_shared<ClusterStatusResponse>();
+  collector.Collect(status, loop.Await([exchange, name, status](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return exchange->Text(kHttpUnavailable, ErrorText(reply.error));
     }
-    const auto& members = std::get<server::ClusterStatusResult>(reply.body).status->members();
+    const auto& members = status->members();
     const auto is_named = [&name](const MemberReport& member) {
       return member.name() == name || HexId(member.id()) == name;
     };
@@ -100,8 +107,11 @@ std::string RefusedHostText(std::string_view host) {
 
 }  // namespace
 
-HttpFront::HttpFront(rpc::Services& services, FrontOptions options)
+HttpFront::HttpFront(rpc::Services& services,
+                     rpc::admin::StatusCollector& status,
+                     FrontOptions options)
     : services_(services),
+      status_(status),
       options_(std::move(options)),
       health_metrics_(services.metric_registry()),
       scrapes_(services.metric_registry()) {}
@@ -206,7 +216,7 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
   }
   if (path == "/can-stop") {
     if (exchange->RequireGet()) {
-      ServeCanStop(loop, exchange);
+      ServeCanStop(status_, loop, exchange);
     }
     return true;
   }
@@ -239,6 +249,7 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
     *text = gzip ? net::GzipCompress(registry.RenderText()) : registry.RenderText();
   };
   const auto respond = [this, text, gzip, exchange] {
+    --g_scrapes;
     scrapes_.in_flight.Add(-1);
     scrapes_.ok.Add();
     if (gzip) {
@@ -247,8 +258,9 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
     exchange->Respond(kHttpOk, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
                       *text);
   };
-  const bool taken = scrapes_.in_flight.value() <= kScrapesMax && loop.RunInPool(render, respond);
+  const bool taken = ++g_scrapes <= kScrapesMax && loop.RunInPool(render, respond);
   if (!taken) {
+    --g_scrapes;
     scrapes_.in_flight.Add(-1);
     scrapes_.unavailable.Add();
     exchange->Text(kHttpUnavailable, "overloaded");
@@ -269,7 +281,7 @@ std::string HttpFront::VersionJson() const {
 std::string HttpFront::DebugVarsJson() const {
   const server::MemberStatus status = services_.server().GetStatus();
   const server::HealthInfo health = services_.server().GetHealth();
-  const server::HeaderInfo header = services_.server().Header();
+  const ResponseHeader header = services_.server().Header();
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);
   JsonWriter json = JsonObject();

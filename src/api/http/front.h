@@ -4,7 +4,8 @@
 // Role        It routes each request to the health endpoints, /metrics, /version, /debug/vars, the
 //             profiler or the JSON gateway.
 // Threads     OnRequest() can run on any event loop that has an rpc::NetLoop.
-// Ownership   Services must outlive the HttpFront, and the HttpFront must outlive the net::Server.
+// Ownership   The constructor's arguments must outlive the HttpFront, which must outlive the
+//             net::Server.
 // Sources     etcd: server/embed/serve.go.
 #pragma once
 
@@ -16,6 +17,10 @@
 #include "api/http/health.h"
 #include "api/rpc/services.h"
 #include "net/http/http.h"
+
+namespace mainstay::rpc::admin {
+class StatusCollector;
+}
 
 namespace mainstay::http {
 
@@ -34,7 +39,7 @@ struct FrontOptions {
 
 class HttpFront : public net::Handler {
  public:
-  HttpFront(rpc::Services& services, FrontOptions options);
+  HttpFront(rpc::Services& services, rpc::admin::StatusCollector& status, FrontOptions options);
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 
  private:
@@ -49,6 +54,7 @@ class HttpFront : public net::Handler {
   std::string DebugVarsJson() const;
 
   rpc::Services& services_;
+  rpc::admin::StatusCollector& status_;
   const FrontOptions options_;
   HealthMetrics health_metrics_;
   struct Scrapes {

@@ -389,7 +389,7 @@ std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
                                               rpc::Loop& loop,
                                               ExchangePtr exchange,
                                               std::string_view path) {
-  const rpc::Method* method = services.FindRoute(path);
+  const rpc::Method* method = services.methods().FindRoute(path);
   if (method == nullptr) {
     RespondStatus(*exchange, Code::kNotFound, "Not Found");
     return std::make_unique<DoneSink>();

@@ -8,11 +8,15 @@
 #include <vector>
 
 #include "api/rpc/handler_util.h"
+#include "member/context/context.h"
+#include "member/context/peer_routes.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::rpc {
 namespace {
 
+constexpr transport::Route kAuthStateRoute{"POST", "/mainstay/admin/AuthState",
+                                           transport::kProtobufBody};
 constexpr std::chrono::milliseconds kAuthStateTimeout{500};
 
 struct AuthState {
@@ -52,17 +56,17 @@ std::optional<AuthState> OwnAuthState(const server::Server& server) {
 // Returns true if this is an initial member that waits for its cluster's first election.
 bool AwaitsFirstElection(const server::Server& server) {
   const server::HealthInfo health = server.GetHealth();
-  const server::HeaderInfo self = server.Header();
+  const ResponseHeader self = server.Header();
   return !health.store_faulty && !health.log_incomplete && !health.has_leader &&
          self.raft_term <= 1 && server.Members()->Find(self.member_id) != nullptr;
 }
 
-bool OwnAuthStateSuffices(const Call& call, const std::vector<server::AdminPart>& reports) {
+bool OwnAuthStateSuffices(const Call& call, const server::MemberResponses& reports) {
   std::optional<AuthState> newest = OwnAuthState(ServerOf(call));
   bool is_own = true;
-  for (const server::AdminPart& report : reports) {
+  for (const server::MemberResponse& report : reports) {
     etcdserverpb::AuthStatusResponse response;
-    if (!report.problem.empty() || !response.ParseFromString(report.message)) {
+    if (!report.ok() || !response.ParseFromString(report.result->body)) {
       continue;
     }
     const AuthState state{response.authrevision(), response.enabled()};
@@ -83,15 +87,19 @@ bool OwnAuthStateSuffices(const Call& call, const std::vector<server::AdminPart>
 
 }  // namespace
 
-StatusOr<std::string> ReportAuthState(const server::Server& server) {
-  const std::optional<AuthState> state = OwnAuthState(server);
-  if (!state) {
-    return absl::UnavailableError("does not know whether authentication is enabled");
-  }
-  etcdserverpb::AuthStatusResponse response;
-  response.set_authrevision(state->revision);
-  response.set_enabled(state->enabled);
-  return response.SerializeAsString();
+void ServeAuthState(server::Server& server) {
+  const auto serve = [&server](server::PeerCall call) {
+    const std::optional<AuthState> state = OwnAuthState(server);
+    if (!state) {
+      return call.respond(
+          {kHttpInternalError, "text/plain", "does not know whether authentication is enabled"});
+    }
+    etcdserverpb::AuthStatusResponse response;
+    response.set_authrevision(state->revision);
+    response.set_enabled(state->enabled);
+    call.respond({kHttpOk, transport::kProtobufBody, response.SerializeAsString()});
+  };
+  server.peer_routes().Add(kAuthStateRoute, server::PeerRoutes::Needs::kNothing, serve);
 }
 
 void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
@@ -99,7 +107,7 @@ void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
   if (slot == nullptr) {
     return FinishError(call, Error::kTooManyRequests);
   }
-  const auto reports = std::make_shared<std::vector<server::AdminPart>>();
+  const auto reports = std::make_shared<server::MemberResponses>();
   auto decide = [reports, then = std::move(then)](const CallPtr& c, server::Reply&&) mutable {
     if (OwnAuthStateSuffices(*c, *reports)) {
       then();
@@ -110,13 +118,13 @@ void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
                                          ", so it cannot check permissions; ask another member"});
     }
   };
-  ServerOf(*call).AskOtherMembers(
-      kAuthStatePart, {}, kAuthStateTimeout,
-      [reports, slot = std::move(slot), responder = RespondTo(call, std::move(decide))](
-          std::vector<server::AdminPart> parts) mutable {
-        *reports = std::move(parts);
-        responder.Send(Error::kOk);
-      });
+  const server::Context& member = ServerOf(*call).context();
+  server::FanOut(member.peers, member.Others(), CallOf(kAuthStateRoute), kAuthStateTimeout,
+                 [reports, slot = std::move(slot), responder = RespondTo(call, std::move(decide))](
+                     server::MemberResponses parts) mutable {
+                   *reports = std::move(parts);
+                   responder.Send(Error::kOk);
+                 });
 }
 
 }  // namespace mainstay::rpc

@@ -3,28 +3,21 @@
 // therefore does not prove that authentication is disabled.
 //
 // Role        Services::Begin() calls ConfirmAuthState(), which asks the other members for their
-//             ReportAuthState(). No quorum is needed.
+//             auth state. No quorum is needed.
 // Limits      A confirmation takes at most 500 ms and uses one Services::ReserveFanoutSlot().
 // Sources     docs/operations/authentication.md, decision D137.
 #pragma once
 
-#include <string>
-#include <string_view>
-
 #include "absl/functional/any_invocable.h"
 
 #include "api/rpc/call.h"
-#include "base/common/status.h"
 #include "member/server/server.h"
 
 namespace mainstay::rpc {
 
-// The method name under which Server::AskOtherMembers() reaches ReportAuthState().
-inline constexpr std::string_view kAuthStatePart = "AuthState";
-
-// Returns an encoded AuthStatusResponse, or Unavailable if this member does not know the cluster's
-// auth state. This function is thread-safe.
-StatusOr<std::string> ReportAuthState(const server::Server& server);
+// Lets the other members ask `server` for its auth state.
+// REQUIRES: `server` has not been started.
+void ServeAuthState(server::Server& server);
 
 // Runs `then` if the usual permission checks are sufficient for `call`. Otherwise ends the call
 // with Unavailable, or with kTooManyRequests. Both this function and `then` run on the call's event

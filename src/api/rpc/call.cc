@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/rpc/errors.h"
+#include "api/rpc/handler_util.h"
 #include "api/rpc/loop.h"
 #include "api/rpc/method.h"
 #include "api/rpc/services.h"
@@ -273,7 +274,9 @@ void Call::Incoming(Buffer message) {
     ReleaseRequest();
   }
   if (method_.type == MethodType::kUnary) {
-    method_.unary(self, std::move(message));
+    if (MayCallMethod(self)) {
+      method_.unary(self, std::move(message));
+    }
   } else if (handler_ != nullptr) {
     handler_->OnMessage(std::move(message));
   }

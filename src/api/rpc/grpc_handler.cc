@@ -139,7 +139,7 @@ std::unique_ptr<net::GrpcSink> BeginGrpcCall(Services& services,
 }
 
 std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
-  const Method* method = services_.Find(call.path());
+  const Method* method = services_.methods().Find(call.path());
   // While the member is starting, reject the call in a way that makes the client retry. A generic
   // gRPC client retries a write only if its HTTP/2 stream is refused, so refuse the stream. etcd's
   // Go client, which sends "client-api-version", needs a specific error instead, and
@@ -153,7 +153,7 @@ std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
 }
 
 bool GrpcFront::HasService(std::string_view service) const {
-  for (const Method& method : services_.methods()) {
+  for (const Method& method : services_.methods().all()) {
     if (method.service == service) {
       return true;
     }

@@ -2,22 +2,20 @@
 
 namespace mainstay::rpc {
 
-Header MakeHeader(const Call& call, int64_t revision) {
+ResponseHeader MakeHeader(const Call& call, int64_t revision) {
   call.trace().revision = revision;
-  const server::HeaderInfo info = ServerOf(call).Header();
-  return {.cluster_id = info.cluster_id.value(),
-          .member_id = info.member_id.value(),
-          .revision = revision,
-          .raft_term = info.raft_term};
+  ResponseHeader header = ServerOf(call).Header();
+  header.revision = revision;
+  return header;
 }
 
-Header MakeHeader(const Call& call, const server::Reply& reply) {
-  Header header = MakeHeader(call, reply.revision);
+ResponseHeader MakeHeader(const Call& call, const server::Reply& reply) {
+  ResponseHeader header = MakeHeader(call, reply.revision);
   header.raft_term = reply.raft_term;
   return header;
 }
 
-Header MakeCurrentHeader(const Call& call) {
+ResponseHeader MakeCurrentHeader(const Call& call) {
   return MakeHeader(call, ServerOf(call).View().revision());
 }
 

@@ -10,12 +10,12 @@
 #include <vector>
 
 #include "api/rpc/call.h"
-#include "api/rpc/encode.h"
 #include "api/rpc/errors.h"
 #include "api/rpc/loop.h"
 #include "api/rpc/services.h"
 #include "base/common/error.h"
 #include "base/common/log.h"
+#include "base/common/response_header.h"
 #include "base/common/status.h"
 
 namespace mainstay::rpc {
@@ -30,11 +30,11 @@ inline Loop::ConnectionKey ConnectionOf(const Call& call) {
 }
 
 // Returns a response header with `revision` and the term of this member's last applied entry.
-Header MakeHeader(const Call& call, int64_t revision);
+ResponseHeader MakeHeader(const Call& call, int64_t revision);
 // Returns a response header with the revision and the term of `reply`.
-Header MakeHeader(const Call& call, const server::Reply& reply);
+ResponseHeader MakeHeader(const Call& call, const server::Reply& reply);
 // Returns a response header with the store's current revision.
-Header MakeCurrentHeader(const Call& call);
+ResponseHeader MakeCurrentHeader(const Call& call);
 
 inline void FinishError(const CallPtr& call, Error error) {
   call->Finish(ToStatus(error));
@@ -74,6 +74,13 @@ Error CheckPermission(const Call& call, std::span<const server::Operation> opera
 // false.
 bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
 bool Permitted(const CallPtr& call, server::Access access);
+// Like Permitted(), for the rule MethodRules::who of the call's method.
+inline bool MayCallMethod(const CallPtr& call) {
+  const Who who = call->method().who;
+  return who == Who::kHandlerDecides || who == Who::kAnybody ||
+         Permitted(call,
+                   who == Who::kAnyUser ? server::Access::kAuthenticated : server::Access::kAdmin);
+}
 // Like Permitted(), for the keys that `request` reads. The caller must take its read view of the
 // store first and check the permission afterwards. In the opposite order, the view could contain
 // data that was written after the client's permission was revoked.

@@ -1,5 +1,5 @@
 // Helpers for handlers that use the generated protobuf classes. The frequent KV and Lease responses
-// use the faster encoders in encode.h instead.
+// use the faster encoders in api/etcd/encode.h instead.
 //
 // Threads     All functions run on the call's event loop.
 #pragma once
@@ -29,11 +29,11 @@ inline void ReplyWith(const CallPtr& call, const google::protobuf::Message& mess
   call->Reply(BufferChain(wire::Serialize(message)));
 }
 
-inline void FillHeader(etcdserverpb::ResponseHeader* to, const Header& from) {
-  to->set_cluster_id(from.cluster_id);
-  to->set_member_id(from.member_id);
-  to->set_revision(from.revision);
-  to->set_raft_term(from.raft_term);
+// Copies `from` into the generated class `to`.
+inline void FillHeader(etcdserverpb::ResponseHeader* to, const ResponseHeader& from) {
+  char bytes[kHeaderFieldBytesMax];
+  const char* const fields = bytes + kHeaderPrefixBytes;
+  MS_CHECK(to->ParseFromArray(fields, static_cast<int>(PutHeaderField(bytes, from) - fields)));
 }
 
 }  // namespace mainstay::rpc

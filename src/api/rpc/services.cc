@@ -11,7 +11,6 @@
 namespace mainstay::rpc {
 namespace {
 
-constexpr std::string_view kTypeNames[] = {"unary", "server_stream", "bidi_stream"};
 constexpr size_t kFanoutsMax = 32;
 
 // Increments `count` until the result is destroyed. Returns null if `count` has reached `max`.
@@ -25,70 +24,9 @@ std::shared_ptr<void> ReserveSlot(const std::shared_ptr<std::atomic<size_t>>& co
 
 }  // namespace
 
-Services::Services(Params params)
-    : p_(std::move(params)), methods_(AllMethods()), used_(methods_.size()) {
-  for (Method& method : methods_) {
-    method.path = "/" + std::string(method.service) + "/" + std::string(method.name);
-    method.request_schema = &wire::Schema::Named(method.request_type);
-  }
-  for (const Method& method : methods_) {
-    MS_CHECK((method.unary == nullptr) != (method.stream == nullptr));
-    MS_CHECK(by_path_.emplace(ToAbsl(method.path), &method).second);
-    for (std::string_view route : method.routes) {
-      MS_CHECK(by_route_.emplace(ToAbsl(route), &method).second);
-    }
-    if (!method.metrics_on_use) {
-      MakeMethodMetrics(method);
-    }
-  }
+Services::Services(Params params) : p_(std::move(params)) {
   MakeMetrics();
-  p_.server.SetAdminPartHandler(
-      [this](std::string_view name, std::string_view request, server::AdminPartDone done) {
-        if (name == kAuthStatePart) {
-          return done(ReportAuthState(p_.server));
-        }
-        const Method* const method = Find("/mainstay.Admin/" + std::string(name));
-        if (method == nullptr || method->part == nullptr) {
-          return done(absl::UnimplementedError("does not know the method"));
-        }
-        if (!method->served_without_store && !p_.server.store_ok()) {
-          return done(absl::UnavailableError("has a faulty store"));
-        }
-        method->part(*this, request, std::move(done));
-      });
-}
-
-Services::~Services() {
-  p_.server.SetAdminPartHandler(nullptr);
-}
-
-void Services::MakeMethodMetrics(const Method& method) {
-  const MetricLabels labels = {
-      {"grpc_method", std::string(method.name)},
-      {"grpc_service", std::string(method.service)},
-      {"grpc_type", std::string(kTypeNames[static_cast<int>(method.type)])}};
-  MetricRegistry& r = p_.metrics;
-  MethodMetrics& m = method.metrics;
-  m.started = &r.AddCounter("grpc_server_started_total",
-                            "Total number of RPCs started on the server.", labels);
-  m.received = &r.AddCounter("grpc_server_msg_received_total",
-                             "Total number of RPC stream messages received on the server.", labels);
-  m.sent = &r.AddCounter("grpc_server_msg_sent_total",
-                         "Total number of gRPC stream messages sent by the server.", labels);
-  for (int code = 0; code < kCodeCount; ++code) {
-    MetricLabels with_code = labels;
-    with_code.insert(with_code.begin(), {"grpc_code", std::string(CodeName(Code(code)))});
-    m.handled[static_cast<size_t>(code)] = &r.AddCounter(
-        "grpc_server_handled_total",
-        "Total number of RPCs completed on the server, regardless of success or failure.",
-        with_code);
-  }
-  if (p_.options.extensive_metrics) {
-    m.seconds = &r.AddHistogram("grpc_server_handling_seconds",
-                                "Histogram of response latency (seconds) of gRPC that had been "
-                                "application-level handled by the server.",
-                                {.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}, labels);
-  }
+  ServeAuthState(p_.server);
 }
 
 void Services::MakeMetrics() {
@@ -145,23 +83,13 @@ void Services::MakeMetrics() {
   }
 }
 
-const Method* Services::Find(std::string_view path) const {
-  const auto it = by_path_.find(ToAbsl(path));
-  return it == by_path_.end() ? nullptr : it->second;
-}
-
-const Method* Services::FindRoute(std::string_view path) const {
-  const auto it = by_route_.find(ToAbsl(path));
-  return it == by_route_.end() ? nullptr : it->second;
-}
-
 Error Services::CheckGate(Call& call, bool stream) {
-  if (!p_.server.store_ok() && !call.method().served_without_store) {
+  if (!p_.server.store_ok() && !call.method().served_without_store()) {
     return Error::kStoreFault;
   }
   // A learner serves only Status, Snapshot and serializable ranges. The Range handler rejects
   // linearizable ranges itself.
-  if (p_.server.is_learner() && !call.method().served_to_learner) {
+  if (p_.server.is_learner() && !call.method().served_to_learner()) {
     return Error::kNotSupportedForLearner;
   }
   const std::optional<std::string_view> version = call.Metadata("client-api-version");
@@ -187,19 +115,13 @@ void Services::FinishAsNotReady(Call& call) {
 
 void Services::Begin(const CallPtr& call) {
   const Method& method = call->method();
-  if (method.metrics_on_use) {
-    std::call_once(used_[static_cast<size_t>(&method - methods_.data())],
-                   [&] { MakeMethodMetrics(method); });
-  }
-  method.metrics.started->Add();
+  methods_.CountStart(method);
   for (const auto& recorder : recorders_) {
     if (std::unique_ptr<CallObserver> observer = recorder->Observe(*call)) {
       call->observers_.push_back(std::move(observer));
     }
   }
-  // gRPC's own services, health and reflection, need no permission.
-  const bool must_confirm =
-      (starting() || !p_.server.store_ok()) && !method.service.starts_with("grpc.");
+  const bool must_confirm = (starting() || !p_.server.store_ok()) && method.who != Who::kAnybody;
   if (RefusesWhileStarting(method)) {
     return FinishAsNotReady(*call);
   }
@@ -235,6 +157,9 @@ void Services::Start(const CallPtr& call) {
   const Method& method = call->method();
   if (method.stream == nullptr) {
     // A unary method needs no stream handler. Call::Incoming() runs it when the request arrives.
+    return;
+  }
+  if (!MayCallMethod(call)) {
     return;
   }
   call->set_handler(method.stream(call));

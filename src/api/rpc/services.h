@@ -1,9 +1,9 @@
-// Services is the entry point to all RPC handlers. It holds the method table and the state that the
+// Services is the entry point to all RPC handlers. It holds the methods and the state that the
 // handlers share, and it runs the admission checks for every call.
 //
-// Role        The process creates one Services object after the server has started. The transports
+// Role        The process creates one Services object before the server starts. The transports
 //             (grpc_handler.h and api/http/gateway.h) use it to look up methods and to begin calls.
-// Threads     Find() and FindRoute() are thread-safe. Begin() runs on the call's event loop.
+// Threads     Begin() runs on the call's event loop.
 // Ownership   Everything that Params refers to must outlive the Services object.
 // Sources     etcd: server/etcdserver/api/v3rpc/interceptor.go.
 #pragma once
@@ -13,18 +13,15 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <string_view>
 #include <vector>
-
-#include "absl/container/flat_hash_map.h"
 
 #include "api/rpc/call.h"
 #include "api/rpc/call_queue.h"
 #include "api/rpc/client_table.h"
 #include "api/rpc/loop.h"
-#include "api/rpc/method.h"
+#include "api/rpc/method_registry.h"
 #include "api/rpc/request_log.h"
 #include "base/common/metrics.h"
 #include "base/common/status.h"
@@ -34,13 +31,6 @@
 #include "base/env/executor.h"
 #include "member/server/server.h"
 
-namespace mainstay {
-class BackupPartRequest;
-class DiagnosticsRequest;
-class MemberBackups;
-class MemberDiagnostics;
-}  // namespace mainstay
-
 namespace mainstay::rpc {
 
 // A function that turns a point-in-time view of the member's data (`state`) into a stream of bytes.
@@ -48,13 +38,6 @@ namespace mainstay::rpc {
 // `control` is canceled. Both the function and the stream are used on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
     server::PinnedState state, const WorkControl& control)>;
-
-// A function that fills in this member's part of Admin.Diagnostics. It runs on a worker pool.
-using Diagnoser = std::function<void(const DiagnosticsRequest& request, MemberDiagnostics& out)>;
-
-// A function that fills in this member's part of the Admin methods for backups. It runs on any thread
-// and must not block.
-using BackupResponder = std::function<void(const BackupPartRequest& request, MemberBackups& out)>;
 
 struct ServicesOptions {
   size_t txn_ops_max = 128;            // Set by --max-txn-ops.
@@ -132,23 +115,14 @@ class Services {
     WorkPool& maintenance_pool;
     MetricRegistry& metrics;
     SnapshotOpener open_snapshot;
-    Diagnoser diagnose = nullptr;
-    BackupResponder backups = nullptr;  // Null if the member makes no backups.
   };
   explicit Services(Params params);
   Services(const Services&) = delete;
   Services& operator=(const Services&) = delete;
-  ~Services();
 
-  // Returns the method with this gRPC path, such as "/etcdserverpb.KV/Range", or null if there is
-  // none.
-  const Method* Find(std::string_view path) const;
-  // Returns the method with this gateway path, such as "/v3/kv/range", or null if there is none.
-  const Method* FindRoute(std::string_view path) const;
-  const std::vector<Method>& methods() const { return methods_; }
-  // Registers the metrics of `method`. For a method that is not listed in methods(), call this
-  // function before the method serves its first RPC.
-  void MakeMethodMetrics(const Method& method);
+  // Returns the methods of the client port. There are none until the services have added theirs.
+  MethodRegistry& methods() { return methods_; }
+  const MethodRegistry& methods() const { return methods_; }
 
   // Lets `recorders` observe every call. Call this method before the first call begins.
   void set_recorders(CallRecorders recorders) { recorders_ = std::move(recorders); }
@@ -172,7 +146,7 @@ class Services {
   bool RefusesWhileStarting(const Method& method) const {
     // A serializable MemberList is allowed during startup. Only the request message shows whether
     // it is serializable, so admit the call here and let its handler decide.
-    return starting() && !method.served_without_store && method.name != "MemberList";
+    return starting() && !method.served_without_store() && method.name != "MemberList";
   }
   // Ends `call` with an Unavailable error that tells the client that it can safely retry the
   // request.
@@ -186,8 +160,6 @@ class Services {
   MetricRegistry& metric_registry() { return p_.metrics; }
   const ServicesOptions& options() const { return p_.options; }
   const SnapshotOpener& open_snapshot() const { return p_.open_snapshot; }
-  const Diagnoser& diagnose() const { return p_.diagnose; }
-  const BackupResponder& backups() const { return p_.backups; }
   ServicesMetrics& metrics() { return metrics_; }
   RequestLog& request_log() { return request_log_; }
   ClientTable& clients() { return clients_; }
@@ -220,12 +192,7 @@ class Services {
   void MakeMetrics();
 
   Params p_;
-  std::vector<Method> methods_;
-  // One flag for each entry of `methods_`. It ensures that a method with `metrics_on_use` registers
-  // its metrics only once.
-  std::vector<std::once_flag> used_;
-  absl::flat_hash_map<absl::string_view, const Method*> by_path_;
-  absl::flat_hash_map<absl::string_view, const Method*> by_route_;
+  MethodRegistry methods_{p_.metrics, p_.options.extensive_metrics};
   CallRecorders recorders_;
   std::atomic<bool> starting_{false};
   ServicesMetrics metrics_;

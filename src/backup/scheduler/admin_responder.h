@@ -39,6 +39,9 @@ class AdminResponder {
 
   // Returns the record that the scheduler keeps up to date.
   Activity& activity() { return activity_; }
+  // Returns when the newest verified full backup was made, or kNever if none is known.
+  MonoTime newest_backup() const { return newest_backup_.load(); }
+  void set_newest_backup(MonoTime taken) { newest_backup_.store(taken); }
   // Replaces the codec. While it is an error, listings and checks fail with that error.
   void SetCodec(StatusOr<FrameCodec> codec);
   // Fills in `out`, whose ID the caller has set. Starts the work for `request` if its ID is new.
@@ -64,6 +67,7 @@ class AdminResponder {
   const bool archives_wal_;
   const Environment env_;
   Activity activity_;
+  std::atomic<MonoTime> newest_backup_{kNever};
   std::atomic<bool> stopping_{false};
   TimedTask task_{[this] { return RunNextJob(); }};
   Mutex mu_;

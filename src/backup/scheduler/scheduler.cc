@@ -115,9 +115,7 @@ class RunningScheduler : public Scheduler {
     log_handle_ = p_.env.start_task("backup-log", kLogNice, log_task_);
   }
 
-  std::function<void(const BackupPartRequest&, MemberBackups&)> responder() const override {
-    return std::bind_front(&AdminResponder::Respond, responder_);
-  }
+  std::shared_ptr<AdminResponder> responder() const override { return responder_; }
 
  private:
   bool archives_wal() const { return retention_.log.count() > 0; }
@@ -433,6 +431,7 @@ class RunningScheduler : public Scheduler {
     }
     if (IsBadObject(status)) {
       metrics_.age.Set(kNever);
+      responder_->set_newest_backup(kNever);
       timeline_ = 0;
     }
     return status;
@@ -456,6 +455,7 @@ class RunningScheduler : public Scheduler {
     if (const WallTime now = p_.env.clock.WallNow(); newest && newest->label.time <= now) {
       const MonoTime taken = due_ - (now - newest->label.time);
       metrics_.Show(*newest, taken);
+      responder_->set_newest_backup(taken);
       due_ = taken + p_.settings.every;
     }
     timeline_ = timeline;
@@ -606,6 +606,7 @@ class RunningScheduler : public Scheduler {
         .Unsigned("size-bytes", manifest.packed_size)
         .Duration("took", took);
     metrics_.Show(manifest, began);
+    responder_->set_newest_backup(began);
     metrics_.duration.Set(Seconds(took));
     metrics_.successes.Add();
     if (MutexLock lock(mu_); timeline_ == backup_timeline_) {

@@ -16,7 +16,6 @@
 // Limits      Only one full backup runs at a time, for at most Settings::timeout.
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <string>
 
@@ -25,12 +24,9 @@
 #include "backup/settings.h"
 #include "base/common/metrics.h"
 
-namespace mainstay {
-class BackupPartRequest;
-class MemberBackups;
-}  // namespace mainstay
-
 namespace mainstay::backup {
+
+class AdminResponder;
 
 struct SchedulerParams {
   Settings settings;
@@ -54,9 +50,8 @@ class Scheduler {
   // Starts the background tasks.
   // REQUIRES: The member is ready.
   virtual void Start() = 0;
-  // Returns the function for rpc::Services::Params::backups, which calls AdminResponder::Respond().
-  // The function may outlive the scheduler.
-  virtual std::function<void(const BackupPartRequest&, MemberBackups&)> responder() const = 0;
+  // Returns the object that reports on the backups. It may outlive the scheduler.
+  virtual std::shared_ptr<AdminResponder> responder() const = 0;
 };
 
 }  // namespace mainstay::backup

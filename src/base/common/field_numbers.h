@@ -50,10 +50,6 @@ namespace response {  // Fields that all etcdserverpb responses have.
 inline constexpr uint32_t kHeader = 1;
 }  // namespace response
 
-namespace response_header {  // etcdserverpb.ResponseHeader
-inline constexpr uint32_t kClusterId = 1, kMemberId = 2, kRevision = 3, kRaftTerm = 4;
-}  // namespace response_header
-
 namespace range_response {  // etcdserverpb.RangeResponse
 inline constexpr uint32_t kKvs = 2, kMore = 3, kCount = 4;
 }  // namespace range_response

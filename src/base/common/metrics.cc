@@ -66,7 +66,6 @@ Histogram::Histogram(std::vector<double> bounds)
 void Histogram::Observe(double v) {
   const auto bucket = std::lower_bound(bounds_.begin(), bounds_.end(), v) - bounds_.begin();
   buckets_[static_cast<size_t>(bucket)].fetch_add(1, std::memory_order_relaxed);
-  count_.fetch_add(1, std::memory_order_relaxed);
   sum_.fetch_add(v, std::memory_order_relaxed);
 }
 
@@ -146,18 +145,6 @@ void MetricRegistry::Remove(std::string_view name, const MetricLabels& labels) {
   }
 }
 
-std::vector<double> MetricRegistry::GaugeValues(std::string_view name) const {
-  std::vector<double> values;
-  MutexLock lock(mu_);
-  if (const auto family = families_.find(name);
-      family != families_.end() && family->second.type == Type::kGauge) {
-    for (const auto& [labels, at] : family->second.by_labels) {
-      values.push_back(at.read ? at.read() : at.gauge->value());
-    }
-  }
-  return values;
-}
-
 std::string MetricRegistry::RenderText() const {
   static constexpr std::string_view kTypeNames[] = {"counter", "gauge", "histogram"};
   std::string out;
@@ -176,17 +163,14 @@ std::string MetricRegistry::RenderText() const {
           out += fmt::format("{}_bucket{} {}\n", name,
                              Braced(labels, "le=\"" + Number(bound) + "\""), below);
         }
-        // Print the total of all buckets (`below`) as the histogram's _count, because Prometheus
-        // expects _count to equal the +Inf bucket. `h.count_` could differ from that total, because
-        // other threads may call Observe() meanwhile.
         out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
                            Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
                            below);
         continue;
       }
       const double value = at.read      ? at.read()
-                           : at.counter ? at.counter->value()
-                           : at.gauge   ? at.gauge->value()
+                           : at.counter ? at.counter->value_.load()
+                           : at.gauge   ? at.gauge->value_.load()
                                         : 0;
       out += fmt::format("{}{} {}\n", name, Braced(labels), Number(value));
     }

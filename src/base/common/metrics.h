@@ -2,6 +2,7 @@
 //
 // Role        Each member has one MetricRegistry, which main() or the simulator creates. A module
 //             registers its metrics in its constructor and keeps references to them.
+// Invariants  I1 Metrics are output only. Code that needs a value gets it from the value's owner.
 // Threads     All classes are thread-safe. Updating a metric uses relaxed atomics and takes no
 //             lock.
 // Errors      Registering an existing name with a different metric type aborts the process.
@@ -25,9 +26,9 @@ namespace mainstay {
 class Counter {
  public:
   void Add(double n = 1) { value_.fetch_add(n, std::memory_order_relaxed); }
-  double value() const { return value_.load(std::memory_order_relaxed); }
 
  private:
+  friend class MetricRegistry;
   std::atomic<double> value_{0};
 };
 
@@ -35,9 +36,9 @@ class Gauge {
  public:
   void Set(double v) { value_.store(v, std::memory_order_relaxed); }
   void Add(double n) { value_.fetch_add(n, std::memory_order_relaxed); }
-  double value() const { return value_.load(std::memory_order_relaxed); }
 
  private:
+  friend class MetricRegistry;
   std::atomic<double> value_{0};
 };
 
@@ -45,14 +46,12 @@ class Histogram {
  public:
   explicit Histogram(std::vector<double> bounds);
   void Observe(double v);
-  uint64_t count() const { return count_.load(std::memory_order_relaxed); }
 
  private:
   friend class MetricRegistry;
   // Upper bounds of the buckets in ascending order, without +Inf.
   const std::vector<double> bounds_;
   std::unique_ptr<std::atomic<uint64_t>[]> buckets_;
-  std::atomic<uint64_t> count_{0};
   std::atomic<double> sum_{0};
 };
 
@@ -90,8 +89,6 @@ class MetricRegistry {
   // Removes the metric with this name and these labels, for example when a peer leaves the cluster.
   // REQUIRES: no reference to the metric is still in use.
   void Remove(std::string_view name, const MetricLabels& labels);
-  // Returns the current values of the gauges called `name`, one for each set of labels.
-  std::vector<double> GaugeValues(std::string_view name) const;
   // Returns all metrics in the Prometheus text format (version 0.0.4), sorted by name.
   std::string RenderText() const;
 

@@ -512,7 +512,7 @@ void Promoter::WarnIfRemoved() const {
   if (!server_.Members()->members.empty()) {
     return;
   }
-  const server::HeaderInfo self = server_.Header();
+  const ResponseHeader self = server_.Header();
   etcdserverpb::MemberListRequest request;
   request.set_linearizable(true);
   for (const std::string& endpoint : ClusterEndpoints(config_, {})) {

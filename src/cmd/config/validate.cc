@@ -7,8 +7,8 @@
 
 #include "fmt/format.h"
 
-#include "api/rpc/audit_log.h"
-#include "api/rpc/tracer.h"
+#include "api/observe/audit_log.h"
+#include "api/observe/tracer.h"
 #include "base/common/go_text.h"
 #include "base/common/status.h"
 #include "base/common/text.h"

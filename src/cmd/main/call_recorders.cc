@@ -9,8 +9,8 @@
 #include "fmt/format.h"
 
 #include "api/http/query.h"
-#include "api/rpc/audit_log.h"
-#include "api/rpc/tracer.h"
+#include "api/observe/audit_log.h"
+#include "api/observe/tracer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/release/release.h"

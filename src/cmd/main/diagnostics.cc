@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_replace.h"
 
+#include "api/admin/cluster_status.h"
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"
 #include "base/common/secrets.h"
@@ -16,7 +17,6 @@
 #include "cmd/config/flag_table.h"
 #include "cmd/main/host_facts.h"
 #include "cmd/main/log_output.h"
-#include "member/server/admin_parts.h"
 
 namespace mainstay::main {
 namespace {
@@ -66,46 +66,32 @@ std::string ComparableValue(const std::string& name, const std::string& value) {
   return MatchesAny(name, kLocationFlags) ? "(set)" : value;
 }
 
-// Returns the value of the only gauge called `name`, or 0 if there is none.
-int64_t WholeGauge(const MetricRegistry& metrics, std::string_view name) {
-  const std::vector<double> values = metrics.GaugeValues(name);
-  return values.empty() ? 0 : static_cast<int64_t>(values[0]);
-}
-
 int64_t WholeSeconds(std::chrono::nanoseconds span) {
   return span / std::chrono::seconds(1);
 }
 
-SyncLatency RecentSyncLatency(const MetricRegistry& metrics, const server::Options& options) {
+SyncLatency RecentSyncLatency(const server::Server& server, MonoTime now) {
+  const server::RecentSyncs::Summary recent = server.GetActivity().syncs;
   SyncLatency syncs;
-  syncs.set_disabled(options.unsafe_no_fsync);
-  syncs.set_count(WholeGauge(metrics, "mainstay_wal_recent_syncs"));
-  syncs.set_window_seconds(WholeGauge(metrics, "mainstay_wal_recent_sync_window_seconds"));
-  // The gauges are sorted by their label: 0.5, 0.99 and 1.
-  const std::vector<double> quantiles = metrics.GaugeValues("mainstay_wal_recent_sync_seconds");
-  MS_CHECK(quantiles.size() == 3);
-  syncs.set_median_seconds(quantiles[0]);
-  syncs.set_p99_seconds(quantiles[1]);
-  syncs.set_slowest_seconds(quantiles[2]);
+  syncs.set_disabled(server.options().unsafe_no_fsync);
+  syncs.set_count(static_cast<int64_t>(recent.count));
+  syncs.set_window_seconds(recent.count > 0 ? WholeSeconds(now - recent.since) : 0);
+  syncs.set_median_seconds(recent.median_seconds);
+  syncs.set_p99_seconds(recent.p99_seconds);
+  syncs.set_slowest_seconds(recent.slowest_seconds);
   return syncs;
 }
 
-CompactionFacts Compactions(const server::Server& server,
-                            MetricRegistry& metrics,
-                            WallTime now,
-                            int64_t uptime_seconds) {
+CompactionFacts Compactions(const server::Server& server, MonoTime started, MonoTime now) {
+  const server::MemberActivity activity = server.GetActivity();
+  const mvcc::ReadView view = server.View();
   CompactionFacts facts;
   facts.set_automatic(server.options().auto_compaction_mode != server::AutoCompactionMode::kOff);
-  facts.set_revision(WholeGauge(metrics, "etcd_debugging_mvcc_current_revision"));
-  facts.set_compact_revision(WholeGauge(metrics, "etcd_debugging_mvcc_compact_revision"));
-  const int64_t last = WholeGauge(metrics, "etcd_debugging_mvcc_db_compaction_last");
-  facts.set_idle_seconds(std::clamp<int64_t>(WholeSeconds(now) - last, 0, uptime_seconds));
-  // The member has registered both metrics, so these calls only look them up.
-  facts.set_count(static_cast<int64_t>(
-      metrics.AddHistogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "", {})
-          .count()));
-  facts.set_emergencies(
-      static_cast<int64_t>(metrics.AddCounter("mainstay_emergency_compactions_total", "").value()));
+  facts.set_revision(view.revision());
+  facts.set_compact_revision(view.compact_revision());
+  facts.set_idle_seconds(WholeSeconds(now - std::max(started, activity.last_compaction)));
+  facts.set_count(activity.compactions);
+  facts.set_emergencies(activity.emergency_compactions);
   return facts;
 }
 
@@ -153,40 +139,50 @@ std::string HideSecretsInLog(const Config& config, std::string log) {
   return HideUrlCredentials(Join(lines, "\n"));
 }
 
-rpc::Diagnoser NewDiagnoser(const Config& config,
-                            const server::Server& server,
-                            const transport::ProbeTable& probes,
-                            MetricRegistry& metrics,
-                            const Clock& clock) {
-  return [&, started = clock.Now()](const DiagnosticsRequest& request, MemberDiagnostics& out) {
-    const server::Options& options = server.options();
-    out.set_id(server.Header().member_id.value());
-    out.set_version(release::kVersion);
-    out.set_commit(release::kCommit);
-    out.set_uptime_seconds(WholeSeconds(clock.Now() - started));
-    out.set_heartbeat_seconds(Seconds(options.heartbeat));
-    out.set_election_timeout_seconds(Seconds(options.election_timeout));
-    if (!config.backups.url.empty()) {
-      out.set_backup_interval_seconds(std::max<int64_t>(WholeSeconds(config.backups.every), 1));
-    }
-    *out.mutable_syncs() = RecentSyncLatency(metrics, options);
-    for (const auto& [id, probe] : probes.results()) {
-      PeerMeasurement& peer = *out.add_peers();
-      peer.set_member(server::DisplayName(*server.Members(), id));
-      peer.set_round_trip_seconds(Seconds(probe.round_trip));
-      peer.set_clock_ahead_seconds(Seconds(probe.clock_ahead));
-      peer.set_clock_error_seconds(Seconds(probe.clock_error));
-    }
-    *out.mutable_compaction() = Compactions(server, metrics, clock.WallNow(), out.uptime_seconds());
-    *out.mutable_host() = DescribeHost(options.data_dir, options.wal_dir);
-    for (Setting& setting : EffectiveSettings(config)) {
-      *out.add_settings() = std::move(setting);
-    }
-    if (request.metrics_and_log()) {
-      out.set_metrics(metrics.RenderText());
-      out.set_log(HideSecretsInLog(config, RecentLogLines()));
-    }
-  };
+void ProcessStatus::FillReport(MemberReport& out) const {
+  out.set_certificate_expiry(p_.tls.FirstExpiry());
+  out.set_makes_backups(p_.backups != nullptr);
+  if (const MonoTime taken = p_.backups != nullptr ? p_.backups->newest_backup() : kNever;
+      taken != kNever) {
+    out.set_last_backup(WholeSeconds(p_.clock.WallNow() - (p_.clock.Now() - taken)));
+  }
+}
+
+void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
+                                    MemberDiagnostics& out) const {
+  const server::Options& options = p_.server.options();
+  out.set_id(p_.server.Header().member_id.value());
+  out.set_version(release::kVersion);
+  out.set_commit(release::kCommit);
+  out.set_uptime_seconds(WholeSeconds(p_.clock.Now() - started_));
+  out.set_heartbeat_seconds(Seconds(options.heartbeat));
+  out.set_election_timeout_seconds(Seconds(options.election_timeout));
+  if (!p_.config.backups.url.empty()) {
+    out.set_backup_interval_seconds(std::max<int64_t>(WholeSeconds(p_.config.backups.every), 1));
+  }
+  *out.mutable_syncs() = RecentSyncLatency(p_.server, p_.clock.Now());
+  for (const auto& [id, probe] : p_.probes.results()) {
+    PeerMeasurement& peer = *out.add_peers();
+    peer.set_member(rpc::admin::DisplayName(*p_.server.Members(), id));
+    peer.set_round_trip_seconds(Seconds(probe.round_trip));
+    peer.set_clock_ahead_seconds(Seconds(probe.clock_ahead));
+    peer.set_clock_error_seconds(Seconds(probe.clock_error));
+  }
+  *out.mutable_compaction() = Compactions(p_.server, started_, p_.clock.Now());
+  *out.mutable_host() = DescribeHost(options.data_dir, options.wal_dir);
+  for (Setting& setting : EffectiveSettings(p_.config)) {
+    *out.add_settings() = std::move(setting);
+  }
+  if (request.metrics_and_log()) {
+    out.set_metrics(p_.metrics.RenderText());
+    out.set_log(HideSecretsInLog(p_.config, RecentLogLines()));
+  }
+}
+
+void ProcessStatus::FillBackups(const BackupPartRequest& request, MemberBackups& out) const {
+  if (p_.backups != nullptr) {
+    p_.backups->Respond(request, out);
+  }
 }
 
 }  // namespace mainstay::main

@@ -1,27 +1,48 @@
-// Collects this member's part of Admin.Diagnostics: its settings, measurements, host, metrics and
-// server log.
+// Reports the facts about this process to the Admin service: its settings, measurements, host,
+// certificates, backups, metrics and server log.
 //
 // Invariants  I1 The result contains no password, token or credential in a URL.
 // Threads     All functions are thread-safe.
 // Sources     docs/operations/doctor.md and docs/operations/support-bundle.md.
 #pragma once
 
+#include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
-#include "api/rpc/services.h"
+#include "api/admin/status_source.h"
+#include "backup/scheduler/admin_responder.h"
 #include "cmd/config/config.h"
+#include "member/server/server.h"
 #include "member/transport/probe_table.h"
+#include "net/tls/tls_monitor.h"
 #include "proto/mainstay/diagnostics.pb.h"
 
 namespace mainstay::main {
 
-// Returns the function for rpc::Services::Params::diagnose. The arguments must outlive its calls.
-rpc::Diagnoser NewDiagnoser(const Config& config,
-                            const server::Server& server,
-                            const transport::ProbeTable& probes,
-                            MetricRegistry& metrics,
-                            const Clock& clock);
+class ProcessStatus : public rpc::admin::StatusSource {
+ public:
+  // The references must stay valid for as long as the methods are called.
+  struct Params {
+    const Config& config;
+    const server::Server& server;
+    const transport::ProbeTable& probes;
+    const net::TlsMonitor& tls;
+    const MetricRegistry& metrics;
+    const Clock& clock;
+    std::shared_ptr<backup::AdminResponder> backups;  // Null if the member makes no backups.
+  };
+  explicit ProcessStatus(Params params) : p_(std::move(params)) {}
+
+  void FillReport(MemberReport& out) const override;
+  void FillDiagnostics(const DiagnosticsRequest& request, MemberDiagnostics& out) const override;
+  void FillBackups(const BackupPartRequest& request, MemberBackups& out) const override;
+
+ private:
+  const Params p_;
+  const MonoTime started_ = p_.clock.Now();
+};
 
 // Returns the values of all flags that have an effect, without secrets.
 std::vector<Setting> EffectiveSettings(const Config& config);

@@ -10,8 +10,8 @@
 
 #include <memory>
 
+#include "api/etcd/migration.h"
 #include "api/rpc/grpc_handler.h"
-#include "api/rpc/migration.h"
 #include "base/common/status.h"
 #include "cmd/config/config.h"
 #include "net/server/server.h"

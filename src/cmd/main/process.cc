@@ -17,6 +17,8 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
+#include "api/admin/service.h"
+#include "api/etcd/methods.h"
 #include "api/http/front.h"
 #include "api/http/profiles.h"
 #include "api/rpc/errors.h"
@@ -216,9 +218,12 @@ class Process {
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
-        *maintenance_pool_, *metrics_, server::OpenSnapshot,
-        NewDiagnoser(config_, *server_, peers_->probes(), *metrics_, SystemClock()),
-        backups_ != nullptr ? backups_->responder() : nullptr});
+        *maintenance_pool_, *metrics_, server::OpenSnapshot});
+    rpc::RegisterEtcdServices(services_->methods());
+    status_.emplace(ProcessStatus::Params{config_, *server_, peers_->probes(), *tls_monitor_,
+                                          *metrics_, SystemClock(),
+                                          backups_ != nullptr ? backups_->responder() : nullptr});
+    admin_.emplace(*services_, &*status_);
     services_->clients().set_server(net_.get());
     services_->set_recorders(std::move(recorders));
     grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
@@ -231,9 +236,9 @@ class Process {
         return CertificateProblem(/*with_peers=*/server_->Members()->members.size() > 1);
       };
     }
-    http_front_ = std::make_unique<http::HttpFront>(*services_, front);
+    http_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), front);
     front.metrics_only = true;
-    metrics_front_ = std::make_unique<http::HttpFront>(*services_, front);
+    metrics_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), front);
     grpc_handler_ = net::NewGrpcHandler(
         *grpc_front_, {.receive_bytes_max = config_.member.max_request_bytes + kGrpcOverheadBytes});
     net_->SetHandlers(grpc_handler_.get(), http_front_.get());
@@ -325,6 +330,9 @@ class Process {
 
   // Starts serving clients and making backups.
   void Serve() {
+    // Take the first sample on this thread, so that it precedes the first client's writes.
+    admin_->samples().RunOnce();
+    observers_.push_back(executor_->Start("usage", admin_->samples()));
     services_->set_starting(false);
     net_->Accept();
     const std::string traffic = config_.listen_client_http_urls.empty() ? "grpc+http" : "grpc";
@@ -383,6 +391,8 @@ class Process {
     grpc_front_.reset();
     http_front_.reset();
     metrics_front_.reset();
+    admin_.reset();
+    status_.reset();
     services_.reset();
     server_.reset();
     executor_.reset();
@@ -569,7 +579,7 @@ class Process {
   }
 
   Status OpenBackups() {
-    const server::HeaderInfo ids = server_->Header();
+    const ResponseHeader ids = server_->Header();
     const backup::Environment env = backup::SystemEnvironment();
     MS_ASSIGN_OR_RETURN(
         backups_, backup::Scheduler::Open(
@@ -648,6 +658,8 @@ class Process {
   std::unique_ptr<server::Server> server_;
   std::unique_ptr<backup::Scheduler> backups_;
   std::unique_ptr<rpc::Services> services_;
+  std::optional<ProcessStatus> status_;
+  std::optional<rpc::admin::Service> admin_;
   std::unique_ptr<rpc::GrpcFront> grpc_front_;
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
   std::unique_ptr<net::Handler> grpc_handler_;

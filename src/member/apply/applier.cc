@@ -438,6 +438,8 @@ void Applier::CompactStep(MonoTime now) {
     MS_LOG(kInfo, "finished scheduled compaction")
         .Num("compact-revision", p_.state.store.compact_revision())
         .Duration("took", end - compaction_began_);
+    ++c_.shared.compactions;
+    c_.shared.last_compaction.store(end);
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
         std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow()).count()));

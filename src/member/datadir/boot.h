@@ -34,6 +34,8 @@ struct BootResult {
   std::unique_ptr<Alarms> alarms;
   std::unique_ptr<auth::Store> users;
   std::unique_ptr<DurableLog> log;
+  // The durations of the syncs of `log`. The caller of Boot() sets it if the log measures them.
+  std::shared_ptr<const RecentSyncs> syncs = std::make_shared<RecentSyncs>();
   MemberId self;
   StoredLineage lineage;
   raft::EntryId applied;  // The last entry that the store has applied.

@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "base/common/check.h"
-#include "member/datadir/recent_syncs.h"
 #include "member/state/tracked_pool.h"
 #include "store/wal/wal.h"
 
@@ -137,10 +136,11 @@ wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
   return out;
 }
 
-// Returns a new RecentSyncs whose summary is exported as metrics.
-std::shared_ptr<RecentSyncs> ExportRecentSyncs(MetricRegistry& metrics, const Clock& clock) {
+// Exports the summary of `syncs` as metrics.
+void ExportRecentSyncs(const std::shared_ptr<RecentSyncs>& syncs,
+                       MetricRegistry& metrics,
+                       const Clock& clock) {
   using Summary = RecentSyncs::Summary;
-  const auto syncs = std::make_shared<RecentSyncs>();
   const auto add_quantile = [&](const char* quantile, double Summary::* field) {
     metrics.AddGaugeFn("mainstay_wal_recent_sync_seconds",
                        "How long the recent WAL syncs took, including their writes.",
@@ -161,14 +161,15 @@ std::shared_ptr<RecentSyncs> ExportRecentSyncs(MetricRegistry& metrics, const Cl
         const Summary summary = syncs->Summarize();
         return summary.count > 0 ? Seconds(clock.Now() - summary.since) : 0;
       });
-  return syncs;
 }
 
 }  // namespace
 
-LogOpener WalOpener(const Options& options, const Environment& env) {
+LogOpener WalOpener(const Options& options,
+                    const Environment& env,
+                    const std::shared_ptr<RecentSyncs>& syncs) {
   const wal::LogOptions wal_options = WalOptions(options, env.metrics);
-  const std::shared_ptr<RecentSyncs> syncs = ExportRecentSyncs(env.metrics, env.clock);
+  ExportRecentSyncs(syncs, env.metrics, env.clock);
   return [wal_options, env, syncs](const std::string& dir, std::optional<LogIdentity> create,
                                    raft::EntryId applied) -> StatusOr<RecoveredLog> {
     RecoveredLog out;

@@ -12,6 +12,7 @@
 #include "base/common/status.h"
 #include "base/common/types.h"
 #include "member/datadir/member_id.h"
+#include "member/datadir/recent_syncs.h"
 #include "member/state/options.h"
 #include "raft/types.h"
 
@@ -69,8 +70,11 @@ struct RecoveredLog {
 using LogOpener = std::function<StatusOr<RecoveredLog>(
     const std::string& dir, std::optional<LogIdentity> create, raft::EntryId applied)>;
 
-// Returns the production LogOpener. It borrows the file system and the pool of `env`.
-LogOpener WalOpener(const Options& options, const Environment& env);
+// Returns the production LogOpener. It borrows the file system and the pool of `env`. Its logs
+// record their syncs in `syncs`.
+LogOpener WalOpener(const Options& options,
+                    const Environment& env,
+                    const std::shared_ptr<RecentSyncs>& syncs);
 
 // Frees disk space in the WAL in `dir`, by dropping data that recovery no longer needs. `flushed`
 // is the Raft index up to which the store is durable. See wal::Shrink().

@@ -16,9 +16,6 @@
 #include "member/request/responder.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay {
-class ClusterStatusResponse;
-}
 namespace mainstay::membership {
 struct View;
 }
@@ -87,10 +84,6 @@ struct MembersResult {
   std::shared_ptr<const membership::View> members;  // The membership after the change.
 };
 
-struct ClusterStatusResult {
-  std::shared_ptr<const ClusterStatusResponse> status;  // See proto/mainstay/status.proto.
-};
-
 // A message for the operator that explains Reply::error, for example by naming the member that is
 // down.
 struct ErrorDetail {
@@ -111,7 +104,6 @@ using ReplyBody = std::variant<std::monostate,  // No body, as in the reply to a
                                DowngradeResult,
                                MigrateResult,
                                MembersResult,
-                               ClusterStatusResult,
                                ErrorDetail>;
 
 // The times at which a write request passed each stage. They are used to log slow requests. In the

@@ -1,7 +1,7 @@
 mainstay_library(server
-  SRCS admin_parts.cc auto_compactor.cc cluster_status.cc components.cc downgrade.cc housekeeper.cc
+  SRCS auto_compactor.cc components.cc downgrade.cc housekeeper.cc
        leader_calls.cc lease_handover.cc lease_router.cc member_metrics.cc
        membership_changes.cc peer_calls.cc peer_host.cc peer_messages.cc server.cc space_monitor.cc
        store_jobs.cc flush_scheduler.cc version_monitor.cc
   DEPS common wire env raft backend mvcc lease membership transport watch request state context space datadir replication apply repair
-  LIBS ms_proto_admin absl::any_invocable absl::flat_hash_map absl::inlined_vector)
+  LIBS absl::any_invocable absl::flat_hash_map absl::inlined_vector)

@@ -56,10 +56,7 @@ uint64_t CoarseFilesBytes(const backend::Backend& backend) {
 
 }  // namespace
 
-Components::Components(const Server& server,
-                       Options settings,
-                       Environment environment,
-                       BootResult recovered)
+Components::Components(Options settings, Environment environment, BootResult recovered)
     : options(std::move(settings)),
       env(std::move(environment)),
       stores(env.files, {recovered.dir.store, std::move(recovered.backend), nullptr}),
@@ -113,8 +110,6 @@ Components::Components(const Server& server,
       jobs(context, stores, *boot.store),
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
       space_monitor(context, space, *boot.store, proposer, features),
-      status({server, env.clock, env.metrics, shared, driver.leader_log(), env.peers}),
-      admin_parts(server, env.peers),
       leases(context, *boot.lessor, proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
@@ -198,10 +193,7 @@ void Components::Maintain() {
   FreeSpace();
   features.Tick(now);
   space_monitor.Tick(now);
-  if (IsReady() && shared.repair.store_ok()) {
-    space_monitor.SampleUsage(now);
-  }
-  status.UpdateMetrics();
+  metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();
   if (shared.repair.store_ok()) {
     corruption.Tick(now);
@@ -288,6 +280,7 @@ HealthInfo Components::Health() const {
   health.is_learner = applier.is_learner();
   health.defragmenting = jobs.defragmenting();
   health.fatal = shared.fatal.raised();
+  health.stopping = shared.stopping.load();
   health.disk_stalled = driver.disk_stalled();
   health.migrating = boot.cluster->migrating();
   health.store_faulty = !shared.repair.store_ok();

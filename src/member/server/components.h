@@ -25,8 +25,6 @@
 #include "member/replication/snapshot_sender.h"
 #include "member/replication/wal_task.h"
 #include "member/request/authorize.h"
-#include "member/server/admin_parts.h"
-#include "member/server/cluster_status.h"
 #include "member/server/flush_scheduler.h"
 #include "member/server/housekeeper.h"
 #include "member/server/leader_calls.h"
@@ -52,7 +50,7 @@ class Components final : public watch::HeaderSource,
                          public Housekeeper::Host {
  public:
   // Builds a member from the state that Boot() recovered. Nothing runs until Server::Start().
-  Components(const Server& server, Options settings, Environment environment, BootResult recovered);
+  Components(Options settings, Environment environment, BootResult recovered);
   ~Components() override;
 
   // Returns the members that the peer transport should connect to, and those that it must reject.
@@ -68,10 +66,10 @@ class Components final : public watch::HeaderSource,
   uint64_t DiskBytes() const;
 
   // ---- watch::HeaderSource
-  uint64_t cluster_id() const override { return cluster_id_.value(); }
-  uint64_t member_id() const override { return boot.self.value(); }
-  uint64_t raft_term() const override {
-    return shared.applied_term.load(std::memory_order_acquire);
+  ResponseHeader Header() const override {
+    return {.cluster_id = cluster_id_,
+            .member_id = boot.self,
+            .raft_term = shared.applied_term.load(std::memory_order_acquire)};
   }
 
   // ---- ReplicationHost
@@ -151,8 +149,6 @@ class Components final : public watch::HeaderSource,
   StoreJobs jobs;
   FlushScheduler flush_scheduler;
   SpaceMonitor space_monitor;
-  StatusCollector status;
-  AdminParts admin_parts;
   LeaseRouter leases;
   LeaseHandover lease_handover;
   MembershipChanges changes;

@@ -1,5 +1,7 @@
 #include "member/server/member_metrics.h"
 
+#include <algorithm>
+
 #include "base/common/coding.h"
 #include "member/server/components.h"
 
@@ -11,7 +13,14 @@ void MemberMetrics::AddCallbackGauge(const char* name, const char* help, Read re
   callback_gauge_names_.emplace_back(name);
 }
 
-MemberMetrics::MemberMetrics(const Components& member) : registry_(member.env.metrics) {
+MemberMetrics::MemberMetrics(const Components& member)
+    : registry_(member.env.metrics),
+      tolerance_(registry_.AddGauge("mainstay_failure_tolerance",
+                                    "Voters that this member is connected to, counting itself, "
+                                    "beyond the quorum. It is negative without a quorum.")),
+      full_tolerance_(registry_.AddGauge(
+          "mainstay_failure_tolerance_when_healthy",
+          "The value of mainstay_failure_tolerance while all voters are connected.")) {
   const mvcc::Store& store = *member.boot.store;
   registry_
       .AddGauge(
@@ -114,6 +123,15 @@ MemberMetrics::~MemberMetrics() {
   for (const std::string& name : callback_gauge_names_) {
     registry_.Remove(name, {});
   }
+}
+
+void MemberMetrics::UpdateFailureTolerance(const Context& c) {
+  const std::vector<MemberId> voters = c.cluster.view()->Voters();
+  const auto connected = std::ranges::count_if(
+      voters, [&c](MemberId id) { return id == c.self || c.peers.ActiveSince(id) != kNever; });
+  const int quorum = membership::QuorumOf(static_cast<int>(voters.size()));
+  tolerance_.Set(static_cast<double>(connected - quorum));
+  full_tolerance_.Set(static_cast<double>(std::ssize(voters) - quorum));
 }
 
 }  // namespace mainstay::server

@@ -10,6 +10,7 @@
 namespace mainstay::server {
 
 class Components;
+struct Context;
 
 class MemberMetrics {
  public:
@@ -19,11 +20,16 @@ class MemberMetrics {
   MemberMetrics& operator=(const MemberMetrics&) = delete;
   ~MemberMetrics();
 
+  // Updates mainstay_failure_tolerance from the connections to the other members.
+  void UpdateFailureTolerance(const Context& c);
+
  private:
   void AddAlwaysZeroMetrics();
   template <class Read>
   void AddCallbackGauge(const char* name, const char* help, Read read);
   MetricRegistry& registry_;
+  Gauge& tolerance_;
+  Gauge& full_tolerance_;
   std::vector<std::string> callback_gauge_names_;
 };
 

@@ -277,14 +277,6 @@ void ServeLeaseDeadlines(Components& member, PeerCall call) {
   member.lease_handover.Receive(std::move(call.request.body), std::move(call.respond));
 }
 
-void ServeReport(Components& member, PeerCall call) {
-  call.respond({kHttpOk, transport::kProtobufBody, member.status.OwnReport()});
-}
-
-void ServeAdminPart(Components& member, PeerCall call) {
-  member.admin_parts.Serve(call.request, std::move(call.respond));
-}
-
 }  // namespace
 
 void AddPeerCalls(Components& member) {
@@ -305,8 +297,6 @@ void AddPeerCalls(Components& member) {
   add(transport::kStateHashRoute, kHealthyStore, ServeStateHash);
   add(transport::kStoreRoute, kHealthyStore, ServeStore);
   add(transport::kLeaseDeadlinesRoute, kNothing, ServeLeaseDeadlines);
-  add(kReportRoute, kNothing, ServeReport);
-  add(kAdminPartRoute, kNothing, ServeAdminPart);
 }
 
 std::string_view PromoteErrorText(Error error) {

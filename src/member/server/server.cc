@@ -18,13 +18,15 @@ constexpr int kDrainRoundsMax = 10000;
 }  // namespace
 
 StatusOr<std::unique_ptr<Server>> Server::Open(Options options, Environment env) {
-  MS_ASSIGN_OR_RETURN(BootResult boot, BootWithoutSplit(options, env, WalOpener(options, env)));
+  const auto syncs = std::make_shared<RecentSyncs>();
+  MS_ASSIGN_OR_RETURN(BootResult boot,
+                      BootWithoutSplit(options, env, WalOpener(options, env, syncs)));
+  boot.syncs = syncs;
   return std::make_unique<Server>(std::move(options), std::move(env), std::move(boot));
 }
 
 Server::Server(Options options, Environment env, BootResult boot)
-    : parts_(std::make_unique<Components>(
-          *this, std::move(options), std::move(env), std::move(boot))) {}
+    : parts_(std::make_unique<Components>(std::move(options), std::move(env), std::move(boot))) {}
 
 Server::~Server() {
   Stop();
@@ -37,7 +39,7 @@ void Server::Start() {
   MS_LOG(kInfo, "starting etcd server")
       .Hex("local-member-id", parts_->boot.self.value())
       .Str("local-server-version", kServerVersion)
-      .Hex("cluster-id", parts_->cluster_id());
+      .Hex("cluster-id", Header().cluster_id.value());
   parts_->boot.users->OnChange([this] { parts_->hub.OnAccessChanged(); });
   parts_->shared.accepting.store(true, std::memory_order_release);
   parts_->hub.Start(parts_->env.executor);
@@ -64,7 +66,7 @@ void Server::Start() {
 }
 
 void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
-  parts_->status.OnShutdown();
+  parts_->shared.stopping.store(true);
   parts_->lease_handover.OnShutdown();
   parts_->changes.HandOver([this, led = parts_->boot.lessor->primary_term(),
                             done = std::move(done)](bool handed_over) mutable {
@@ -129,8 +131,16 @@ void Server::Stop() {
 
 // ---- State
 
-HeaderInfo Server::Header() const {
-  return {ClusterId(parts_->cluster_id()), parts_->boot.self, parts_->raft_term()};
+ResponseHeader Server::Header() const {
+  return parts_->Header();
+}
+
+MemberActivity Server::GetActivity() const {
+  return {.syncs = parts_->boot.syncs->Summarize(),
+          .leader_changes = parts_->driver.leader_log().changes(),
+          .compactions = parts_->shared.compactions.load(),
+          .last_compaction = parts_->shared.last_compaction.load(),
+          .emergency_compactions = parts_->shared.emergency_compactions.load()};
 }
 
 MemberStatus Server::GetStatus() const {
@@ -199,21 +209,6 @@ void Server::OnFatal(absl::AnyInvocable<void(const Status&)> then) {
 
 void Server::OnNotServing(absl::AnyInvocable<void()> then) {
   parts_->housekeeper.OnNotServing(std::move(then));
-}
-
-void Server::ClusterStatus(Responder responder) {
-  parts_->status.Collect(std::move(responder));
-}
-
-void Server::AskOtherMembers(std::string_view method,
-                             std::string_view request,
-                             std::chrono::nanoseconds timeout,
-                             absl::AnyInvocable<void(std::vector<AdminPart>)> then) {
-  parts_->admin_parts.Ask(method, request, timeout, std::move(then));
-}
-
-void Server::SetAdminPartHandler(AdminPartHandler handler) {
-  parts_->admin_parts.SetHandler(std::move(handler));
 }
 
 bool Server::has_leader() const {

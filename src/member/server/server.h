@@ -26,7 +26,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -39,10 +38,13 @@
 #include "base/common/buffer.h"
 #include "base/common/error.h"
 #include "base/common/lineage.h"
+#include "base/common/response_header.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
 #include "base/env/clock.h"
 #include "member/datadir/pinned_state.h"
+#include "member/datadir/recent_syncs.h"
+#include "member/replication/leader_log.h"
 #include "member/request/authorize.h"
 #include "member/request/proposal.h"
 #include "member/request/reply.h"
@@ -73,13 +75,6 @@ struct MemberChange {
   bool is_learner = false;                  // Used by kAdd.
 };
 
-// The fields of a response header, other than the revision.
-struct HeaderInfo {
-  ClusterId cluster_id;
-  MemberId member_id;
-  uint64_t raft_term = 0;  // The term of the last applied entry.
-};
-
 // The state of a member, as Maintenance.Status reports it.
 struct MemberStatus {
   std::string version;  // The etcd version that the server reports, such as "3.7.4".
@@ -106,6 +101,7 @@ struct HealthInfo {
   bool is_learner = false;
   bool defragmenting = false;
   bool fatal = false;
+  bool stopping = false;      // True once Server::HandOver() has been called.
   bool disk_stalled = false;  // A WAL write has been pending for an election timeout.
   // True while the store is damaged or has diverged from the other members. See Server::store_ok().
   bool store_faulty = false;
@@ -119,20 +115,14 @@ struct HealthInfo {
   std::vector<AlarmMember> alarms;
 };
 
-// One member's part of an Admin method that covers the whole cluster. See Server::AskOtherMembers().
-struct AdminPart {
-  std::string member;     // The member's name, or its ID in hexadecimal if it has never started.
-  std::string message{};  // The encoded part.
-  // Why the part is missing, such as "does not respond", or empty if `message` is valid.
-  std::string problem{};
+// What a member has done since startup.
+struct MemberActivity {
+  RecentSyncs::Summary syncs;
+  std::vector<LeaderLog::Change> leader_changes;
+  int64_t compactions = 0;            // The number of finished compactions.
+  MonoTime last_compaction{0};        // When the last of them finished.
+  int64_t emergency_compactions = 0;  // Those that this member began because of a full store.
 };
-// Receives a member's encoded part, or an error whose text continues the member's name.
-using AdminPartDone = absl::AnyInvocable<void(StatusOr<std::string>)>;
-// Computes this member's part of the Admin method `method`, and passes it to `done` on any thread.
-// `request` comes from another member and is not validated. The handler must not block. It fails with
-// Unimplemented if it does not know the method.
-using AdminPartHandler =
-    std::function<void(std::string_view method, std::string_view request, AdminPartDone done)>;
 
 // One cluster member. The top of this file describes threading and errors. Its counterpart in etcd
 // is EtcdServer in server/etcdserver.
@@ -169,22 +159,12 @@ class Server {
   // Calls `then` on the timer thread each time HealthInfo::serving becomes false, so that clients
   // can be directed to other members. `then` must not block. Call this method before Start().
   void OnNotServing(absl::AnyInvocable<void()> then);
-  // Returns the fields for a response header. Cheap enough to call for every request.
-  HeaderInfo Header() const;
+  // Returns a response header with a revision of 0. Cheap enough to call for every request.
+  ResponseHeader Header() const;
   // Returns the data for Maintenance.Status.
   MemberStatus GetStatus() const;
-  // Asks all members for their state, and responds with a ClusterStatusResult within about two seconds.
-  // It needs no quorum. Fails only with kTooManyRequests or kStopped.
-  void ClusterStatus(Responder responder);
-  // Asks all other members for their part of the Admin method `method`, and calls `then` once on any
-  // thread, within `timeout`. `then` must not block. It needs no quorum. `request` may have 64 KiB.
-  void AskOtherMembers(std::string_view method,
-                       std::string_view request,
-                       std::chrono::nanoseconds timeout,
-                       absl::AnyInvocable<void(std::vector<AdminPart>)> then);
-  // Sets the function that serves AskOtherMembers() of the other members, or removes it if `handler`
-  // is null. Waits until the previous handler has returned.
-  void SetAdminPartHandler(AdminPartHandler handler);
+  // Returns the measurements that help an operator to diagnose the member.
+  MemberActivity GetActivity() const;
   // Returns the data for the health endpoints.
   HealthInfo GetHealth() const;
   // Returns true if this member knows a leader. Cheap enough to call for every request.
@@ -338,8 +318,7 @@ class Server {
   void MoveLeader(MemberId target, Responder responder);
   // Transfers leadership to the most suitable voter before a graceful shutdown. Does nothing unless
   // this member is the leader and the cluster has other voters. If the successor does not take over
-  // within an election timeout, tries once more. In any case, ClusterStatus() on all members shows this
-  // member as stopping from now on.
+  // within an election timeout, tries once more. In any case, it sets HealthInfo::stopping.
   // Calls `done` once, possibly before returning. The argument is false only if the transfer
   // failed. `done` must not block.
   void HandOver(absl::AnyInvocable<void(bool handed_over)> done);

@@ -23,8 +23,6 @@ constexpr size_t kPrefixesInWarning = 3;
 constexpr int kCompactionsPerRetention = 6;
 // From this share of the quota on, a compaction takes all the history that it may, and not just half.
 constexpr int64_t kUrgentPercent = 85;
-// A store of up to this size has so few keys that the timer thread samples it.
-constexpr int64_t kInlineSampleBytesMax = 16 << 10;
 constexpr char kQuotaFullnessMetric[] = "mainstay_prefix_quota_used_ratio";
 
 }  // namespace
@@ -74,26 +72,6 @@ void SpaceMonitor::Tick(MonoTime now) {
       exporting_.store(false);
     }
   }
-}
-
-void SpaceMonitor::SampleUsage(MonoTime now) {
-  const mvcc::ReadView view = store_.View();
-  space_.samples().AddTotal(view, now);
-  if (now < next_sample_ || sampling_.exchange(true)) {
-    return;
-  }
-  const auto sample = [this] {
-    space_.samples().AddGroups(store_.View(), c_.clock.Now());
-    sampling_.store(false);
-  };
-  // The pool has a low priority, so the first sample of a new cluster could miss its first writes there.
-  if (view.UsageOfPrefix("").bytes() <= kInlineSampleBytesMax) {
-    sample();
-  } else if (!c_.maintenance_pool.TrySubmit(sample)) {
-    sampling_.store(false);
-    return;
-  }
-  next_sample_ = now + kGroupSampleInterval;
 }
 
 // This member checks its own clients' writes until some member is known to lack the space rules.
@@ -158,7 +136,10 @@ void SpaceMonitor::CompactIfAlmostFull(const mvcc::ReadView& view,
   etcdserverpb::CompactionRequest request;
   request.set_revision(urgent ? newest : newest - (newest - compacted) / 2);
   const auto done = [this, total, quota, revision = request.revision()](const Reply& reply) {
-    compactions_.Add(reply.error == Error::kOk ? 1 : 0);
+    if (reply.error == Error::kOk) {
+      compactions_.Add();
+      ++c_.shared.emergency_compactions;
+    }
     MS_LOG(
         kWarn,
         reply.error == Error::kOk

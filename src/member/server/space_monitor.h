@@ -1,5 +1,5 @@
 // SpaceMonitor does the periodic work that keeps the store from filling up. It runs emergency
-// compactions, warns about an almost full store, and samples the usage and exports it as metrics.
+// compactions, warns about an almost full store, and exports the usage as metrics.
 //
 // Threads     Tick() runs on the timer thread, about once per second. Responses from Raft
 //             and from the worker pool arrive on other threads.
@@ -30,9 +30,6 @@ class SpaceMonitor {
 
   // Does the work that is due at `now`.
   void Tick(MonoTime now);
-  // Adds the samples of the store's size that are due at `now`. Call it after Tick(), but only once the
-  // member is ready, so that the entries that it applies at startup do not count as growth.
-  void SampleUsage(MonoTime now);
 
  private:
   struct Sample {
@@ -55,13 +52,13 @@ class SpaceMonitor {
   Gauge& live_bytes_;
   Gauge& history_bytes_;
   Gauge& unsupported_members_;
-  // These flags are true while a compaction, ExportQuotas() or a sample is outstanding.
-  std::atomic<bool> compacting_{false}, exporting_{false}, sampling_{false};
+  // These flags are true while a compaction or ExportQuotas() is outstanding.
+  std::atomic<bool> compacting_{false}, exporting_{false};
   std::set<MetricLabels> exported_;  // Belongs to ExportQuotas() while `exporting_` is true.
 
   // The fields below are used only on the timer thread.
   std::deque<Sample> samples_;  // The store's revision during the retention period, oldest first.
-  MonoTime next_compaction_{0}, next_export_{0}, next_sample_{0};
+  MonoTime next_compaction_{0}, next_export_{0};
   LogLimit warnings_{std::chrono::minutes(5)};
 };
 

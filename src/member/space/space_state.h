@@ -1,5 +1,5 @@
 // SpaceState holds what a member's threads share about the protections against a full store: the
-// prefix quotas, whether all members support those protections, and the store's recent sizes.
+// prefix quotas, and whether all members support those protections.
 //
 // Role        The applier updates the quotas, and SpaceMonitor updates the rest. SpaceGate and the
 //             Admin service read them.
@@ -17,7 +17,6 @@
 #include "base/common/mutex.h"
 #include "base/common/types.h"
 #include "member/space/prefix_quota.h"
-#include "member/space/usage_samples.h"
 #include "member/state/options.h"
 #include "store/mvcc/store.h"
 
@@ -58,13 +57,8 @@ class SpaceState {
   // Calls LoadQuotas() if the quotas have changed. Call this method after every batch of writes.
   void UpdateQuotas(const mvcc::ReadView& view);
 
-  // Returns the samples of the store's size.
-  UsageSamples& samples() { return samples_; }
-  const UsageSamples& samples() const { return samples_; }
-
  private:
   const Options& options_;
-  UsageSamples samples_;
   std::atomic<bool> supported_{true};
   std::atomic<bool> has_quotas_{false};
   // The usage of the quota keys when they were loaded, or nullopt if loading failed. Every write to

@@ -121,10 +121,14 @@ struct SharedState {
   std::atomic<int64_t> revision{1};          // The latest revision that is visible to readers.
   std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
   std::atomic<uint64_t> installs{0};         // Number of snapshots installed since startup.
+  // See MemberActivity in member/server/server.h.
+  std::atomic<int64_t> compactions{0}, emergency_compactions{0};
+  std::atomic<MonoTime> last_compaction{MonoTime(0)};
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};  // True while the member accepts requests.
+  std::atomic<bool> stopping{false};   // True once a graceful shutdown has begun.
 
   // The input queues of the wal thread and the apply thread. Items are added with Push(), which
   // ignores the capacities given here. The queues still stay short, because Raft's flow control

@@ -2,6 +2,7 @@
 
 #include <openssl/x509.h>
 
+#include <atomic>
 #include <utility>
 
 #include "base/common/log.h"
@@ -43,6 +44,9 @@ class TlsMonitor::Watched {
   }
 
   const TlsWatch& watch() const { return files_->options().watch; }
+
+  // Returns when the own certificate expires, or 0 if it is not checked.
+  int64_t expires_at() const { return expires_at_.load(); }
 
   std::string problem() const {
     MutexLock lock(mu_);
@@ -90,6 +94,7 @@ class TlsMonitor::Watched {
     }
     checked_ = good ? loaded : nullptr;
     good_during_ = verdict.valid;
+    expires_at_.store(verdict.valid.end);
     expiry_->Set(static_cast<double>(verdict.valid.end));
     invalid_->Set(good ? 0 : 1);
     SetProblem(good ? "" : loaded->cert.path + ": " + verdict.reason);
@@ -123,6 +128,7 @@ class TlsMonitor::Watched {
   // checked.
   Gauge* invalid_ = nullptr;
   Gauge* expiry_ = nullptr;
+  std::atomic<int64_t> expires_at_{0};
   mutable Mutex mu_;
   std::string problem_ ABSL_GUARDED_BY(mu_);
 };
@@ -143,6 +149,16 @@ std::string TlsMonitor::CertificateProblem(std::string_view role) const {
     }
   }
   return {};
+}
+
+int64_t TlsMonitor::FirstExpiry() const {
+  int64_t first = 0;
+  for (const std::unique_ptr<Watched>& watched : watched_) {
+    if (const int64_t at = watched->expires_at(); at != 0 && (first == 0 || at < first)) {
+      first = at;
+    }
+  }
+  return first;
 }
 
 bool TlsMonitor::RunOnce() {

@@ -6,10 +6,11 @@
 //             does so only after two consecutive reads have returned the same contents, so a
 //             half-written CA file does not close any connections.
 // Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
-//             CertificateProblem() is thread-safe.
+//             CertificateProblem() and FirstExpiry() are thread-safe.
 // Ownership   The clock and the metric registry must outlive the monitor.
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -44,6 +45,9 @@ class TlsMonitor : public Task {
   // A certificate whose CA was never in the CA file is not a problem, because servers and clients
   // may use different CAs.
   std::string CertificateProblem(std::string_view role) const;
+  // Returns the Unix time at which the first of this process's own certificates or their issuers
+  // expires, or 0 if no certificate is checked.
+  int64_t FirstExpiry() const;
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_poll_; }

@@ -48,6 +48,7 @@
 #include "base/common/buffer.h"
 #include "base/common/error.h"
 #include "base/common/metrics.h"
+#include "base/common/response_header.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "base/env/random.h"
@@ -63,12 +64,8 @@ class Shard;
 class HeaderSource {
  public:
   virtual ~HeaderSource() = default;
-  // Returns the ID of the cluster.
-  virtual uint64_t cluster_id() const = 0;
-  // Returns the ID of this member.
-  virtual uint64_t member_id() const = 0;
-  // Returns the Raft term to report to clients.
-  virtual uint64_t raft_term() const = 0;
+  // Returns the current header, with a revision of 0.
+  virtual ResponseHeader Header() const = 0;
 };
 
 // The interface through which the hub sends responses on one gRPC Watch call. The RPC layer

@@ -9,20 +9,9 @@
 #include "base/common/limits.h"
 
 namespace mainstay::watch {
-namespace {
-
-size_t HeaderSize(const Header& h) {
-  return VarintFieldSize(field::response_header::kClusterId, h.cluster_id) +
-         VarintFieldSize(field::response_header::kMemberId, h.member_id) +
-         VarintFieldSize(field::response_header::kRevision, static_cast<uint64_t>(h.revision)) +
-         VarintFieldSize(field::response_header::kRaftTerm, h.raft_term);
-}
-
-}  // namespace
 
 size_t HeadSize(const ResponseHead& head) {
-  const size_t header = HeaderSize(head.header);
-  return 1 + VarintSize(header) + header +
+  return HeaderFieldSize(head.header) +
          VarintFieldSize(field::watch_response::kWatchId, static_cast<uint64_t>(head.watch_id)) +
          VarintFieldSize(field::watch_response::kCreated, head.created) +
          VarintFieldSize(field::watch_response::kCanceled, head.canceled) +
@@ -35,12 +24,7 @@ size_t HeadSize(const ResponseHead& head) {
 Buffer EncodeHead(const ResponseHead& head, BufferArena* arena) {
   const size_t size = HeadSize(head);
   char* const start = arena->Reserve(size);
-  char* at = PutBytesHead(start, field::response::kHeader, HeaderSize(head.header));
-  at = PutVarintField(at, field::response_header::kClusterId, head.header.cluster_id);
-  at = PutVarintField(at, field::response_header::kMemberId, head.header.member_id);
-  at = PutVarintField(at, field::response_header::kRevision,
-                      static_cast<uint64_t>(head.header.revision));
-  at = PutVarintField(at, field::response_header::kRaftTerm, head.header.raft_term);
+  char* at = PutHeaderField(start, head.header);
   at = PutVarintField(at, field::watch_response::kWatchId, static_cast<uint64_t>(head.watch_id));
   at = PutVarintField(at, field::watch_response::kCreated, head.created);
   at = PutVarintField(at, field::watch_response::kCanceled, head.canceled);

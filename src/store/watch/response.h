@@ -10,21 +10,14 @@
 #include <vector>
 
 #include "base/common/buffer.h"
+#include "base/common/response_header.h"
 #include "store/watch/event_log.h"
 
 namespace mainstay::watch {
 
-// The fields of an etcdserverpb.ResponseHeader.
-struct Header {
-  uint64_t cluster_id = 0;
-  uint64_t member_id = 0;
-  int64_t revision = 0;
-  uint64_t raft_term = 0;
-};
-
 // All fields of a WatchResponse except its events.
 struct ResponseHead {
-  Header header;
+  ResponseHeader header;
   int64_t watch_id = 0;
   bool created = false;
   bool canceled = false;

@@ -515,8 +515,10 @@ void Shard::FailIfDrained(Stream& stream) {
 
 // ---- Sending responses
 
-Header Shard::MakeHeader(int64_t revision) const {
-  return {p_.header.cluster_id(), p_.header.member_id(), revision, p_.header.raft_term()};
+ResponseHeader Shard::MakeHeader(int64_t revision) const {
+  ResponseHeader header = p_.header.Header();
+  header.revision = revision;
+  return header;
 }
 
 size_t Shard::StreamBytesMax() const {

@@ -252,7 +252,7 @@ class Shard : public Task {
   void RecheckStream(Stream& stream);
 
   // ---- Sending responses (shard.cc)
-  Header MakeHeader(int64_t revision) const;
+  ResponseHeader MakeHeader(int64_t revision) const;
   // Sends a message or, if `bytes_left` is set, a part of a message (see StreamSink::SendPart()).
   void Post(Stream& stream,
             BufferChain body,

@@ -5,6 +5,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
+#include "base/common/response_header.h"
 
 namespace mainstay::bench {
 namespace {
@@ -30,8 +31,7 @@ WireReader Find(std::string_view message, uint32_t number) {
 }
 
 int64_t HeaderRevision(std::string_view response) {
-  return Find(Find(response, field::response::kHeader).bytes(), field::response_header::kRevision)
-      .i64();
+  return Find(Find(response, field::response::kHeader).bytes(), ResponseHeader::kRevision).i64();
 }
 
 int64_t ModRevision(std::string_view key_value) {

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "api/rpc/encode.h"
+#include "api/etcd/encode.h"
 #include "base/common/check.h"
 #include "store/mvcc/request.h"
 #include "store/watch/key_index.h"
@@ -31,7 +31,7 @@ void EncodeRangeResponse(benchmark::State& state) {
   result.count = state.range(0);
   BufferArena arena;
   for (auto _ : state) {
-    benchmark::DoNotOptimize(rpc::EncodeRange({1, 2, 3, 4}, result, &arena));
+    benchmark::DoNotOptimize(rpc::EncodeRange({ClusterId(1), MemberId(2), 3, 4}, result, &arena));
   }
   state.SetItemsProcessed(state.iterations() * state.range(0));
 }
@@ -92,8 +92,8 @@ void WatchMessage(benchmark::State& state) {
   watch::EventEncoder encoder;
   for (auto _ : state) {
     encoder.Clear();
-    watch::EventMessages messages({.header = {1, 2, 7, 4}, .watch_id = 3}, false, 0, &encoder,
-                                  &arena);
+    watch::EventMessages messages({.header = {ClusterId(1), MemberId(2), 7, 4}, .watch_id = 3},
+                                  false, 0, &encoder, &arena);
     messages.Build({{&logged, 0}},
                    [](BufferChain body, size_t) { benchmark::DoNotOptimize(body); });
   }

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "member/replication/snapshot_file.h"
 #include "tests/fuzz/member/requests.h"
 
 namespace mainstay::fuzzing {
@@ -12,13 +11,6 @@ using namespace std::string_literals;
 
 // This is far beyond all timeouts of the member.
 constexpr std::chrono::seconds kUnaryCallMax{90};
-
-// The limits are so low that small responses are streamed, and that stalled readers are noticed soon.
-constexpr rpc::ServicesOptions kServicesOptions{.txn_ops_max = 8,
-                                                .read_ahead_bytes_max = 8 << 10,
-                                                .whole_response_bytes_max = 4 << 10,
-                                                .slow_range_period = std::chrono::seconds(3),
-                                                .slow_snapshot_period = std::chrono::seconds(6)};
 
 }  // namespace
 
@@ -87,10 +79,7 @@ void ClientCall::DoFinish(const rpc::GrpcStatus& with) {
   }
 }
 
-ApiClient::ApiClient(MemberRig& rig)
-    : rig_(rig),
-      services_({kServicesOptions, rig.server(), rig.clock, rig.pool, rig.pool, rig.pool,
-                 rig.metrics(), server::OpenSnapshot}) {}
+ApiClient::ApiClient(MemberRig& rig) : rig_(rig), services_(rig.services()) {}
 
 ApiClient::~ApiClient() {
   for (const std::shared_ptr<ClientCall>& call : calls_) {
@@ -104,9 +93,9 @@ ApiClient::~ApiClient() {
 
 const rpc::Method& ApiClient::PickMethod(Input& in) const {
   if (in.OneIn(2)) {
-    return services_.methods()[in.Byte() % services_.methods().size()];
+    return services_.methods().all()[in.Byte() % services_.methods().all().size()];
   }
-  return *services_.Find(
+  return *services_.methods().Find(
       "/etcdserverpb."s +
       in.Pick({"KV/Put", "KV/Put", "KV/Put", "KV/Txn", "KV/Txn", "KV/Range", "KV/DeleteRange",
                "KV/Compact", "Watch/Watch", "Lease/LeaseGrant"}));
@@ -153,6 +142,7 @@ void ApiClient::Settle() {
   int rounds = 0;
   for (bool busy = true; busy;) {
     MS_CHECK_MSG(++rounds < 10'000, "the member does not become idle");
+    rig_.admin().samples().RunOnce();
     busy = RunLoop();
     busy = rig_.Step() || busy || !posted_.empty();
   }

@@ -86,7 +86,7 @@ class ApiClient : private rpc::LoopHost {
   bool RunLoop();
 
   MemberRig& rig_;
-  rpc::Services services_;
+  rpc::Services& services_;
   rpc::Loop loop_{services_, *this};
   const net::Peer peer_{.address = "10.0.0.1:1", .common_name = ""};
   std::vector<std::shared_ptr<ClientCall>> calls_;

@@ -223,8 +223,8 @@ class Scenario {
   // Enables authentication and gets a token. The fuzzer would rarely find this sequence by itself.
   void LogInAsRoot() {
     const auto call = [this](const std::string& name, const std::string& request) {
-      const auto begun = client_->Begin(*client_->services().Find("/etcdserverpb.Auth/" + name),
-                                        request, root_token_);
+      const auto begun = client_->Begin(
+          *client_->services().methods().Find("/etcdserverpb.Auth/" + name), request, root_token_);
       client_->Settle();
       return begun;
     };

@@ -5,7 +5,9 @@
 #include <cstdlib>
 #include <utility>
 
+#include "api/etcd/methods.h"
 #include "base/common/log.h"
+#include "member/replication/snapshot_file.h"
 #include "tests/support/file_backend.h"
 
 namespace mainstay::fuzzing {
@@ -29,6 +31,13 @@ class QuietLog : public LogSink {
  private:
   const bool verbose_ = std::getenv("FUZZ_LOG") != nullptr;
 };
+
+// The limits are so low that small responses are streamed, and that stalled readers are noticed soon.
+constexpr rpc::ServicesOptions kServicesOptions{.txn_ops_max = 8,
+                                                .read_ahead_bytes_max = 8 << 10,
+                                                .whole_response_bytes_max = 4 << 10,
+                                                .slow_range_period = std::chrono::seconds(3),
+                                                .slow_snapshot_period = std::chrono::seconds(6)};
 
 }  // namespace
 
@@ -149,6 +158,8 @@ MemberRig::MemberRig(server::Options options) : options_(std::move(options)) {
 
 Status MemberRig::Start() {
   server_ = nullptr;
+  admin_.reset();
+  services_.reset();
   fatal_ = absl::OkStatus();
   metrics_ = std::make_unique<MetricRegistry>();
   const auto open_store = [this](const std::string& dir) {
@@ -165,6 +176,10 @@ Status MemberRig::Start() {
                       server::Server::Open(options_, {clock, disk_, random_, executor_, pool, pool,
                                                       *metrics_, open_store, peers, nullptr, get}));
   server_->OnFatal([this](const Status& status) { fatal_ = status; });
+  services_.emplace(rpc::Services::Params{kServicesOptions, server(), clock, pool, pool, pool,
+                                          metrics(), server::OpenSnapshot});
+  rpc::RegisterEtcdServices(services_->methods());
+  admin_.emplace(*services_, nullptr);
   server_->Start();
   return absl::OkStatus();
 }

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "api/admin/service.h"
 #include "member/server/server.h"
 #include "member/transport/peers.h"
 #include "tests/fuzz/input.h"
@@ -81,6 +82,8 @@ class MemberRig {
   void AwaitLeadership();
 
   server::Server& server() { return *server_; }
+  rpc::Services& services() { return *services_; }
+  rpc::admin::Service& admin() { return *admin_; }
   MetricRegistry& metrics() { return *metrics_; }
   // Returns the error with which the member has asked to be stopped, or OK.
   const Status& fatal() const { return fatal_; }
@@ -97,6 +100,8 @@ class MemberRig {
   SeededRandom random_{1};
   testing::ManualExecutor executor_;
   std::unique_ptr<MetricRegistry> metrics_;
+  std::optional<rpc::Services> services_;
+  std::optional<rpc::admin::Service> admin_;
   std::unique_ptr<server::Server> server_;
   Status fatal_;
 };

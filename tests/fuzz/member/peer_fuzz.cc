@@ -231,7 +231,7 @@ class Scenario {
     if (rig_.peers.calls.empty() && in_.OneIn(3)) {
       client_->Pass(1s);
     } else if (rig_.peers.calls.empty()) {
-      const rpc::Method& method = *client_->services().Find(
+      const rpc::Method& method = *client_->services().methods().Find(
           std::string("/mainstay.Admin/") +
           in_.Pick({"ClusterStatus", "Clients", "Watchers", "SlowRequests", "Diagnostics",
                     "KeyHistory", "RevisionAtTime", "LeaseHolders", "Locks", "BackupStatus",

@@ -40,7 +40,8 @@ DonorSnapshot MakeDonorSnapshot() {
       "Auth/RoleGrantPermission", "KV/Put",       "KV/DeleteRange"};
   paths.resize(40, "KV/Put");
   for (const char* path : paths) {
-    const rpc::Method& method = *client.services().Find(std::string("/etcdserverpb.") + path);
+    const rpc::Method& method =
+        *client.services().methods().Find(std::string("/etcdserverpb.") + path);
     client.Begin(method, BuildMessage(method.request_type, rig.server(), defaults), "");
     client.Settle();
   }
@@ -218,7 +219,7 @@ transport::Call PeerTraffic::Call() {
 }
 
 std::string PeerTraffic::Http(MemberId from, const transport::Call& call, bool compressed) {
-  const server::HeaderInfo self = rig_.server().Header();
+  const ResponseHeader self = rig_.server().Header();
   std::string head = call.method + " " + call.path + " HTTP/1.1\r\nHost: m1" +
                      "\r\nX-Server-From: " + HexId(from.value()) +
                      "\r\nX-Raft-To: " + HexId(self.member_id.value()) +

@@ -44,7 +44,7 @@ def literals(pattern, *sources):
 
 
 METHODS = [method for method in grpc_methods() if not re.match(PUBLIC, method)]
-ROUTES = [route for route in literals('/v3/([^"]+)', 'rpc/methods.cc') if not re.match(PUBLIC, route)]
+ROUTES = [route for route in literals('/v3/([^"]+)', *ROOT.glob('src/api/etcd/*.cc')) if not re.match(PUBLIC, route)]
 HTTP_PATHS = literals('(/[a-z][a-z/-]+)', 'http/front.cc', 'http/health.cc')
 
 

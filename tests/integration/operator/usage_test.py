@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests `mainstayctl du` and `mainstayctl top`. tests/unit/member/space/usage_test.cc tests their figures in detail."""
+"""Tests `mainstayctl du` and `mainstayctl top`. tests/unit/api/admin/usage_test.cc tests their figures in detail."""
 import fcntl
 import json
 import os

@@ -1,6 +1,9 @@
 // Tests that roles limit what each user can read and write while authentication is enabled. The
 // tests send gRPC requests with tokens to an in-process member. tests/conformance/go compares all
 // auth calls and errors with a real etcd.
+#include <grpcpp/generic/generic_stub.h>
+
+#include "proto/mainstay/admin.pb.h"
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
@@ -104,6 +107,35 @@ TEST_F(AuthTest, RolesLimitReadsAndWrites) {
   EXPECT_EQ(Read(user_token_, "a", std::string(1, '\0')), kDenied);
   EXPECT_EQ(Read(root_token_, "a", std::string(1, '\0')), kOkOutcome);
   EXPECT_EQ(Read("", "a"), kNoMember);
+}
+
+TEST_F(AuthTest, OnlyRootMayCallAnyAdminMethod) {
+  grpc::TemplatedGenericStub<AdminFile, AdminFile> stub(channel_);
+  const auto call = [&stub](const std::string& path, const std::string& token) {
+    grpc::ClientContext context;
+    SetDeadline(&context);
+    if (!token.empty()) {
+      context.AddMetadata("token", token);
+    }
+    // An empty message is a valid request of every type.
+    grpc::CompletionQueue queue;
+    const auto reader = stub.PrepareUnaryCall(&context, path, AdminFile(), &queue);
+    AdminFile response;
+    grpc::Status status;
+    reader->StartCall();
+    reader->Finish(&response, &status, &status);
+    void* tag = nullptr;
+    bool ok = false;
+    EXPECT_TRUE(queue.Next(&tag, &ok));
+    return Of(status);
+  };
+  const google::protobuf::ServiceDescriptor& admin = *AdminFile::descriptor()->file()->service(0);
+  for (int i = 0; i < admin.method_count(); ++i) {
+    const std::string path = "/mainstay.Admin/" + std::string(admin.method(i)->name());
+    EXPECT_EQ(call(path, user_token_), kDenied) << path;
+    EXPECT_EQ(call(path, ""), kNoMember) << path;
+    EXPECT_NE(call(path, root_token_), kDenied) << path;
+  }
 }
 
 TEST_F(AuthTest, TxnNeedsPermissionForBothBranches) {

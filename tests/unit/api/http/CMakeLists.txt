@@ -1,4 +1,4 @@
 mainstay_test(http_test
   SRCS json_test.cc websocket_test.cc
-  DEPS http
+  DEPS http etcd
   LIBS ms_proto TIMEOUT 300)

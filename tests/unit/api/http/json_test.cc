@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
+#include "api/etcd/methods.h"
 #include "api/http/json_scan.h"
 #include "api/http/query.h"
-#include "api/rpc/method.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::http {
@@ -206,7 +206,10 @@ TEST(JsonTest, PrintsHashesAsNumbersAndEmptyMessagesAsObjects) {
 }
 
 TEST(JsonTest, EveryMethodsMessagesAreKnown) {
-  for (const rpc::Method& method : rpc::AllMethods()) {
+  MetricRegistry metrics;
+  rpc::MethodRegistry methods(metrics, /*extensive_metrics=*/false);
+  rpc::RegisterEtcdServices(methods);
+  for (const rpc::Method& method : methods.all()) {
     EXPECT_TRUE(JsonToBytes(method.request_type, "{}").ok()) << method.request_type;
     EXPECT_TRUE(BytesToJson(method.response_type, "").ok()) << method.response_type;
   }

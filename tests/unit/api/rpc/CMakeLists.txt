@@ -1,1 +1,3 @@
-mainstay_test(rpc_test SRCS encode_test.cc recorders_test.cc request_log_test.cc stream_digest_test.cc DEPS rpc proto)
+mainstay_test(rpc_test
+  SRCS request_log_test.cc response_header_test.cc service_builder_test.cc
+  DEPS rpc)

@@ -11,6 +11,7 @@
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "store/wal/record.h"
+#include "tests/support/metric_value.h"
 
 namespace mainstay::wal {
 namespace {
@@ -114,7 +115,7 @@ TEST_F(WalTest, LargeBatchIsWrittenInChunksAndReadsBack) {
     batch.push_back(MakeEntry(1, i, std::string(64 << 10, static_cast<char>(i))));
   }
   ASSERT_TRUE(writer->Append(batch, std::nullopt).ok());
-  EXPECT_GT(written.value(), 40 << 16) << "before the sync";
+  EXPECT_GT(MetricValue(metrics, "written"), 40 << 16) << "before the sync";
   ASSERT_TRUE(writer->Sync().ok());
   for (const raft::Entry& entry : batch) {
     EXPECT_EQ(writer->Read(entry.index, entry.index.Next(), 1).value().at(0).data.view(),

@@ -34,9 +34,10 @@ class FakeClock : public Clock {
 
 class FakeHeader : public HeaderSource {
  public:
-  uint64_t cluster_id() const override { return 0xc1; }
-  uint64_t member_id() const override { return 0x8e9e05c52164694d; }
-  uint64_t raft_term() const override { return 7; }
+  ResponseHeader Header() const override {
+    return {
+        .cluster_id = ClusterId(0xc1), .member_id = MemberId(0x8e9e05c52164694d), .raft_term = 7};
+  }
 };
 
 // A put or a deletion to be written to the FakeStore.

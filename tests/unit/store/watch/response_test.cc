@@ -19,17 +19,17 @@ TEST(ResponseTest, HeadEqualsProtobuf) {
   BufferArena arena(256);
   for (int i = 0; i < 2000; ++i) {
     const std::string reason(random.Below(300), 'r');
-    const ResponseHead head{
-        .header = {number(), number(), static_cast<int64_t>(number()), number()},
-        .watch_id = static_cast<int64_t>(number()),
-        .created = random.Below(2) == 0,
-        .canceled = random.Below(2) == 0,
-        .compact_revision = static_cast<int64_t>(number()),
-        .cancel_reason = reason,
-        .fragment = random.Below(2) == 0};
+    const ResponseHead head{.header = {ClusterId(number()), MemberId(number()),
+                                       static_cast<int64_t>(number()), number()},
+                            .watch_id = static_cast<int64_t>(number()),
+                            .created = random.Below(2) == 0,
+                            .canceled = random.Below(2) == 0,
+                            .compact_revision = static_cast<int64_t>(number()),
+                            .cancel_reason = reason,
+                            .fragment = random.Below(2) == 0};
     WatchResponse want;
-    want.mutable_header()->set_cluster_id(head.header.cluster_id);
-    want.mutable_header()->set_member_id(head.header.member_id);
+    want.mutable_header()->set_cluster_id(head.header.cluster_id.value());
+    want.mutable_header()->set_member_id(head.header.member_id.value());
     want.mutable_header()->set_revision(head.header.revision);
     want.mutable_header()->set_raft_term(head.header.raft_term);
     want.set_watch_id(head.watch_id);
@@ -87,7 +87,7 @@ TEST(ResponseTest, FragmentsFollowTheGreedyRule) {
     for (uint32_t i = 0; i < ops.size(); ++i) {
       refs.push_back({&batch, i});
     }
-    const ResponseHead head{.header = {1, 2, 3, 4}, .watch_id = 9};
+    const ResponseHead head{.header = {ClusterId(1), MemberId(2), 3, 4}, .watch_id = 9};
     WatchResponse whole;
     EventMessages(head, true, 0, &encoder, &arena)
         .Build(refs, [&](BufferChain body, size_t events) {

@@ -1,0 +1,330 @@
+#include "api/admin/cluster_status.h"
+
+#include <algorithm>
+#include <atomic>
+#include <map>
+#include <memory>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "api/admin/status_source.h"
+#include "base/common/coding.h"
+#include "base/common/json.h"
+#include "base/common/semver.h"
+#include "base/common/text.h"
+#include "base/wire/parse.h"
+#include "member/context/context.h"
+#include "member/context/peer_routes.h"
+#include "member/repair/lineage_claim.h"
+#include "member/request/alarms.h"
+#include "member/space/prefix_usage.h"
+#include "proto/mainstay/status.pb.h"
+
+namespace mainstay::rpc::admin {
+namespace {
+
+constexpr std::chrono::milliseconds kReportTimeout{800};
+constexpr char kNoResponse[] = "does not respond";
+constexpr char kNotInSync[] = "is not in sync with a leader";
+constexpr size_t kStatusRequestsMax = 1024;
+// A member that is further behind would delay commits noticeably if the quorum came to depend on it.
+constexpr uint64_t kHealthyLagEntriesMax = 10'000;
+
+// The other members' responses to the four queries of a round, each sorted by member ID. An etcd
+// member has no report.
+struct StatusRound {
+  server::MemberResponses reports, versions, probes, claims;
+  std::atomic<int> outstanding = 4;
+};
+
+int64_t UnixSeconds(WallTime time) {
+  return std::chrono::duration_cast<std::chrono::seconds>(time).count();
+}
+
+std::string_view ProblemOf(const server::HealthInfo& health) {
+  return health.stopping         ? "is stopping"
+         : health.fatal          ? "is stopping after a fatal error"
+         : health.store_faulty   ? "has a faulty store"
+         : health.log_incomplete ? "is recovering its WAL"
+         : health.disk_stalled   ? "has a stalled disk"
+         : !health.has_leader    ? "has no leader"
+         : !health.ready         ? "is starting"
+                                 : "";
+}
+
+// Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster
+// by the words "belongs to another".
+std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage) {
+  // A member serves its claim to every lineage, but only within its cluster ID.
+  const StatusOr<transport::CallResponse>& claimed = round.claims[i].result;
+  if (claimed.ok() && claimed->status == kHttpPreconditionFailed) {
+    return "belongs to another cluster";
+  }
+  const std::optional<server::LineageClaim> claim =
+      round.claims[i].ok() ? server::DecodeClaim(claimed->body) : std::nullopt;
+  if (claim && claim->lineage.id != 0 && own_lineage != 0 && claim->lineage.id != own_lineage) {
+    return fmt::format("belongs to another lineage: {:016x} instead of {:016x}", claim->lineage.id,
+                       own_lineage);
+  }
+  const StatusOr<transport::CallResponse>& report = round.reports[i].result;
+  const bool refused = report.ok() ? report->status == kHttpPreconditionFailed
+                                   : CauseOf(report.status()) == Cause::kOtherLineage;
+  return claimed.ok() && refused ? "belongs to another lineage" : kNoResponse;
+}
+
+// Returns the report of the `i`th other member.
+MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_lineage) {
+  MemberReport report;
+  const StatusOr<transport::CallResponse>& response = round.reports[i].result;
+  if (round.reports[i].support() == server::Support::kNo && round.versions[i].ok()) {
+    const std::optional<Version> version =
+        ParseServerVersion(Json(round.versions[i].result->body)["etcdserver"].String());
+    report.set_version(version ? "etcd " + version->Short() : "unknown");
+  } else if (!round.reports[i].ok() || !wire::Parse(response->body, &report)) {
+    report.Clear();
+    report.set_problem(WhyNoReport(round, i, own_lineage));
+  } else if (report.id() != round.reports[i].member.value()) {
+    report.Clear();
+    report.set_problem("has another member's peer URL");
+  }
+  // A member that is cut off from the leader notices it only after an election timeout. The probe is a
+  // linearizable read, which fails at once.
+  if (report.problem().empty() && !round.probes[i].ok()) {
+    report.set_problem(kNotInSync);
+  }
+  report.set_id(round.reports[i].member.value());
+  return report;
+}
+
+// Fills in each member's name, role and lag, and the problems that only a comparison reveals.
+void CompareMembers(const membership::View& cluster, ClusterStatusResponse& status) {
+  uint64_t term = 0, leader = 0, committed = 0;
+  for (const MemberReport& report : status.members()) {
+    committed = std::max(committed, report.commit_index());
+    if (report.leader_id() != 0 && report.term() >= term) {
+      term = report.term();
+      leader = report.leader_id();
+    }
+  }
+  for (MemberReport& report : *status.mutable_members()) {
+    const membership::Member& member = *cluster.Find(MemberId(report.id()));
+    report.set_name(DisplayName(cluster, member.id));
+    report.set_role(member.is_learner          ? "learner"
+                    : report.version().empty() ? "voter"
+                    : report.id() == leader    ? "leader"
+                                               : "follower");
+    report.set_lag_entries(
+        report.detailed() ? committed - std::min(committed, report.applied_index()) : 0);
+    if (report.problem() == kNoResponse && !member.IsStarted()) {
+      report.set_problem("has never started");
+    } else if (report.problem().empty() && report.detailed() && report.term() != term) {
+      report.set_problem("follows an old leader");
+    } else if ((report.problem().empty() || report.problem() == kNotInSync) &&
+               report.lag_entries() > kHealthyLagEntriesMax) {
+      report.set_problem("is catching up");
+    }
+  }
+  std::ranges::sort(*status.mutable_members(), {},
+                    [](const MemberReport& report) { return report.name(); });
+}
+
+void JudgeQuorum(ClusterStatusResponse& status) {
+  std::vector<std::string> problems;
+  for (const MemberReport& report : status.members()) {
+    if (report.role() != "learner") {
+      status.set_voters(status.voters() + 1);
+      if (!report.problem().empty()) {
+        problems.push_back(report.name() + " " + report.problem());
+      }
+    }
+  }
+  const int quorum = membership::QuorumOf(status.voters());
+  status.set_healthy_voters(status.voters() - static_cast<int>(problems.size()));
+  status.set_failure_tolerance(status.healthy_voters() - quorum);
+  for (MemberReport& report : *status.mutable_members()) {
+    const bool learner = report.role() == "learner";
+    const int rest = status.healthy_voters() - (report.problem().empty() ? 1 : 0);
+    report.set_can_stop(learner || rest >= quorum);
+    report.set_can_stop_reason(
+        learner ? fmt::format("{} can stop, because a learner does not vote.", report.name())
+                : fmt::format("{} {} stop. Without it, {} of {} voters would be healthy, and a "
+                              "quorum needs {}.{}",
+                              report.name(), report.can_stop() ? "can" : "cannot", rest,
+                              status.voters(), quorum,
+                              report.can_stop() || problems.empty()
+                                  ? ""
+                                  : "\nProblems: " + Join(problems, ", ") + "."));
+  }
+}
+
+// The quorum was computed from this member's list of voters, which may be outdated. No member may stop if
+// another member has a different list.
+void RequireSameVoters(const membership::View& cluster, ClusterStatusResponse& status) {
+  const auto differs = [voters = cluster.Voters()](const MemberReport& report) {
+    return report.detailed() &&
+           !std::ranges::equal(report.voter_ids(), voters, {}, {}, &MemberId::value);
+  };
+  if (std::ranges::any_of(status.members(), differs)) {
+    for (MemberReport& report : *status.mutable_members()) {
+      report.set_can_stop(false);
+      report.set_can_stop_reason(
+          report.name() +
+          " cannot stop, because not all members have applied a membership change yet.");
+    }
+  }
+}
+
+void MergeLeaderChanges(ClusterStatusResponse& status) {
+  std::map<uint64_t, LeaderChange, std::greater<>> by_term;
+  for (MemberReport& report : *status.mutable_members()) {
+    for (const LeaderChange& seen : report.leader_changes()) {
+      LeaderChange& merged = by_term.try_emplace(seen.term(), seen).first->second;
+      // A member that restarted learned of the leader late, so the earliest time is the best.
+      const int64_t time = std::min(merged.time(), seen.time());
+      if (seen.certainty() > merged.certainty()) {
+        merged = seen;
+      }
+      merged.set_time(time);
+    }
+    report.clear_leader_changes();
+  }
+  for (const auto& [term, change] : by_term) {
+    if (std::cmp_less(status.leader_changes_size(), server::LeaderLog::kChangesMax)) {
+      *status.add_leader_changes() = change;
+    }
+  }
+}
+
+}  // namespace
+
+std::string DisplayName(const membership::View& cluster, MemberId id) {
+  const membership::Member* const member = cluster.Find(id);
+  return member != nullptr && member->IsStarted() ? server::PrintablePrefix(member->name)
+                                                  : HexId(id.value());
+}
+
+StatusCollector::StatusCollector(server::Server& server, const StatusSource* source)
+    : server_(server), c_(server.context()), source_(source) {
+  server.peer_routes().Add(
+      kReportRoute, server::PeerRoutes::Needs::kNothing, [this](server::PeerCall call) {
+        call.respond({kHttpOk, transport::kProtobufBody, OwnReport().SerializeAsString()});
+      });
+}
+
+MemberReport StatusCollector::OwnReport() const {
+  MemberReport report;
+  report.set_id(c_.self.value());
+  report.set_detailed(true);
+  report.set_version("Mainstay " + server_.options().release_version);
+  report.set_problem(std::string(ProblemOf(server_.GetHealth())));
+  const std::shared_ptr<const membership::View> cluster = server_.Members();
+  for (const MemberId id : cluster->Voters()) {
+    report.add_voter_ids(id.value());
+  }
+  report.set_term(c_.shared.leadership.term().value());
+  report.set_leader_id(c_.shared.leadership.leader().value());
+  report.set_commit_index(c_.shared.commit_index.load());
+  report.set_applied_index(c_.shared.applied_index.load());
+  const mvcc::Usage usage = server_.View().UsageOfPrefix("");
+  report.set_live_bytes(usage.live_bytes);
+  report.set_history_bytes(usage.history_bytes);
+  report.set_quota_bytes(server_.options().quota_bytes());
+  if (source_ != nullptr) {
+    source_->FillReport(report);
+  }
+  const server::MemberActivity activity = server_.GetActivity();
+  for (const server::LeaderLog::Change& seen : activity.leader_changes) {
+    LeaderChange& change = *report.add_leader_changes();
+    change.set_time(UnixSeconds(seen.time));
+    change.set_term(seen.term.value());
+    change.set_leader_id(seen.leader.value());
+    change.set_reason(std::string(Describe(seen.cause)));
+    change.set_certainty(static_cast<int>(seen.cause));
+  }
+  return report;
+}
+
+void StatusCollector::Collect(std::shared_ptr<ClusterStatusResponse> status,
+                              server::Responder responder) {
+  bool starts = false;
+  {
+    MutexLock lock(mu_);
+    if (waiting_.size() < kStatusRequestsMax) {
+      waiting_.push_back({std::move(status), std::exchange(responder, {})});
+      starts = !std::exchange(running_, true);
+    }
+  }
+  responder.Send(Error::kTooManyRequests);  // This does nothing if the request is waiting.
+  if (starts) {
+    RunRounds();
+  }
+}
+
+server::Sequence StatusCollector::RunRounds() {
+  server::Step step;
+  while (true) {
+    std::vector<Request> served;
+    {
+      MutexLock lock(mu_);
+      served.swap(waiting_);
+      running_ = !served.empty();
+    }
+    if (served.empty()) {
+      co_return;
+    }
+    ClusterStatusResponse status;
+    const bool accepting = c_.shared.accepting.load();
+    if (accepting) {
+      StartRound(step, &status);
+      co_await step;
+    }
+    for (Request& request : served) {
+      *request.status = status;
+      request.responder.Send(accepting ? Error::kOk : Error::kStopped);
+    }
+  }
+}
+
+void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* status) {
+  const std::shared_ptr<const membership::View> cluster = server_.Members();
+  const std::vector<MemberId> others = cluster->Others(c_.self);
+  const auto round = std::make_shared<StatusRound>();
+  // Take this member's own report now, so that it is as old as the others and shows no false lag.
+  const auto finish = [this, &step, status, cluster, round, own = OwnReport()] {
+    status->set_time(UnixSeconds(c_.clock.WallNow()));
+    if (cluster->Find(c_.self) != nullptr) {
+      *status->add_members() = own;
+    }
+    for (size_t i = 0; i < round->reports.size(); ++i) {
+      *status->add_members() = ReportOf(*round, i, server_.lineage().id);
+    }
+    CompareMembers(*cluster, *status);
+    JudgeQuorum(*status);
+    RequireSameVoters(*cluster, *status);
+    MergeLeaderChanges(*status);
+    for (const server::AlarmMember& alarm : server_.GetHealth().alarms) {
+      status->add_alarms(server::AlarmName(alarm.type) + " on " +
+                         DisplayName(*cluster, alarm.member));
+    }
+    step.Complete({});
+  };
+  if (others.empty()) {
+    return finish();
+  }
+  for (const auto& [path, into] :
+       {std::pair<const char*, server::MemberResponses*>{kReportRoute.path, &round->reports},
+        {transport::kVersionRoute.path, &round->versions},
+        {transport::kLineageRoute.path, &round->claims},
+        {transport::kDowngradeEnabledRoute.path, &round->probes}}) {
+    server::FanOut(c_.peers, others, {"GET", path}, kReportTimeout,
+                   [round, finish, responses = into](server::MemberResponses received) {
+                     *responses = std::move(received);
+                     if (--round->outstanding == 0) {
+                       finish();
+                     }
+                   });
+  }
+}
+
+}  // namespace mainstay::rpc::admin
