@@ -1,3 +1,3 @@
 mainstay_library(kube
-  SRCS objects.cc
+  SRCS layout.cc objects.cc specs.cc
   DEPS common)

@@ -16,6 +16,7 @@ namespace {
 constexpr std::string_view kProtobufMagic("k8s\0", 4);
 constexpr std::string_view kEncryptedMagic = "k8s:enc:";
 constexpr std::string_view kCborMagic = "\xd9\xd9\xf7";
+constexpr uint32_t kTypeMetaField = 1;           // In runtime.Unknown.
 constexpr uint32_t kRawObjectField = 2;          // In runtime.Unknown.
 constexpr uint32_t kMetadataField = 1;           // In every object.
 constexpr uint32_t kDeletionTimestampField = 9;  // In ObjectMeta.
@@ -30,14 +31,6 @@ constexpr uint32_t kManagedTimeField = 4;        // In ManagedFieldsEntry.
 constexpr uint32_t kSecondsField = 1;            // In Time.
 constexpr size_t kManagerBytesMax = 128;         // The API server enforces the same limit.
 constexpr size_t kManagersMax = 3;
-
-// The resources whose directory under kKubernetesPrefix differs from their name.
-constexpr std::pair<std::string_view, std::string_view> kRenamedResources[] = {
-    {"controllers", "replicationcontrollers"},
-    {"ingress", "ingresses"},
-    {"minions", "nodes"},
-    {"services/endpoints", "endpoints"},
-    {"services/specs", "services"}};
 
 // Returns the first length-delimited field `number` of `message`, or an empty string.
 std::string_view FirstField(std::string_view message, uint32_t number) {
@@ -135,13 +128,6 @@ std::string LastJsonManager(std::string_view value) {
   return managers.Text();
 }
 
-// Returns the path component that starts at `from`, or nullopt if no slash follows it.
-std::optional<std::string_view> DirectoryAt(std::string_view key, size_t from) {
-  const size_t slash = key.find('/', from);
-  return slash == std::string_view::npos ? std::nullopt
-                                         : std::optional(key.substr(from, slash - from));
-}
-
 }  // namespace
 
 bool MayBeTerminatingObject(std::string_view value) {
@@ -195,45 +181,23 @@ ObjectMetadata ReadObjectMetadata(std::string_view value) {
   return {.is_object = encrypted, .encrypted = encrypted};
 }
 
-KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root) {
-  if (!key.starts_with(root)) {
-    return {};
-  }
-  size_t end = root.size();
-  std::optional<std::string_view> directory = DirectoryAt(key, end);
-  // The name of an API group contains a dot, and is followed by the name of the resource.
-  if (directory && (*directory == "services" || directory->find('.') != std::string_view::npos)) {
-    const std::string_view group = *directory;
-    end += group.size() + 1;
-    directory = DirectoryAt(key, end);
-    if (directory == group && group != "services") {  // An aggregated API server repeats its group.
-      end += group.size() + 1;
-      directory = DirectoryAt(key, end);
-    }
-  }
-  if (!directory) {
-    return {};
-  }
-  end += directory->size() + 1;
-  // An object's name contains no slash, so a further directory is a namespace.
-  return {key.substr(0, end), DirectoryAt(key, end).value_or("")};
+bool IsEncrypted(std::string_view value) {
+  return value.starts_with(kEncryptedMagic);
 }
 
-std::string KubernetesResourceOf(std::string_view key, std::string_view root) {
-  std::string_view path = ParseKubernetesKey(key, root).resource_prefix;
-  if (path.empty()) {
-    return "";
+std::optional<Envelope> ReadEnvelope(std::string_view value) {
+  if (!value.starts_with(kProtobufMagic)) {
+    return std::nullopt;
   }
-  path.remove_prefix(root.size());
-  path.remove_suffix(1);
-  for (const auto& [directory, name] : kRenamedResources) {
-    if (path == directory) {
-      return std::string(name);
+  Envelope out{.whole = value.substr(kProtobufMagic.size())};
+  for (WireReader reader(out.whole); reader.Next();) {
+    if (reader.tag() == BytesTag(kTypeMetaField)) {
+      out.type = reader.bytes();
+    } else if (reader.tag() == BytesTag(kRawObjectField)) {
+      out.object = reader.bytes();
     }
   }
-  const std::optional<std::string_view> group = DirectoryAt(path, 0);
-  return group ? std::string(path.substr(path.rfind('/') + 1)) + "." + std::string(*group)
-               : std::string(path);
+  return out;
 }
 
 }  // namespace mainstay::kube

@@ -1,4 +1,4 @@
-// Interprets the keys and values that a Kubernetes API server writes. Any client can write such keys, so
+// Interprets the values that a Kubernetes API server writes. Any client can write such values, so
 // all functions accept arbitrary bytes.
 //
 // Threads     All functions are thread-safe.
@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <initializer_list>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -46,21 +47,14 @@ struct ObjectMetadata {
 // Reads the metadata of a stored value.
 ObjectMetadata ReadObjectMetadata(std::string_view value);
 
-// The prefix under which the API server stores its objects by default.
-inline constexpr std::string_view kKubernetesPrefix = "/registry/";
+// Returns true if the API server has encrypted `value`.
+bool IsEncrypted(std::string_view value);
 
-// The parts of a Kubernetes key. Both point into the key.
-struct KubernetesKey {
-  // The prefix of all objects of the resource, such as "/registry/pods/" or
-  // "/registry/example.com/widgets/". It is empty if the key belongs to no resource.
-  std::string_view resource_prefix;
-  // The namespace, or empty for a cluster-scoped object.
-  std::string_view namespace_name;
+// The protobuf message that wraps a stored object, and its two fields. All point into the value.
+struct Envelope {
+  std::string_view whole{}, type{}, object{};
 };
-// Splits a key, or a prefix of keys. `root` is the API server's --etcd-prefix, with a trailing slash.
-KubernetesKey ParseKubernetesKey(std::string_view key, std::string_view root = kKubernetesPrefix);
-// Returns the name under which kubectl knows the resource of a key or prefix, such as "nodes" for
-// "/registry/minions/". Returns an empty string if the key belongs to no resource.
-std::string KubernetesResourceOf(std::string_view key, std::string_view root = kKubernetesPrefix);
+// Returns the envelope of `value`, or nullopt for another encoding. The messages may be malformed.
+std::optional<Envelope> ReadEnvelope(std::string_view value);
 
 }  // namespace mainstay::kube

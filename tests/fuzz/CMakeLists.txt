@@ -22,7 +22,7 @@ function(mainstay_fuzzer name source)
 endfunction()
 
 add_library(ms_fuzz_member STATIC member/api_client.cc member/member_rig.cc member/peer_traffic.cc member/requests.cc)
-target_link_libraries(ms_fuzz_member PUBLIC ms_admin ms_etcd ms_sim_disk)
+target_link_libraries(ms_fuzz_member PUBLIC ms_kube ms_admin ms_etcd ms_sim_disk)
 
 mainstay_fuzzer(bolt_fuzz snapshot/bolt_fuzz.cc snapshot sim_disk)
 mainstay_fuzzer(compressed_file_fuzz backend/compressed_file_fuzz.cc sim_disk)

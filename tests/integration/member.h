@@ -26,6 +26,7 @@
 #include "net/grpc/grpc.h"
 #include "net/server/server.h"
 #include "store/backend/backend.h"
+#include "tests/support/default_options.h"
 #include "tests/support/silent_peers.h"
 #include "tests/support/test_dir.h"
 
@@ -71,7 +72,7 @@ class TestMember {
  public:
   static constexpr int kMaintenanceThreads = 2;
   struct Config {
-    server::Options server;
+    server::Options server = testing::DefaultOptions();
     rpc::ServicesOptions services;
     http::FrontOptions http;
     rpc::SnapshotOpener open_snapshot;

@@ -14,7 +14,7 @@ add_library(ms_sim STATIC
   cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
   old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
   archive_checker.cc backups.cc blocking_task.cc restorer.cc)
-target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_server ms_transport ms_proto fmt::fmt)
+target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_kube ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)

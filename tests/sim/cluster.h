@@ -14,6 +14,7 @@
 #include "tests/sim/network.h"
 #include "tests/sim/node.h"
 #include "tests/sim/world.h"
+#include "tests/support/default_options.h"
 
 namespace mainstay::sim {
 
@@ -36,7 +37,7 @@ struct ClusterOptions {
   // reuses revisions and terms.
   bool one_lineage = true;
   // The options of every member. Cluster fills in the name, the data directory and the URLs.
-  server::Options server;
+  server::Options server = testing::DefaultOptions();
   testing::FileBackendOptions store;
 };
 

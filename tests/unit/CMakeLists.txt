@@ -6,7 +6,7 @@ foreach(directory
     raft
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
     member member/transport
-    objstore backup
+    kube objstore backup
     api/rpc api/etcd api/observe api/admin api/http
     client
     cmd)

@@ -99,16 +99,20 @@ std::vector<const WriteTallies::value_type*> MostWritten(const WriteTallies& tal
   return entries;
 }
 
-void DescribeWrites(std::string_view key, const WriteTally& tally, WriteCount& to) {
+void DescribeWrites(const KeySchema& schema,
+                    std::string_view key,
+                    const WriteTally& tally,
+                    WriteCount& to) {
   to.set_name(server::PrintablePrefix(key));
   key = key.substr(0, server::kGroupPrefixBytesMax);
   to.set_key(std::string(key));
-  to.set_resource(server::PrintablePrefix(kube::KubernetesResourceOf(key)));
+  to.set_resource(server::PrintablePrefix(schema.ResourceOf(key)));
   to.set_writes(tally.writes);
   to.set_bytes(tally.bytes);
 }
 
-Status AddHotKeys(const WriteTallies& keys,
+Status AddHotKeys(const KeySchema& schema,
+                  const WriteTallies& keys,
                   int limit,
                   const mvcc::ReadView& view,
                   HotKeysResponse& response) {
@@ -116,7 +120,7 @@ Status AddHotKeys(const WriteTallies& keys,
   for (const auto* entry : MostWritten(keys, limit)) {
     const auto& [key, tally] = *entry;
     WriteCount& count = *response.add_keys();
-    DescribeWrites(key, tally, count);
+    DescribeWrites(schema, key, tally, count);
     if (tally.last_put > 0 && value_bytes < kWriterValueBytesMax) {
       MS_ASSIGN_OR_RETURN(const Buffer encoded, view.Get(key, tally.last_put));
       value_bytes += encoded.size();
@@ -128,7 +132,8 @@ Status AddHotKeys(const WriteTallies& keys,
   return absl::OkStatus();
 }
 
-void AddHotGroups(const WriteTallies& keys,
+void AddHotGroups(const KeySchema& schema,
+                  const WriteTallies& keys,
                   std::string_view prefix,
                   int limit,
                   HotKeysResponse& response) {
@@ -136,20 +141,20 @@ void AddHotGroups(const WriteTallies& keys,
   WriteTallies groups, namespaces;
   for (const auto& [key, tally] : keys) {
     total.Add(tally);
-    if (const server::Subgroup group = server::SubgroupOf(prefix, key); !group.is_key) {
+    if (const server::Subgroup group = server::SubgroupOf(schema, prefix, key); !group.is_key) {
       groups[std::string(group.prefix)].Add(tally);
     }
-    if (const std::string_view name = kube::ParseKubernetesKey(key).namespace_name; !name.empty()) {
+    if (const std::string_view name = schema.Parse(key).namespace_name; !name.empty()) {
       namespaces[std::string(name)].Add(tally);
     }
   }
-  DescribeWrites(prefix, total, *response.mutable_total());
+  DescribeWrites(schema, prefix, total, *response.mutable_total());
   for (const auto* entry : MostWritten(groups, limit)) {
-    DescribeWrites(entry->first, entry->second, *response.add_groups());
+    DescribeWrites(schema, entry->first, entry->second, *response.add_groups());
   }
   for (const auto* entry : MostWritten(namespaces, limit)) {
     WriteCount& count = *response.add_namespaces();
-    DescribeWrites(entry->first, entry->second, count);
+    DescribeWrites(schema, entry->first, entry->second, count);
     count.clear_key();
   }
 }
@@ -182,8 +187,8 @@ StatusOr<HotKeysResponse> FindHotKeys(const HotKeysRequest& request,
   response.set_window_millis(window / std::chrono::milliseconds(1));
   response.set_partial(counter.partial());
   const int limit = RequestedOr(request.limit(), kHotKeysDefault, kHotKeysMax);
-  MS_RETURN_IF_ERROR(AddHotKeys(counter.keys(), limit, view, response));
-  AddHotGroups(counter.keys(), request.prefix(), limit, response);
+  MS_RETURN_IF_ERROR(AddHotKeys(samples.schema(), counter.keys(), limit, view, response));
+  AddHotGroups(samples.schema(), counter.keys(), request.prefix(), limit, response);
   return response;
 }
 

@@ -123,7 +123,8 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
     FillSpace(response.add_prefixes(), prefix, view.UsageOfPrefix(prefix));
   }
   if (asked.prefixes().empty()) {
-    for (const auto& [prefix, usage] : server::LargestPrefixes(view, kLargestPrefixes)) {
+    for (const auto& [prefix, usage] :
+         server::LargestPrefixes(*options.key_schema, view, kLargestPrefixes)) {
       FillSpace(response.add_prefixes(), prefix, usage);
     }
   }

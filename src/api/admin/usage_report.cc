@@ -6,8 +6,6 @@
 #include <tuple>
 #include <utility>
 
-#include "kube/objects.h"
-
 namespace mainstay::rpc::admin {
 namespace {
 
@@ -33,10 +31,15 @@ class UsageTreeBuilder {
  public:
   // `earlier` is the sample against which growth is measured, or null if there is none.
   UsageTreeBuilder(const UsageRequest& request,
+                   const KeySchema& schema,
                    const mvcc::ReadView& view,
                    const SampledGroup* earlier,
                    size_t steps_max)
-      : request_(request), view_(view), earlier_(earlier), steps_left_(steps_max) {}
+      : request_(request),
+        schema_(schema),
+        view_(view),
+        earlier_(earlier),
+        steps_left_(steps_max) {}
 
   void Build(UsageResponse& response) {
     const MeasuredGroup all = Measure({request_.prefix()}, view_.UsageOfPrefix(request_.prefix()));
@@ -59,7 +62,7 @@ class UsageTreeBuilder {
     if (earlier_ == nullptr) {
       return {group, usage, 0, false};
     }
-    const SampledGroup::Size before = earlier_->SizeOf(group);
+    const SampledGroup::Size before = earlier_->SizeOf(schema_, group);
     return {group, usage, usage.live_bytes - before.live_bytes, before.exact};
   }
 
@@ -68,7 +71,7 @@ class UsageTreeBuilder {
   std::vector<MeasuredGroup> List(std::string_view parent,
                                   size_t steps,
                                   int64_t* skipped_bytes_max) {
-    const server::SubgroupList list = server::ListSubgroups(view_, parent, steps);
+    const server::SubgroupList list = server::ListSubgroups(schema_, view_, parent, steps);
     steps_left_ -= std::min(steps_left_, list.groups.size());
     *skipped_bytes_max += list.skipped_bytes_max;
     std::vector<MeasuredGroup> groups;
@@ -79,11 +82,11 @@ class UsageTreeBuilder {
     return groups;
   }
 
-  static void Describe(const MeasuredGroup& from, UsageGroup& to) {
+  void Describe(const MeasuredGroup& from, UsageGroup& to) const {
     to.set_name(server::PrintablePrefix(from.group.prefix));
     to.set_prefix(std::string(from.group.prefix));
     to.set_is_key(from.group.is_key);
-    to.set_resource(server::PrintablePrefix(kube::KubernetesResourceOf(from.group.prefix)));
+    to.set_resource(server::PrintablePrefix(schema_.ResourceOf(from.group.prefix)));
     to.set_keys(from.usage.keys);
     to.set_live_bytes(from.usage.live_bytes);
     to.set_history_bytes(from.usage.history_bytes);
@@ -96,7 +99,7 @@ class UsageTreeBuilder {
     to.set_skipped_bytes_max(skipped_bytes_max);
   }
 
-  static void DescribeGrewMost(const std::vector<MeasuredGroup>& groups, UsageResponse& response) {
+  void DescribeGrewMost(const std::vector<MeasuredGroup>& groups, UsageResponse& response) const {
     const auto most = std::ranges::max_element(groups, {}, &MeasuredGroup::growth_bytes);
     if (most != groups.end() && most->growth_bytes > 0) {
       Describe(*most, *response.mutable_grew_most());
@@ -160,14 +163,14 @@ class UsageTreeBuilder {
   // Returns the Kubernetes resources among the requested keys, those with the fewest keys first.
   std::vector<MeasuredGroup> Resources(const MeasuredGroup& all, int64_t* skipped_bytes_max) {
     const std::string_view prefix = request_.prefix();
-    if (!kube::ParseKubernetesKey(prefix).resource_prefix.empty()) {
+    if (!schema_.Parse(prefix).resource_prefix.empty()) {
       return {all};
     }
     std::vector<MeasuredGroup> resources =
-        List(kube::kKubernetesPrefix.starts_with(prefix) ? kube::kKubernetesPrefix : prefix,
-             kResourcesExaminedMax, skipped_bytes_max);
-    std::erase_if(resources, [](const MeasuredGroup& g) {
-      return kube::ParseKubernetesKey(g.group.prefix).resource_prefix.empty();
+        List(schema_.root().starts_with(prefix) ? schema_.root() : prefix, kResourcesExaminedMax,
+             skipped_bytes_max);
+    std::erase_if(resources, [this](const MeasuredGroup& g) {
+      return schema_.Parse(g.group.prefix).resource_prefix.empty();
     });
     std::ranges::stable_sort(resources, {}, [](const MeasuredGroup& g) { return g.usage.keys; });
     return resources;
@@ -186,7 +189,7 @@ class UsageTreeBuilder {
   void SubtractVanished(Namespaces& namespaces) const {
     for (const SampledGroup& resource : earlier_->children) {
       for (const SampledGroup& part : resource.children) {
-        const auto found = namespaces.find(kube::ParseKubernetesKey(part.prefix).namespace_name);
+        const auto found = namespaces.find(schema_.Parse(part.prefix).namespace_name);
         if (found != namespaces.end() && part.prefix.starts_with(request_.prefix()) &&
             view_.UsageOfPrefix(part.prefix).bytes() == 0) {
           found->second.total.growth_bytes -= part.live_bytes;
@@ -204,7 +207,7 @@ class UsageTreeBuilder {
       int64_t skipped = 0;
       bool namespaced = false;
       for (const MeasuredGroup& part : List(resources[i].group.prefix, steps, &skipped)) {
-        const std::string_view name = kube::ParseKubernetesKey(part.group.prefix).namespace_name;
+        const std::string_view name = schema_.Parse(part.group.prefix).namespace_name;
         if (!name.empty()) {
           namespaced = true;
           AddToNamespace(name, part, namespaces);
@@ -246,6 +249,7 @@ class UsageTreeBuilder {
   }
 
   const UsageRequest& request_;
+  const KeySchema& schema_;
   const mvcc::ReadView& view_;
   const SampledGroup* const earlier_;
   size_t steps_left_;
@@ -298,7 +302,7 @@ UsageResponse ReportUsage(const UsageRequest& request,
     response.set_growth_seconds(
         std::max<int64_t>((now - earlier->time) / std::chrono::seconds(1), 1));
   }
-  UsageTreeBuilder(request, view, earlier != nullptr ? &earlier->root : nullptr,
+  UsageTreeBuilder(request, samples.schema(), view, earlier != nullptr ? &earlier->root : nullptr,
                    groups_examined_max)
       .Build(response);
   AddLargestValues(request, view, response);

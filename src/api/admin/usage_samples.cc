@@ -20,7 +20,8 @@ constexpr int kSampleKeysPerGroup = 32;
 // Builds one sample level by level, so that the limits cut off the deepest and smallest groups.
 class GroupSampler {
  public:
-  explicit GroupSampler(const mvcc::ReadView& view) : view_(view) {}
+  GroupSampler(const KeySchema& schema, const mvcc::ReadView& view)
+      : schema_(schema), view_(view) {}
 
   SampledGroup Run() {
     SampledGroup root = Unexpanded("", view_.UsageOfPrefix(""));
@@ -34,7 +35,7 @@ class GroupSampler {
         }
         Expand(*parent);
         for (SampledGroup& child : parent->children) {
-          if (!server::SubgroupOf(parent->prefix, child.prefix).is_key &&
+          if (!server::SubgroupOf(schema_, parent->prefix, child.prefix).is_key &&
               child.prefix.size() < server::kGroupPrefixBytesMax) {
             below.push_back(&child);
           }
@@ -52,7 +53,8 @@ class GroupSampler {
 
   // Records the largest subgroups of `parent` as its children.
   void Expand(SampledGroup& parent) {
-    server::SubgroupList list = server::ListSubgroups(view_, parent.prefix, kSampleStepsPerGroup);
+    server::SubgroupList list =
+        server::ListSubgroups(schema_, view_, parent.prefix, kSampleStepsPerGroup);
     steps_ += list.groups.size();
     std::ranges::stable_sort(list.groups, std::greater(),
                              [](const server::SubgroupUsage& g) { return g.usage.live_bytes; });
@@ -74,6 +76,7 @@ class GroupSampler {
     std::ranges::sort(parent.children, {}, &SampledGroup::prefix);
   }
 
+  const KeySchema& schema_;
   const mvcc::ReadView& view_;
   size_t steps_ = 0, bytes_ = 0;
 };
@@ -88,15 +91,16 @@ void DropSamplesBefore(MonoTime oldest_needed, std::deque<Sample>& samples, Time
 
 }  // namespace
 
-SampledGroup::Size SampledGroup::SizeOf(const server::Subgroup& wanted) const {
+SampledGroup::Size SampledGroup::SizeOf(const KeySchema& schema,
+                                        const server::Subgroup& wanted) const {
   if (!wanted.is_key && wanted.prefix == prefix) {
     return {live_bytes};
   }
-  const server::Subgroup next = server::SubgroupOf(prefix, wanted.prefix);
+  const server::Subgroup next = server::SubgroupOf(schema, prefix, wanted.prefix);
   auto child = std::ranges::lower_bound(children, next.prefix, std::less(), &SampledGroup::prefix);
   const bool found = child != children.end() && child->prefix == next.prefix;
   if (!next.is_key) {
-    return found ? child->SizeOf(wanted)
+    return found ? child->SizeOf(schema, wanted)
                  : Size{omitted_directory_bytes_max, omitted_directory_bytes_max == 0};
   }
   if (wanted.is_key) {
@@ -140,7 +144,7 @@ void UsageSamples::AddTotal(const mvcc::ReadView& view, MonoTime now) {
 }
 
 void UsageSamples::AddGroups(const mvcc::ReadView& view, MonoTime now) {
-  auto sample = std::make_shared<const Groups>(Groups{now, GroupSampler(view).Run()});
+  auto sample = std::make_shared<const Groups>(Groups{now, GroupSampler(schema(), view).Run()});
   MutexLock lock(mu_);
   groups_.push_back(std::move(sample));
   DropSamplesBefore(now - kGrowthPeriodMax, groups_, &Groups::time);

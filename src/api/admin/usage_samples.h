@@ -39,7 +39,7 @@ struct SampledGroup {
     bool exact = true;  // If false, `live_bytes` is an upper bound.
   };
   // Returns the size that `wanted` had. REQUIRES: its prefix starts with this group's prefix.
-  Size SizeOf(const server::Subgroup& wanted) const;
+  Size SizeOf(const KeySchema& schema, const server::Subgroup& wanted) const;
 };
 
 class UsageSamples : public Task {
@@ -62,6 +62,8 @@ class UsageSamples : public Task {
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_total_; }
 
+  // Returns the schema by which the samples group the keys.
+  const KeySchema& schema() const { return *server_.options().key_schema; }
   // Returns the totals of the last kHotKeysWindowMax, oldest first.
   std::deque<Total> seconds() const;
   // Returns one total for each minute of the last day, oldest first.

@@ -10,6 +10,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,6 +19,7 @@
 #include "api/http/front.h"
 #include "api/rpc/services.h"
 #include "backup/settings.h"
+#include "kube/layout.h"
 #include "member/state/options.h"
 #include "net/server/server.h"
 
@@ -33,12 +35,20 @@ struct TlsConfig {
   bool empty() const { return cert_file.empty() && key_file.empty(); }
 };
 
+// Returns the default options of a member that serves the Kubernetes cluster with `layout`.
+inline server::Options MemberDefaults(const kube::Layout& layout) {
+  server::Options options;
+  options.protected_prefixes = layout.VitalPrefixes();
+  options.key_schema = std::make_shared<kube::Layout>(layout);
+  return options;
+}
+
 struct Config {
   using Ns = std::chrono::nanoseconds;
 
   // The options structs of the server's components. A flag whose value needs no conversion is
   // parsed directly into one of these structs.
-  server::Options member;
+  server::Options member = MemberDefaults(kube::Layout());
   net::ServerOptions listeners;
   rpc::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};
   http::FrontOptions front{};

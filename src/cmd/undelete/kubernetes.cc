@@ -6,28 +6,13 @@
 
 #include "fmt/format.h"
 
-#include "base/common/coding.h"
 #include "base/env/clock.h"
 #include "kube/objects.h"
+#include "kube/specs.h"
 
 namespace mainstay::undelete {
 namespace {
 
-constexpr uint32_t kSpecField = 2;                  // In every object with a spec.
-constexpr uint32_t kServicePortsField = 1;          // In ServiceSpec.
-constexpr uint32_t kClusterIpField = 3;             // In ServiceSpec.
-constexpr uint32_t kHealthCheckNodePortField = 12;  // In ServiceSpec.
-constexpr uint32_t kClusterIpsField = 18;           // In ServiceSpec.
-constexpr uint32_t kNodePortField = 5;              // In ServicePort.
-constexpr uint32_t kVolumeNameField = 3;            // In PersistentVolumeClaimSpec.
-constexpr uint32_t kClaimRefField = 4;              // In PersistentVolumeSpec.
-constexpr uint32_t kReclaimPolicyField = 5;         // In PersistentVolumeSpec.
-constexpr uint32_t kReferenceNamespaceField = 2;    // In ObjectReference.
-constexpr uint32_t kReferenceNameField = 3;         // In ObjectReference.
-constexpr uint32_t kReferenceUidField = 4;          // In ObjectReference.
-constexpr uint32_t kLeaseDurationField = 2;         // In LeaseSpec.
-
-constexpr int64_t kDefaultLeaseSeconds = 15;
 constexpr std::chrono::milliseconds kLeasePollPeriod{250};
 
 // Custom resources have stage 0, because they often own Deployments and StatefulSets. Resources
@@ -46,20 +31,10 @@ constexpr std::string_view kUsualDependents[] = {"configmaps", "persistentvolume
 constexpr std::string_view kTerminatingResources[] = {"namespaces", "persistentvolumeclaims",
                                                       "persistentvolumes", "pods"};
 
-// Returns the integer field `number` of `message`, or 0 if it is absent.
-int64_t IntegerField(std::string_view message, uint32_t number) {
-  for (WireReader reader(message); reader.Next();) {
-    if (reader.tag() == VarintTag(number)) {
-      return reader.i64();
-    }
-  }
-  return 0;
-}
-
 }  // namespace
 
-bool AlwaysTerminatesFirst(std::string_view key, std::string_view root) {
-  return std::ranges::count(kTerminatingResources, kube::KubernetesResourceOf(key, root)) > 0;
+bool AlwaysTerminatesFirst(std::string_view resource) {
+  return std::ranges::count(kTerminatingResources, resource) > 0;
 }
 
 int UsualStageOf(std::string_view resource, bool owners_known) {
@@ -90,45 +65,21 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
   return terminating ? NamespaceState::kTerminating : NamespaceState::kActive;
 }
 
-std::optional<std::vector<std::string>> AddressesOfService(std::string_view value) {
-  const std::string_view spec = kube::ObjectFieldAt(value, {kSpecField});
-  if (spec.empty()) {
-    return std::nullopt;
-  }
-  std::vector<std::string> addresses;
-  const auto add_port = [&addresses](int64_t port) {
-    if (port != 0) {
-      addresses.push_back(fmt::format("node port {}", port));
-    }
-  };
-  add_port(IntegerField(spec, kHealthCheckNodePortField));
-  for (WireReader reader(spec); reader.Next();) {
-    const bool is_ip =
-        reader.tag() == BytesTag(kClusterIpField) || reader.tag() == BytesTag(kClusterIpsField);
-    if (is_ip && !reader.bytes().empty() && reader.bytes() != "None") {
-      addresses.push_back(fmt::format("cluster IP {}", reader.bytes()));
-    } else if (reader.tag() == BytesTag(kServicePortsField)) {
-      add_port(IntegerField(reader.bytes(), kNodePortField));
-    }
-  }
-  return addresses;
-}
-
 StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
                                          const Selection& selection,
                                          std::string_view key,
                                          std::string_view value) {
   const std::string_view claim = key.substr(key.rfind('/') + 1);
-  if (kube::ObjectFieldAt(value, {kSpecField}).empty()) {
+  const std::optional<std::string_view> name = kube::VolumeOfClaim(value);
+  if (!name) {
     return fmt::format(
         "The claim {} cannot be read. Check with `kubectl get pv` that its volume still exists.",
         claim);
   }
-  const std::string_view name = kube::ObjectFieldAt(value, {kSpecField, kVolumeNameField});
-  if (name.empty()) {
+  if (name->empty()) {
     return std::string();
   }
-  const std::string volume_key = fmt::format("{}persistentvolumes/{}", selection.root, name);
+  const std::string volume_key = selection.layout.KeyOf("persistentvolumes", *name);
   MS_ASSIGN_OR_RETURN(const auto volume, cluster.Get(volume_key));
   if (!volume || kube::ReadObjectMetadata(volume->value()).terminating) {
     return fmt::format(
@@ -138,12 +89,12 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
         claim, volume_key);
   }
   if (!kube::ReadObjectMetadata(volume->value()).encrypted &&
-      kube::ObjectFieldAt(volume->value(), {kSpecField, kClaimRefField, kReferenceUidField}) !=
+      kube::ReadVolumeSpec(volume->value()).value_or(kube::VolumeSpec()).claim_uid !=
           kube::ReadObjectMetadata(value).uid) {
     return fmt::format(
         "The volume {} is no longer reserved for the claim {}. Check who uses it with `kubectl get "
         "pv`.",
-        name, claim);
+        *name, claim);
   }
   return std::string();
 }
@@ -151,26 +102,22 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
 StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
                                          const Selection& selection,
                                          std::string_view value) {
-  if (kube::ObjectFieldAt(value, {kSpecField}).empty()) {
+  const std::optional<kube::VolumeSpec> volume = kube::ReadVolumeSpec(value);
+  if (!volume) {
     return std::string(
         "it cannot be read, and Kubernetes might destroy its disk; create a new volume for the "
         "disk");
   }
-  const auto reference = [value](uint32_t field) {
-    return kube::ObjectFieldAt(value, {kSpecField, kClaimRefField, field});
-  };
-  // Kubernetes reclaims only a volume that has been bound. The claimRef of such a volume has a UID.
-  if (reference(kReferenceUidField).empty() ||
-      kube::ObjectFieldAt(value, {kSpecField, kReclaimPolicyField}) == "Retain") {
+  // Kubernetes reclaims only a volume that has been bound.
+  if (volume->claim_uid.empty() || volume->retained) {
     return std::string();
   }
   const std::string key =
-      fmt::format("{}persistentvolumeclaims/{}/{}", selection.root,
-                  reference(kReferenceNamespaceField), reference(kReferenceNameField));
+      selection.layout.KeyOf("persistentvolumeclaims", volume->claim_namespace, volume->claim_name);
   MS_ASSIGN_OR_RETURN(const auto claim, cluster.Get(key));
   const kube::ObjectMetadata metadata =
       claim ? kube::ReadObjectMetadata(claim->value()) : kube::ObjectMetadata{};
-  if (metadata.uid == reference(kReferenceUidField) && !metadata.terminating) {
+  if (metadata.uid == volume->claim_uid && !metadata.terminating) {
     return std::string();
   }
   return fmt::format("Kubernetes would destroy its disk without its claim; undelete {} first", key);
@@ -179,7 +126,7 @@ StatusOr<std::string> CheckClaimOfVolume(const Cluster& cluster,
 StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
                                         const Selection& selection,
                                         std::chrono::nanoseconds wait) {
-  Fence fence{selection.root + "leases/kube-system/kube-controller-manager", 0,
+  Fence fence{selection.layout.KeyOf("leases", "kube-system", "kube-controller-manager"), 0,
               "kube-controller-manager has started again; stop it"};
   const Clock& clock = SystemClock();
   const MonoTime start = clock.Now();
@@ -198,9 +145,7 @@ StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
     if (!history.revisions().empty() && history.revisions(0).time_ms() != 0) {
       age = std::chrono::milliseconds(history.time_ms() - history.revisions(0).time_ms());
     }
-    const int64_t seconds =
-        IntegerField(kube::ObjectFieldAt(lease->value(), {kSpecField}), kLeaseDurationField);
-    if (age / std::chrono::seconds(1) >= (seconds > 0 ? seconds : kDefaultLeaseSeconds)) {
+    if (age / std::chrono::seconds(1) >= kube::LeaseSecondsOf(lease->value())) {
       return fence;
     }
     if (clock.Now() - start >= wait) {

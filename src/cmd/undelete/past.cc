@@ -21,8 +21,8 @@ Status ForEachInNamespace(const RangeReader& read,
                           int64_t revision,
                           const KeyVisitor& visit) {
   pb::RangeRequest next;
-  next.set_key(selection.root);
-  next.set_range_end(RangeEndOfPrefix(selection.root));
+  next.set_key(std::string(selection.layout.root()));
+  next.set_range_end(RangeEndOfPrefix(selection.layout.root()));
   next.set_revision(revision);
   next.set_limit(1);
   next.set_keys_only(true);
@@ -32,7 +32,7 @@ Status ForEachInNamespace(const RangeReader& read,
       return ForEachInRange(read, {selection.NamespaceKey(selection.name), ""}, revision, visit);
     }
     const std::string& key = found.kvs(0).key();
-    const std::string_view resource = kube::ParseKubernetesKey(key, selection.root).resource_prefix;
+    const std::string_view resource = selection.layout.Parse(key).resource_prefix;
     if (resource.empty()) {
       next.set_key(key + '\0');
       continue;
@@ -47,7 +47,7 @@ Status ForEachInNamespace(const RangeReader& read,
 
 bool Selection::Contains(std::string_view key) const {
   if (kind == Kind::kNamespace) {
-    return kube::ParseKubernetesKey(key, root).namespace_name == name || key == NamespaceKey(name);
+    return layout.Parse(key).namespace_name == name || key == NamespaceKey(name);
   }
   return kind == Kind::kPrefix ? key.starts_with(name) : key == name;
 }
@@ -56,16 +56,16 @@ std::pair<std::string, std::string> Selection::Range() const {
   if (kind == Kind::kKey) {
     return {name, ""};
   }
-  const std::string& prefix = kind == Kind::kPrefix ? name : root;
+  const std::string prefix = kind == Kind::kPrefix ? name : std::string(layout.root());
   return {prefix.empty() ? std::string(1, '\0') : prefix, RangeEndOfPrefix(prefix)};
 }
 
 std::string Selection::NamespaceKey(std::string_view space) const {
-  return fmt::format("{}namespaces/{}", root, space);
+  return layout.KeyOf("namespaces", space);
 }
 
 std::string Selection::DefaultAccountKey(std::string_view space) const {
-  return fmt::format("{}serviceaccounts/{}/default", root, space);
+  return layout.KeyOf("serviceaccounts", space, "default");
 }
 
 StatusOr<Version> ValueFile::Add(const mvccpb::KeyValue& kv) {

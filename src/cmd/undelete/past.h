@@ -21,6 +21,7 @@
 
 #include "base/common/status.h"
 #include "base/env/file_system.h"
+#include "kube/layout.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::undelete {
@@ -34,7 +35,7 @@ struct Selection {
   enum class Kind : uint8_t { kKey, kPrefix, kNamespace };
   Kind kind = Kind::kKey;
   std::string name{};  // The key, the prefix, or the name of the Kubernetes namespace.
-  std::string root{};  // The --etcd-prefix of the Kubernetes API server, with a trailing slash.
+  kube::Layout layout = kube::Layout();
 
   // Returns true if `key` is selected. A namespace consists of its objects and its own key.
   bool Contains(std::string_view key) const;

@@ -13,6 +13,7 @@
 #include "base/common/keys.h"
 #include "cmd/undelete/kubernetes.h"
 #include "kube/objects.h"
+#include "kube/specs.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -31,9 +32,9 @@ Status TooBroad() {
 // Returns true if `selection` is a prefix that can match the keys of several Kubernetes resources.
 bool SpansResources(const Selection& selection) {
   return selection.kind == Selection::Kind::kPrefix &&
-         (selection.root.starts_with(selection.name) ||
-          selection.name.starts_with(selection.root)) &&
-         kube::ParseKubernetesKey(selection.name, selection.root).resource_prefix.empty();
+         (selection.layout.root().starts_with(selection.name) ||
+          selection.name.starts_with(selection.layout.root())) &&
+         selection.layout.Parse(selection.name).resource_prefix.empty();
 }
 
 // A Kubernetes object among the items.
@@ -135,18 +136,17 @@ class Planner {
     for (Item& item : plan_.items) {
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item.version));
       kube::ObjectMetadata metadata = kube::ReadObjectMetadata(value);
-      std::string resource = kube::KubernetesResourceOf(item.key, selection_.root);
+      std::string resource = selection_.layout.ResourceOf(item.key);
       if (metadata.is_object && resource.empty() && !value.starts_with('{') &&
           item.skip_reason.empty()) {
         return FailedPrecondition(fmt::format(
             "the keys hold Kubernetes objects outside {}; set --etcd-prefix as for the API server",
-            selection_.root));
+            selection_.layout.root()));
       }
       if (!resource.empty() &&
           (metadata.is_object || selection_.kind == Selection::Kind::kNamespace)) {
         objects_.push_back({&item, std::move(resource),
-                            kube::ParseKubernetesKey(item.key, selection_.root).namespace_name,
-                            std::move(metadata)});
+                            selection_.layout.Parse(item.key).namespace_name, std::move(metadata)});
       }
     }
     return SpansResources(selection_) && !objects_.empty() ? TooBroad() : absl::OkStatus();
@@ -257,16 +257,16 @@ class Planner {
     for (const Object& object : objects_) {
       if (is_service(object)) {
         MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(object.item->version));
-        const auto addresses = AddressesOfService(value);
+        const auto addresses = kube::AddressesOfService(value);
         all_known = all_known && addresses;
         for (const std::string& address : addresses.value_or(std::vector<std::string>())) {
           wanted[address].push_back(object.item);
         }
       }
     }
-    const std::string prefix = selection_.root + "services/specs/";
+    const std::string prefix = selection_.layout.PrefixOf("services");
     const auto compare = [&](const mvccpb::KeyValue& live) {
-      const auto addresses = AddressesOfService(live.value());
+      const auto addresses = kube::AddressesOfService(live.value());
       all_known = all_known && addresses;
       for (const std::string& address : addresses.value_or(std::vector<std::string>())) {
         if (const auto taken = wanted.find(address); taken != wanted.end()) {
@@ -410,8 +410,8 @@ class Planner {
       }
     }
     for (const std::string_view resource : custom_resources) {
-      const std::string key = fmt::format("{}apiextensions.k8s.io/customresourcedefinitions/{}",
-                                          selection_.root, resource);
+      const std::string key =
+          selection_.layout.KeyOf("customresourcedefinitions.apiextensions.k8s.io", resource);
       MS_ASSIGN_OR_RETURN(const auto definition, cluster_.Get(key));
       if (!definition) {
         notes.insert(

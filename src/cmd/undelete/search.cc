@@ -430,7 +430,8 @@ class Search {
       if (deletion.begin == nullptr) {
         finding.complete = false;
         item.skip_reason = "only its terminating state was found";
-      } else if (item.version.encrypted && AlwaysTerminatesFirst(item.key, selection_.root)) {
+      } else if (item.version.encrypted &&
+                 AlwaysTerminatesFirst(selection_.layout.ResourceOf(item.key))) {
         item.skip_reason =
             "its last value is encrypted and probably terminating; choose one with --at";
       }

@@ -13,6 +13,7 @@
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/stopped_member.h"
+#include "kube/layout.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
@@ -76,17 +77,16 @@ bool NamesEtcdMemberWithWal(const Invocation& in) {
   return false;
 }
 
-// Returns true if the snapshot file has a key that a Kubernetes API server writes. The API server
-// writes compact_rev_key whatever its --etcd-prefix is.
+// Returns true if the snapshot file has a key that a Kubernetes API server writes.
 StatusOr<bool> HoldsKubernetesData(const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       PosixFileSystem().Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
   bool found = false;
-  const auto check = [&found](std::string_view bucket, std::string_view, std::string_view value) {
+  const auto check = [&found, layout = kube::Layout()](std::string_view bucket, std::string_view,
+                                                       std::string_view value) {
     mvcc::Record record;
-    found = bucket == "key" && mvcc::DecodeRecord(value, &record) &&
-            (record.key.starts_with("/registry/") || record.key == "compact_rev_key");
+    found = bucket == "key" && mvcc::DecodeRecord(value, &record) && layout.Owns(record.key);
     return found ? absl::CancelledError("found") : absl::OkStatus();
   };
   const Status status = reader.Walk([](std::string_view) { return absl::OkStatus(); }, check);

@@ -97,7 +97,8 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
     return;
   }
   std::vector<std::string> largest;
-  for (const auto& [prefix, usage] : LargestPrefixes(view, kPrefixesInWarning)) {
+  for (const auto& [prefix, usage] :
+       LargestPrefixes(*c_.options.key_schema, view, kPrefixesInWarning)) {
     largest.push_back(fmt::format("{} ({} live, {} history)", PrintablePrefix(prefix),
                                   HumanBytes(static_cast<uint64_t>(usage.live_bytes)),
                                   HumanBytes(static_cast<uint64_t>(usage.history_bytes))));

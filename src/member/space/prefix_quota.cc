@@ -48,7 +48,7 @@ Status CheckQuota(const PrefixQuota& quota) {
         ((i > 0 && pattern[i - 1] != '/') || !pattern.substr(i + 1).starts_with('/'))) {
       return InvalidArgument(
           "a * in a quota's pattern must be a whole path component that ends with a slash, as in "
-          "/registry/*/");
+          "/tenants/*/");
     }
   }
   if (quota.bytes < 0 || quota.keys < 0 || (quota.bytes == 0 && quota.keys == 0)) {

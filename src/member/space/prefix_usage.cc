@@ -6,7 +6,6 @@
 #include "fmt/format.h"
 
 #include "base/common/keys.h"
-#include "kube/objects.h"
 
 namespace mainstay::server {
 namespace {
@@ -84,14 +83,15 @@ std::string PrintablePrefix(std::string_view prefix) {
   return prefix.size() > kPrintableBytesMax ? out + "..." : out;
 }
 
-Subgroup SubgroupOf(std::string_view parent, std::string_view key) {
+Subgroup SubgroupOf(const KeySchema& schema, std::string_view parent, std::string_view key) {
   key = key.substr(0, kGroupPrefixBytesMax);
-  const std::string_view resource = kube::ParseKubernetesKey(key).resource_prefix;
+  const std::string_view resource = schema.Parse(key).resource_prefix;
   if (resource.size() > parent.size()) {
     return {resource};
   }
-  // The directory of a key such as /registry/health would contain resources, and groups must not overlap.
-  const bool beside_resources = resource.empty() && key.starts_with(kube::kKubernetesPrefix);
+  // The directory of any other key below the root could contain resources. Groups must not overlap.
+  const bool beside_resources =
+      resource.empty() && !schema.root().empty() && key.starts_with(schema.root());
   const size_t slash = key.find('/', std::max<size_t>(parent.size(), 1));
   if (beside_resources || slash == std::string_view::npos) {
     return {key, key.size() < kGroupPrefixBytesMax};
@@ -102,12 +102,15 @@ Subgroup SubgroupOf(std::string_view parent, std::string_view key) {
 // Walks through the parent's bytes, as ReadView::KeyAtByteOffset() lays them out. The first half of the
 // steps go from one subgroup to the next. The other steps are spread evenly over the remaining bytes, so
 // they cannot miss a subgroup that is larger than the distance between two steps.
-SubgroupList ListSubgroups(const mvcc::ReadView& view, std::string_view parent, size_t count) {
+SubgroupList ListSubgroups(const KeySchema& schema,
+                           const mvcc::ReadView& view,
+                           std::string_view parent,
+                           size_t count) {
   SubgroupList out;
   int64_t offset = view.ByteOffsetOf(parent);
   const int64_t end = offset + view.UsageOfPrefix(parent).bytes();
   for (int64_t group_end = offset; offset < end;) {
-    const Subgroup group = SubgroupOf(parent, view.KeyAtByteOffset(offset).value_or(""));
+    const Subgroup group = SubgroupOf(schema, parent, view.KeyAtByteOffset(offset).value_or(""));
     const mvcc::Usage usage =
         group.is_key ? view.UsageOf({group.prefix, {}}) : view.UsageOfPrefix(group.prefix);
     out.groups.push_back({group, usage});
@@ -125,9 +128,11 @@ SubgroupList ListSubgroups(const mvcc::ReadView& view, std::string_view parent, 
   return out;
 }
 
-std::vector<PrefixUsage> LargestPrefixes(const mvcc::ReadView& view, size_t count) {
+std::vector<PrefixUsage> LargestPrefixes(const KeySchema& schema,
+                                         const mvcc::ReadView& view,
+                                         size_t count) {
   std::vector<PrefixUsage> out;
-  for (const auto& [group, usage] : ListSubgroups(view, "", kLargestPrefixSteps).groups) {
+  for (const auto& [group, usage] : ListSubgroups(schema, view, "", kLargestPrefixSteps).groups) {
     out.push_back({std::string(group.prefix), usage});
   }
   std::ranges::stable_sort(out, std::greater(),

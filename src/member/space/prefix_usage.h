@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/common/key_schema.h"
 #include "member/space/prefix_quota.h"
 #include "store/mvcc/store.h"
 
@@ -32,10 +33,10 @@ struct Subgroup {
   std::string_view prefix;
   bool is_key = false;  // If true, the group is the single key `prefix`.
 };
-// Returns the subgroup of `parent` that contains `key`. That is the key's Kubernetes resource if `parent`
+// Returns the subgroup of `parent` that contains `key`. That is the key's resource if `parent`
 // is shorter than the resource's prefix. Otherwise it is the key's next directory, or the key itself. The
 // result points into `key`. REQUIRES: `key` starts with `parent`.
-Subgroup SubgroupOf(std::string_view parent, std::string_view key);
+Subgroup SubgroupOf(const KeySchema& schema, std::string_view parent, std::string_view key);
 
 struct SubgroupUsage {
   Subgroup group;
@@ -48,11 +49,16 @@ struct SubgroupList {
 };
 // Measures up to `count` subgroups of `parent`, in O(count * log n) time. The list is complete if there
 // are at most count / 2 subgroups. Otherwise it has at least those with 2 / count of the parent's bytes.
-SubgroupList ListSubgroups(const mvcc::ReadView& view, std::string_view parent, size_t count);
+SubgroupList ListSubgroups(const KeySchema& schema,
+                           const mvcc::ReadView& view,
+                           std::string_view parent,
+                           size_t count);
 
 // Returns at most `count` subgroups of the whole store, the largest first. Groups with less than 1% of
 // the store's bytes may be missing.
-std::vector<PrefixUsage> LargestPrefixes(const mvcc::ReadView& view, size_t count);
+std::vector<PrefixUsage> LargestPrefixes(const KeySchema& schema,
+                                         const mvcc::ReadView& view,
+                                         size_t count);
 
 // The usage of one prefix quota.
 struct QuotaUsage {

@@ -6,7 +6,6 @@
 #include "fmt/format.h"
 
 #include "base/common/log.h"
-#include "kube/objects.h"
 #include "member/request/quota.h"
 #include "member/space/prefix_usage.h"
 #include "store/mvcc/key_record.h"
@@ -112,7 +111,7 @@ std::vector<SpaceGate::Put> SpaceGate::EffectsOf(const Write& write,
          .is_protected = is_protected,
          .renews = is_protected && old.keys > 0 && growth.live_bytes <= kRenewalGrowthBytesMax,
          .deletes_object = old.keys > 0 && growth.live_bytes <= kDeletionGrowthBytesMax &&
-                           kube::MayBeTerminatingObject(put.value)});
+                           p_.options.key_schema->MayBeDeletionStep(put.value)});
   }
   // Several branches may put the same key, but only one of them runs. Keep the largest put.
   std::ranges::sort(effects, {}, [](const Put& put) { return std::pair(put.key, -put.bytes); });

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "base/common/key_schema.h"
 #include "base/common/metrics.h"
 #include "base/common/status.h"
 #include "base/common/types.h"
@@ -119,8 +120,9 @@ struct Options {
   std::chrono::nanoseconds emergency_retention = std::chrono::seconds(30);
   // Writes to keys with these prefixes go first under overload, and may use the reserve of a full
   // store.
-  std::vector<std::string> protected_prefixes = {"/registry/leases/", "/registry/masterleases/",
-                                                 "compact_rev_key"};
+  std::vector<std::string> protected_prefixes{};
+  // What the keys and values mean. It is never null.
+  std::shared_ptr<const KeySchema> key_schema = std::make_shared<KeySchema>();
 
   // Settings for the corruption checks, which compare hashes between members. See
   // member/repair/corruption.h.

@@ -18,7 +18,9 @@
 #include "cmd/ctl/inspect/value_diff.h"
 #include "cmd/ctl/inspect/value_lines.h"
 #include "cmd/undelete/kubernetes.h"
+#include "kube/layout.h"
 #include "kube/objects.h"
+#include "kube/specs.h"
 #include "member/space/prefix_usage.h"
 #include "tests/fuzz/input.h"
 
@@ -27,7 +29,6 @@ namespace {
 
 using namespace std::string_literals;
 
-constexpr char kRoot[] = "/registry/";
 constexpr int kNestingMax = 40;  // This is beyond the depth limits of the code under test.
 
 std::string Varint(uint64_t value) {
@@ -120,8 +121,11 @@ void CheckValue(std::string_view value) {
     MS_CHECK_EQ(metadata.uid, kube::ObjectFieldAt(value, {1, 5}));
   }
   MS_CHECK_LE(kube::LastManagerOf(value).size(), size_t{3 * 128 + 2});
-  MS_CHECK_EQ(undelete::AddressesOfService(value).has_value(),
-              !kube::ObjectFieldAt(value, {2}).empty());
+  const bool has_spec = !kube::ObjectFieldAt(value, {2}).empty();
+  MS_CHECK_EQ(kube::AddressesOfService(value).has_value(), has_spec);
+  MS_CHECK_EQ(kube::VolumeOfClaim(value).has_value(), has_spec);
+  MS_CHECK_EQ(kube::ReadVolumeSpec(value).has_value(), has_spec);
+  MS_CHECK(kube::LeaseSecondsOf(value) > 0);
 
   const StatusOr<std::vector<std::string>> lines = cli::ValueLines(value);
   if (lines.ok() && value.starts_with('{') && Json(value).ok()) {
@@ -154,8 +158,8 @@ void FuzzValues(Input& in) {
   CheckDiff(before, after);
 }
 
-std::string Key(Input& in) {
-  std::string key = in.OneIn(16) ? "/" : kRoot;
+std::string Key(const kube::Layout& layout, Input& in) {
+  std::string key(in.OneIn(16) ? "/" : layout.root());
   for (int parts = in.Byte() % 6; parts > 0; --parts) {
     key += in.OneIn(16) ? in.ShortText()
                         : in.Pick({"pods/", "shop/", "shop", "namespaces/", "services/", "specs/",
@@ -164,29 +168,29 @@ std::string Key(Input& in) {
   return key;
 }
 
-void CheckKey(const std::string& key, Input& in) {
-  const kube::KubernetesKey parts = kube::ParseKubernetesKey(key);
+void CheckKey(const kube::Layout& layout, const std::string& key, Input& in) {
+  const KeySchema::Parts parts = layout.Parse(key);
   MS_CHECK(key.starts_with(std::string(parts.resource_prefix) + std::string(parts.namespace_name)));
-  const std::string resource = kube::KubernetesResourceOf(key);
+  const std::string resource = layout.ResourceOf(key);
   MS_CHECK(resource.empty() || !parts.resource_prefix.empty());
   MS_CHECK_LT(undelete::UsualStageOf(resource, in.OneIn(2)), 5);
-  MS_CHECK(!undelete::AlwaysTerminatesFirst(key, kRoot) || !resource.empty());
+  MS_CHECK(parts.resource_prefix.empty() || layout.Owns(key));
   MS_CHECK(key.starts_with(KeyGroupOf(key)));
   MS_CHECK(std::ranges::all_of(server::PrintablePrefix(key),
                                [](char c) { return c >= ' ' && c <= '~'; }));
   // `mainstayctl du` descends from group to group, and must arrive at the key.
   for (server::Subgroup group; !group.is_key;) {
-    const server::Subgroup inner = server::SubgroupOf(group.prefix, key);
+    const server::Subgroup inner = server::SubgroupOf(layout, group.prefix, key);
     MS_CHECK(key.starts_with(inner.prefix));
     MS_CHECK(inner.is_key || inner.prefix.size() > group.prefix.size());
     group = inner;
   }
 }
 
-void CheckQuota(const std::set<std::string>& keys, Input& in) {
-  const std::string quota_key = std::string(server::kQuotaKeyPrefix) + Key(in);
+void CheckQuota(const kube::Layout& layout, const std::set<std::string>& keys, Input& in) {
+  const std::string quota_key = std::string(server::kQuotaKeyPrefix) + Key(layout, in);
   const StatusOr<server::PrefixQuota> quota = server::DecodeQuota(
-      quota_key, in.Edited(server::EncodeQuota({.pattern = kRoot, .bytes = 1000, .keys = 10})));
+      quota_key, in.Edited(server::EncodeQuota({.pattern = "/", .bytes = 1000, .keys = 10})));
   if (!quota.ok()) {
     return;
   }
@@ -198,10 +202,11 @@ void CheckQuota(const std::set<std::string>& keys, Input& in) {
 }
 
 // undelete skips over the keys of other namespaces. It must still visit each selected key once.
-void CheckSelection(const std::set<std::string>& keys, Input& in) {
+void CheckSelection(const kube::Layout& layout, const std::set<std::string>& keys, Input& in) {
   using Kind = undelete::Selection::Kind;
   const Kind kind = in.Pick({Kind::kNamespace, Kind::kPrefix, Kind::kKey});
-  const undelete::Selection selection{kind, kind == Kind::kNamespace ? "shop" : Key(in), kRoot};
+  const undelete::Selection selection{kind, kind == Kind::kNamespace ? "shop" : Key(layout, in),
+                                      layout};
   const auto read = [&keys](const etcdserverpb::RangeRequest& request) {
     const std::string end =
         request.range_end().empty() ? request.key() + '\0' : request.range_end();
@@ -225,13 +230,24 @@ void CheckSelection(const std::set<std::string>& keys, Input& in) {
   }
 }
 
+// The layout must be able to parse the keys that it builds, whatever its prefix is.
+void CheckLayout(const kube::Layout& layout) {
+  MS_CHECK(kube::Layout(layout.root()).root() == layout.root());
+  for (const char* resource : {"pods", "nodes", "services", "widgets.example.com"}) {
+    const std::string key = layout.KeyOf(resource, "shop", "a.b");
+    MS_CHECK(layout.ResourceOf(key) == resource && layout.Parse(key).namespace_name == "shop");
+  }
+}
+
 void FuzzKeys(Input& in) {
+  const kube::Layout layout(in.OneIn(2) ? Key(kube::Layout(""), in) : kube::kDefaultPrefix);
+  CheckLayout(layout);
   std::set<std::string> keys;
   for (int count = in.Byte() % 12; count > 0; --count) {
-    CheckKey(*keys.insert(Key(in)).first, in);
+    CheckKey(layout, *keys.insert(Key(layout, in)).first, in);
   }
-  CheckSelection(keys, in);
-  CheckQuota(keys, in);
+  CheckSelection(layout, keys, in);
+  CheckQuota(layout, keys, in);
 }
 
 }  // namespace

@@ -8,6 +8,7 @@
 #include "api/etcd/methods.h"
 #include "base/common/log.h"
 #include "member/replication/snapshot_file.h"
+#include "tests/support/default_options.h"
 #include "tests/support/file_backend.h"
 
 namespace mainstay::fuzzing {
@@ -42,7 +43,7 @@ constexpr rpc::ServicesOptions kServicesOptions{.txn_ops_max = 8,
 }  // namespace
 
 server::Options MemberOptions(int members, Input& in) {
-  server::Options options;
+  server::Options options = testing::DefaultOptions();
   options.name = "m1";
   options.data_dir = "/data";
   for (int i = 1; i <= members; ++i) {

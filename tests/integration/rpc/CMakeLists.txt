@@ -1,4 +1,4 @@
 mainstay_test(rpc_integration_test
   SRCS auth_test.cc kv_test.cc lock_test.cc other_test.cc watch_lease_test.cc http_test.cc
-  DEPS admin backend etcd http net proto_grpc_extra rpc server
+  DEPS kube admin backend etcd http net proto_grpc_extra rpc server
   LABELS integration TIMEOUT 300)

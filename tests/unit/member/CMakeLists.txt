@@ -3,13 +3,13 @@ mainstay_test(server_parts_test
   SRCS server/auto_compactor_test.cc repair/corruption_test.cc datadir/data_dir_test.cc datadir/recent_syncs_test.cc request/entry_codec_test.cc server/member_components_test.cc replication/raft_driver_test.cc
        context/context_test.cc state/repair_state_test.cc datadir/conf_state_and_alarms_test.cc apply/state_hash_test.cc state/version_test.cc request/wait_table_test.cc
        replication/write_window_test.cc space/space_test.cc
-  DEPS server proto sim_disk)
+  DEPS kube server proto sim_disk)
 # Tests of complete members, both alone and in clusters.
 mainstay_test(server_member_test
   SRCS server/cluster_consistency_test.cc server/cluster_leases_test.cc server/cluster_members_test.cc server/cluster_test.cc server/cluster_wire_test.cc
        replication/install_test.cc server/member_put_test.cc server/member_requests_test.cc apply/migration_step_test.cc repair/store_repair_test.cc
-  DEPS server proto sim_disk TIMEOUT 300)
+  DEPS kube server proto sim_disk TIMEOUT 300)
 # Tests of bootstrap, snapshot restore and the takeover of an etcd data directory.
-mainstay_test(server_boot_test SRCS datadir/boot_test.cc datadir/boot_faults_test.cc datadir/initial_cluster_test.cc datadir/restore_test.cc takeover/takeover_test.cc DEPS server takeover proto sim_disk)
+mainstay_test(server_boot_test SRCS datadir/boot_test.cc datadir/boot_faults_test.cc datadir/initial_cluster_test.cc datadir/restore_test.cc takeover/takeover_test.cc DEPS kube server takeover proto sim_disk)
 file(ARCHIVE_EXTRACT INPUT ${CMAKE_SOURCE_DIR}/tests/integration/disk/etcd-3.5.tar.gz DESTINATION ${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5)
 target_compile_definitions(server_boot_test PRIVATE ETCD35_MEMBER_DIR="${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5/m1/member")

@@ -16,6 +16,7 @@
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
+#include "tests/support/default_options.h"
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/memory_log.h"
@@ -242,7 +243,7 @@ class MemberTest : public ::testing::Test {
   }
 
   std::string root_;
-  Options options_;
+  Options options_ = testing::DefaultOptions();
   testing::FakeClock clock_;
   SeededRandom random_{1};
   testing::ManualExecutor executor_;

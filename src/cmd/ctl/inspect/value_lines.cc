@@ -10,13 +10,11 @@
 #include "base/common/json.h"
 #include "base/common/text.h"
 #include "base/common/utf8.h"
+#include "kube/objects.h"
 
 namespace mainstay::cli {
 namespace {
 
-constexpr std::string_view kKubernetesProtobufMagic("k8s\0", 4);
-constexpr std::string_view kKubernetesEncryptedMagic = "k8s:enc:";
-constexpr uint32_t kTypeMetaField = 1, kObjectField = 2;  // In Kubernetes' runtime.Unknown.
 constexpr int kFieldDepthMax = 16;
 
 // Collects lines, and drops those beyond the limit.
@@ -154,16 +152,9 @@ void AddProtobufFields(std::string_view message,
 }
 
 // Adds the lines of a Kubernetes object in its protobuf envelope. Returns false if it is malformed.
-bool AddKubernetesObject(std::string_view envelope, LimitedLines* out) {
-  std::string_view type, object;
-  for (WireReader reader(envelope); reader.Next();) {
-    if (reader.tag() == BytesTag(kTypeMetaField)) {
-      type = reader.bytes();
-    } else if (reader.tag() == BytesTag(kObjectField)) {
-      object = reader.bytes();
-    }
-  }
-  if (!IsPlainMessage(envelope) || !IsPlainMessage(type) || !IsPlainMessage(object)) {
+bool AddKubernetesObject(const kube::Envelope& envelope, LimitedLines* out) {
+  const auto& [whole, type, object] = envelope;
+  if (!IsPlainMessage(whole) || !IsPlainMessage(type) || !IsPlainMessage(object)) {
     return false;
   }
   AddProtobufFields(type, "type", 1, out);
@@ -174,12 +165,12 @@ bool AddKubernetesObject(std::string_view envelope, LimitedLines* out) {
 }  // namespace
 
 StatusOr<std::vector<std::string>> ValueLines(std::string_view value) {
-  if (value.starts_with(kKubernetesEncryptedMagic)) {
+  if (kube::IsEncrypted(value)) {
     return FailedPrecondition("the Kubernetes API server has encrypted the value");
   }
   LimitedLines out;
-  const bool is_object = value.starts_with(kKubernetesProtobufMagic) &&
-                         AddKubernetesObject(value.substr(kKubernetesProtobufMagic.size()), &out);
+  const std::optional<kube::Envelope> envelope = kube::ReadEnvelope(value);
+  const bool is_object = envelope && AddKubernetesObject(*envelope, &out);
   if ((value.starts_with('{') || value.starts_with('[')) && Json(value).ok()) {
     AddIndentedJson(value, &out);
   } else if (!is_object && !value.empty()) {

@@ -18,6 +18,7 @@
 #include "cmd/undelete/writer.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
+#include "kube/layout.h"
 
 namespace mainstay::cli {
 namespace {
@@ -64,7 +65,7 @@ void PrintSkipped(const Item& item, TextSink print) {
 
 // Returns a remark on how many of the restored keys are Kubernetes Events, or "" if none is.
 std::string EventCountText(const Plan& plan, const Selection& selection) {
-  const std::string prefix = selection.root + "events/";
+  const std::string prefix = selection.layout.PrefixOf("events");
   const auto events = std::ranges::count_if(plan.items, [&prefix](const Item& item) {
     return item.skip_reason.empty() && item.key.starts_with(prefix);
   });
@@ -149,11 +150,7 @@ int ReadUndeleteSelection(const Invocation& in, Selection& selection) {
   if (selection.name.empty() && selection.kind == Selection::Kind::kKey) {
     return Fail(kExitBadArguments, "the key must not be empty");
   }
-  // The API server also adds the missing slashes.
-  selection.root = "/";
-  for (const std::string& part : Split(in.flags.String("etcd-prefix"), '/')) {
-    selection.root += part.empty() ? "" : part + "/";
-  }
+  selection.layout = kube::Layout(in.flags.String("etcd-prefix"));
   return kExitOk;
 }
 
@@ -382,7 +379,7 @@ Command UndeleteCommand() {
        .flags = WithBackupFlags(
            {{"prefix", 0, kBool, "false", "select all keys that start with <key>"},
             {"namespace", 'n', kString, "", "select this Kubernetes namespace and its objects"},
-            {"etcd-prefix", 0, kString, "/registry", "the API server's --etcd-prefix"},
+            {"etcd-prefix", 0, kString, kube::kDefaultPrefix, "the API server's --etcd-prefix"},
             {"dry-run", 0, kBool, "false", "show the plan and write nothing"},
             {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
             {"at", 0, kString, "", "restore the state at this time, such as -10m"},

@@ -457,5 +457,11 @@ TEST(UsageTest, HelpAndVersion) {
   EXPECT_THAT(version.to_stdout, StartsWith("etcd Version: 3.7.4\nGit SHA: "));
 }
 
+TEST(ConfigDefaultsTest, AMemberKnowsTheDefaultLayoutOfKubernetes) {
+  const server::Options member = Config().member;
+  EXPECT_EQ(member.key_schema->ResourceOf("/registry/minions/a"), "nodes");
+  EXPECT_THAT(member.protected_prefixes, ::testing::Contains("/registry/leases/"));
+}
+
 }  // namespace
 }  // namespace mainstay::main

@@ -1,10 +1,9 @@
-// Tests the patterns of prefix quotas, the search for large prefixes, and the interpretation of
-// Kubernetes keys and values. tests/sim/overload_test.cc tests the rules that use them.
+// Tests the patterns of prefix quotas and the search for large prefixes.
+// tests/sim/overload_test.cc tests the rules that use them.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/common/coding.h"
-#include "kube/objects.h"
+#include "kube/layout.h"
 #include "member/space/prefix_usage.h"
 #include "tests/unit/member/harness.h"
 
@@ -35,83 +34,12 @@ TEST(PrefixQuotaTest, MalformedQuotasAreRejected) {
               ::testing::FieldsAre("*/", 5, 6, true));
 }
 
-TEST(KubernetesValuesTest, DeletionTimestampIsFoundInEveryEncoding) {
-  const auto protobuf = [](uint32_t timestamp_field) {
-    std::string metadata, object, value("k8s\0", 4);
-    AppendBytesField(&metadata, timestamp_field, "\x08\x01");
-    AppendBytesField(&object, 1, metadata);
-    AppendBytesField(&value, 1, "type");
-    AppendBytesField(&value, 2, object);
-    return value;
-  };
-  EXPECT_TRUE(kube::MayBeTerminatingObject(protobuf(9)));
-  EXPECT_FALSE(kube::MayBeTerminatingObject(protobuf(8)));  // Field 8 is the creation timestamp.
-  EXPECT_FALSE(kube::MayBeTerminatingObject(protobuf(9).substr(0, 14)));
-  EXPECT_TRUE(kube::MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":"2026"}})"));
-  EXPECT_FALSE(kube::MayBeTerminatingObject(R"({"metadata":{"deletionTimestamp":null}})"));
-  EXPECT_TRUE(kube::MayBeTerminatingObject("\xd9\xd9\xf7\xa1QdeletionTimestamp"));
-  EXPECT_TRUE(kube::MayBeTerminatingObject("k8s:enc:kms:v2:"));
-  EXPECT_FALSE(kube::MayBeTerminatingObject("deletionTimestamp"));
-  // CBOR without an apiVersion belongs to another application, so undelete must not see a deletion in it.
-  EXPECT_FALSE(kube::ReadObjectMetadata("\xd9\xd9\xf7\xa1QdeletionTimestamp").terminating);
-}
-
-// Returns a protobuf object whose managedFields have the given managers and times.
-std::string ManagedObject(const std::vector<std::pair<std::string, uint64_t>>& managers) {
-  std::string metadata, object, value("k8s\0", 4);
-  for (const auto& [manager, written] : managers) {
-    std::string time, entry;
-    AppendVarintField(&time, 1, written);
-    AppendBytesField(&entry, 1, manager);
-    AppendBytesField(&entry, 4, time);
-    AppendBytesField(&metadata, 17, entry);
-  }
-  AppendBytesField(&object, 1, metadata);
-  AppendBytesField(&value, 2, object);
-  return value;
-}
-
-constexpr std::string_view kManagedJson = R"({"metadata":{"managedFields":[
-    {"manager":"operator","time":"2026-01-02T00:00:00Z"}, {"manager":"untimed"},
-    {"manager":"helm","time":"2026-01-01T23:59:59Z"}]}})";
-
-TEST(KubernetesValuesTest, TheNewestManagedFieldsEntryNamesTheWriter) {
-  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{"kubectl", 5}, {"kubelet", 9}, {"scheduler", 7}})),
-            "kubelet");
-  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{"a", 9}, {"a", 9}, {"b", 9}, {"c", 9}, {"d", 9}})),
-            "a,b,c");
-  EXPECT_EQ(kube::LastManagerOf(kManagedJson), "operator");
-  EXPECT_EQ(kube::LastManagerOf("k8s:enc:kms:v2:"), "(encrypted)");
-}
-
-TEST(KubernetesValuesTest, HostileValuesHaveNoWriterOrAShortOne) {
-  for (const std::string& value : {ManagedObject({{"kubelet", 9}}), std::string(kManagedJson)}) {
-    for (size_t size = 0; size < value.size(); ++size) {
-      EXPECT_EQ(kube::LastManagerOf(value.substr(0, size)), "") << size;
-    }
-  }
-  for (const char* value : {R"({"metadata":1})", R"({"metadata":{"managedFields":{}}})",
-                            R"({"metadata":{"managedFields":[1,null,{"manager":2,"time":[]}]}})"}) {
-    EXPECT_EQ(kube::LastManagerOf(value), "") << value;
-  }
-  EXPECT_EQ(kube::LastManagerOf(R"({"a":)" + std::string(100'000, '[')), "");
-  EXPECT_EQ(kube::LastManagerOf(ManagedObject({{std::string(100'000, 'x'), 1}})).size(), 128U);
-}
-
-TEST(KubernetesValuesTest, KeysNameTheirResourceAndNamespace) {
-  const auto parsed = [](std::string_view key) {
-    return kube::KubernetesResourceOf(key) + " in " +
-           std::string(kube::ParseKubernetesKey(key).namespace_name);
-  };
-  EXPECT_EQ(parsed("/registry/pods/team/a"), "pods in team");
-  EXPECT_EQ(parsed("/registry/minions/node.example.com"), "nodes in ");
-  EXPECT_EQ(parsed("/registry/services/specs/team/a"), "services in team");
-  EXPECT_EQ(parsed("/registry/services/endpoints/team/a"), "endpoints in team");
-  EXPECT_EQ(parsed("/registry/example.com/widgets/team/a"), "widgets.example.com in team");
-  EXPECT_EQ(parsed("/registry/example.com/gadgets/a"), "gadgets.example.com in ");
-  for (const char* other : {"/registry/health", "/registry/example.com/a", "/app/pods/team/a"}) {
-    EXPECT_EQ(parsed(other), " in ") << other;
-  }
+TEST(SubgroupTest, OnlyTheSchemaMakesAResourceAGroup) {
+  EXPECT_EQ(SubgroupOf(KeySchema(), "", "/registry/pods/a/b").prefix, "/registry/");
+  const kube::Layout tenant("/t/1");
+  EXPECT_EQ(SubgroupOf(tenant, "", "/registry/pods/a/b").prefix, "/registry/");
+  EXPECT_EQ(SubgroupOf(tenant, "", "/t/1/pods/a/b").prefix, "/t/1/pods/");
+  EXPECT_TRUE(SubgroupOf(tenant, "", "/t/1/health").is_key);
 }
 
 class PrefixUsageTest : public MemberTest {
@@ -127,14 +55,14 @@ class PrefixUsageTest : public MemberTest {
 
 TEST_F(PrefixUsageTest, LargestPrefixesIncludeHistory) {
   Start();
-  EXPECT_TRUE(LargestPrefixes(server_->View(), 3).empty());
+  EXPECT_TRUE(LargestPrefixes(kube::Layout(), server_->View(), 3).empty());
   for (int i = 0; i < 5; ++i) {
     Put("/registry/pods/a", std::string(1000, 'x'));
   }
   Put("/registry/jobs/a", std::string(2000, 'x'));
   Put("plain", std::string(3000, 'x'));
   Put("/small/a", "");
-  EXPECT_THAT(Names(LargestPrefixes(server_->View(), 3)),
+  EXPECT_THAT(Names(LargestPrefixes(kube::Layout(), server_->View(), 3)),
               ::testing::ElementsAre("/registry/pods/", "plain", "/registry/jobs/"));
   EXPECT_EQ(PrintablePrefix("a\n\xff"), "a\\x0a\\xff");
 }

@@ -1,0 +1,51 @@
+// Tests the parsing and the construction of Kubernetes keys.
+#include "kube/layout.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+namespace mainstay::kube {
+namespace {
+
+TEST(LayoutTest, KeysNameTheirResourceAndNamespace) {
+  const auto parsed = [](std::string_view key) {
+    return Layout().ResourceOf(key) + " in " + std::string(Layout().Parse(key).namespace_name);
+  };
+  EXPECT_EQ(parsed("/registry/pods/team/a"), "pods in team");
+  EXPECT_EQ(parsed("/registry/minions/node.example.com"), "nodes in ");
+  EXPECT_EQ(parsed("/registry/services/specs/team/a"), "services in team");
+  EXPECT_EQ(parsed("/registry/services/endpoints/team/a"), "endpoints in team");
+  EXPECT_EQ(parsed("/registry/example.com/widgets/team/a"), "widgets.example.com in team");
+  EXPECT_EQ(parsed("/registry/example.com/gadgets/a"), "gadgets.example.com in ");
+  for (const char* other : {"/registry/health", "/registry/example.com/a", "/app/pods/team/a"}) {
+    EXPECT_EQ(parsed(other), " in ") << other;
+  }
+}
+
+TEST(LayoutTest, SlashesInThePrefixDoNotMatter) {
+  for (const char* prefix : {"a/b", "/a/b", "/a/b/", "//a//b//"}) {
+    EXPECT_EQ(Layout(prefix).root(), "/a/b/") << prefix;
+  }
+  EXPECT_EQ(Layout("").root(), "/");
+}
+
+TEST(LayoutTest, EverythingButTheCompactionKeyFollowsThePrefix) {
+  const Layout layout("/a.b");
+  EXPECT_EQ(layout.ResourceOf("/a.b/pods/team/x"), "pods");
+  EXPECT_EQ(layout.ResourceOf("/registry/pods/team/x"), "");
+  EXPECT_TRUE(layout.Owns("/a.b/health"));
+  EXPECT_TRUE(layout.Owns("compact_rev_key"));
+  EXPECT_FALSE(layout.Owns("/a.bc/pods/team/x"));
+  EXPECT_THAT(layout.VitalPrefixes(),
+              ::testing::ElementsAre("/a.b/leases/", "/a.b/masterleases/", "compact_rev_key"));
+}
+
+TEST(LayoutTest, KeysUseTheDirectoryOfTheirResource) {
+  EXPECT_EQ(Layout().KeyOf("pods", "team", "a"), "/registry/pods/team/a");
+  EXPECT_EQ(Layout().KeyOf("nodes", "a"), "/registry/minions/a");
+  EXPECT_EQ(Layout().PrefixOf("services"), "/registry/services/specs/");
+  EXPECT_EQ(Layout().PrefixOf("widgets.example.com"), "/registry/example.com/widgets/");
+}
+
+}  // namespace
+}  // namespace mainstay::kube
