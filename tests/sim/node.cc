@@ -119,23 +119,18 @@ Status Node::Start() {
   }
   ++incarnations_;
   refusals_ = disk_.refusals();
-  incarnation_ =
-      std::make_unique<Incarnation>(p_.world, clock_, p_.latencies, p_.world.random().Next64());
+  incarnation_ = std::make_unique<Incarnation>(p_.world, clock_, p_.latencies);
   incarnation_->peers = p_.network.NewPeers(p_.number, incarnation_->process, clock_,
                                             [this] { return disk_.powered(); });
-  StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options,
-      {clock_, *files_, incarnation_->random, incarnation_->process, incarnation_->process,
-       incarnation_->process, incarnation_->metrics,
-       [this](const std::string& dir) { return OpenStore(dir); }, *incarnation_->peers, nullptr,
-       [this](const std::string& url, const char* path) {
-         return p_.network.Get(p_.number, url, path);
-       }});
+  const Status opened = incarnation_->Open(
+      p_.options, *files_, [this](const std::string& dir) { return OpenStore(dir); },
+      [this](const std::string& url, const char* path) {
+        return p_.network.Get(p_.number, url, path);
+      });
   if (!opened.ok()) {
     incarnation_.reset();
-    return opened.status();
+    return opened;
   }
-  incarnation_->server = *std::move(opened);
   id_ = incarnation_->server->Header().member_id;
   cluster_id_ = incarnation_->server->Header().cluster_id;
   incarnation_->server->OnFatal([this, incarnation = incarnations_](const Status& status) {
@@ -256,10 +251,7 @@ void Node::End(bool crash, bool reset) {
   if (crash) {
     disk_.PowerOff();
   }
-  incarnation_->companion.reset();
-  incarnation_->server->Stop();
-  incarnation_->process.FinishWork();
-  incarnation_->server.reset();
+  incarnation_->Stop();
   incarnation_.reset();
 }
 

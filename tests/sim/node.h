@@ -13,6 +13,7 @@
 #include "tests/sim/checked_store.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/history.h"
+#include "tests/sim/incarnation.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/network.h"
 #include "tests/sim/world.h"
@@ -106,17 +107,6 @@ class Node {
   }
 
  private:
-  // The objects that exist only while the member's process runs.
-  struct Incarnation {
-    Incarnation(World& world, const MachineClock& clock, Latencies latencies, uint64_t seed)
-        : process(world, clock, latencies), random(seed) {}
-    Process process;
-    SeededRandom random;
-    MetricRegistry metrics;
-    std::unique_ptr<transport::Peers> peers;
-    std::unique_ptr<server::Server> server;
-    std::shared_ptr<void> companion;
-  };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
   void OnDataLoss(const Status& status);
   void CheckStoreAfterStart();

@@ -87,7 +87,7 @@ ApiClient::~ApiClient() {
   }
   RunLoop();
   rig_.Stop();
-  while (RunLoop() || rig_.pool.Run()) {
+  while (RunLoop() || rig_.pool().Run()) {
   }
 }
 

@@ -151,57 +151,52 @@ void PlayedPeers::Acknowledge(const raft::Message& message) {
   host->OnMessage(std::move(response));
 }
 
-MemberRig::MemberRig(server::Options options) : options_(std::move(options)) {
+MemberRig::MemberRig(server::Options options) : member_{.options = std::move(options)} {
   static QuietLog log;
   const Status started = Start();
   MS_CHECK_MSG(started.ok(), started.ToString());
 }
 
 Status MemberRig::Start() {
-  server_ = nullptr;
+  member_.server.reset();
   admin_.reset();
   services_.reset();
-  fatal_ = absl::OkStatus();
-  metrics_ = std::make_unique<MetricRegistry>();
-  const auto open_store = [this](const std::string& dir) {
+  member_.open_backend = [this](const std::string& dir) {
     return testing::FileBackend::Open(
-        disk_, dir, {.segment_bytes_min = 16 << 10, .new_store_id = random_.Next64() | 1});
+        disk_, dir, {.segment_bytes_min = 16 << 10, .new_store_id = member_.random.Next64() | 1});
   };
-  const auto get = [this](const std::string&, const char*) -> StatusOr<server::PeerDocument> {
+  member_.get_from_peer = [this](const std::string&,
+                                 const char*) -> StatusOr<server::PeerDocument> {
     if (!peer_document) {
       return Unavailable("no response");
     }
     return *peer_document;
   };
-  MS_ASSIGN_OR_RETURN(server_,
-                      server::Server::Open(options_, {clock, disk_, random_, executor_, pool, pool,
-                                                      *metrics_, open_store, peers, nullptr, get}));
-  server_->OnFatal([this](const Status& status) { fatal_ = status; });
-  services_.emplace(rpc::Services::Params{kServicesOptions, server(), clock, pool, pool, pool,
+  MS_RETURN_IF_ERROR(member_.Open(clock, disk_, peers));
+  services_.emplace(rpc::Services::Params{kServicesOptions, server(), clock, pool(), pool(), pool(),
                                           metrics(), server::OpenSnapshot});
   rpc::RegisterEtcdServices(services_->methods());
   admin_.emplace(*services_, nullptr);
-  server_->Start();
+  server().Start();
   return absl::OkStatus();
 }
 
 void MemberRig::Stop() {
-  if (server_ != nullptr) {
-    server_->Stop();
-    pool.Run();
+  if (member_.server != nullptr) {
+    member_.server->Stop();
+    member_.pool.Run();
   }
 }
 
 void MemberRig::CutPower(sim::Survival survival) {
   disk_.PowerOff();
   Stop();
-  disk_.PowerOn(survival, random_);
+  disk_.PowerOn(survival, member_.random);
 }
 
 bool MemberRig::Step() {
-  const bool tasks = executor_.RunRound();
-  const bool jobs = pool.Run();
-  return peers.Step() || tasks || jobs;
+  const bool worked = member_.Step();
+  return peers.Step() || worked;
 }
 
 void MemberRig::Settle() {
@@ -211,10 +206,12 @@ void MemberRig::Settle() {
 }
 
 void MemberRig::AwaitLeadership() {
-  const MonoTime deadline = clock.Now() + 20 * options_.election_timeout;
-  for (Settle(); fatal_.ok() && !(server_->ready() && server_->GetHealth().is_leader); Settle()) {
+  const MonoTime deadline = clock.Now() + 20 * member_.options.election_timeout;
+  for (Settle();
+       member_.fatal.ok() && !(member_.server->ready() && member_.server->GetHealth().is_leader);
+       Settle()) {
     MS_CHECK_MSG(clock.Now() < deadline, "the member does not become the leader");
-    clock.Advance(options_.heartbeat);
+    clock.Advance(member_.options.heartbeat);
   }
 }
 

@@ -16,8 +16,8 @@
 #include "member/server/server.h"
 #include "member/transport/peers.h"
 #include "tests/fuzz/input.h"
+#include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
-#include "tests/support/manual_executor.h"
 
 namespace mainstay::fuzzing {
 
@@ -66,7 +66,10 @@ class MemberRig {
  public:
   // Starts the member on an empty disk. It becomes ready only as time passes.
   explicit MemberRig(server::Options options);
-  ~MemberRig() { Stop(); }
+  ~MemberRig() {
+    Stop();
+    member_.server.reset();
+  }
 
   // Opens and starts the stopped member. Returns the error of opening it.
   Status Start();
@@ -81,29 +84,24 @@ class MemberRig {
   // Lets time pass until the member is ready and leads the cluster. Aborts if that does not happen.
   void AwaitLeadership();
 
-  server::Server& server() { return *server_; }
+  server::Server& server() { return *member_.server; }
   rpc::Services& services() { return *services_; }
   rpc::admin::Service& admin() { return *admin_; }
-  MetricRegistry& metrics() { return *metrics_; }
+  testing::ManualPool& pool() { return member_.pool; }
+  MetricRegistry& metrics() { return *member_.metrics; }
   // Returns the error with which the member has asked to be stopped, or OK.
-  const Status& fatal() const { return fatal_; }
+  const Status& fatal() const { return member_.fatal; }
 
   testing::FakeClock clock;
-  testing::ManualPool pool;
   PlayedPeers peers{clock};
   // The response to each GET request that the member sends to a peer URL, or nullopt for an error.
   std::optional<server::PeerDocument> peer_document;
 
  private:
-  const server::Options options_;
   sim::Disk disk_;
-  SeededRandom random_{1};
-  testing::ManualExecutor executor_;
-  std::unique_ptr<MetricRegistry> metrics_;
+  testing::SteppedMember member_;
   std::optional<rpc::Services> services_;
   std::optional<rpc::admin::Service> admin_;
-  std::unique_ptr<server::Server> server_;
-  Status fatal_;
 };
 
 }  // namespace mainstay::fuzzing

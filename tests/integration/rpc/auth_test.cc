@@ -19,8 +19,8 @@ class AuthTest : public RpcTest {
  protected:
   using Auth = pb::Auth::Stub;
 
-  static TestMember::Config Config() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config Config() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.server.bcrypt_cost = 4;
     return config;
   }

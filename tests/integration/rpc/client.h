@@ -10,14 +10,14 @@
 #include <utility>
 
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
-#include "tests/integration/member.h"
+#include "tests/harness/cpp/threaded_member.h"
 
 namespace mainstay::testing {
 
 namespace pb = etcdserverpb;
 
 // Returns a gRPC channel to the member's client port.
-inline std::shared_ptr<grpc::Channel> Connect(const TestMember& member) {
+inline std::shared_ptr<grpc::Channel> Connect(const ThreadedMember& member) {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
@@ -40,7 +40,7 @@ inline const Outcome kOkOutcome{grpc::StatusCode::OK, ""};
 
 class RpcTest : public ::testing::Test {
  protected:
-  explicit RpcTest(TestMember::Config config = TestMember::DefaultConfig())
+  explicit RpcTest(ThreadedMember::Config config = ThreadedMember::DefaultConfig())
       : member_(std::move(config)) {
     Reconnect();
   }
@@ -119,7 +119,7 @@ class RpcTest : public ::testing::Test {
     return Call(*lease_, &pb::Lease::Stub::LeaseRevoke, request, &response);
   }
 
-  TestMember member_;
+  ThreadedMember member_;
   std::shared_ptr<grpc::Channel> channel_;
   std::unique_ptr<pb::KV::Stub> kv_;
   std::unique_ptr<pb::Watch::Stub> watch_;

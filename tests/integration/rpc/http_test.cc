@@ -128,7 +128,7 @@ class Http {
 class HttpTest : public RpcTest {
  protected:
   HttpTest() : http_(member_.port()) {}
-  explicit HttpTest(TestMember::Config config)
+  explicit HttpTest(ThreadedMember::Config config)
       : RpcTest(std::move(config)), http_(member_.port()) {}
   Http http_;
 };
@@ -444,8 +444,8 @@ TEST_F(SocketTest, AFloodOfWatchesIsSlowedDownAndNotRefused) {
 // Configures a member that detects slow clients quickly and allows one snapshot at a time.
 class SlowClientTest : public HttpTest {
  protected:
-  static TestMember::Config Impatient() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config Impatient() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.services.slow_range_period = std::chrono::milliseconds(200);
     config.services.slow_snapshot_period = std::chrono::seconds(2);
     config.services.slow_progress_bytes_min = 1;
@@ -545,9 +545,9 @@ TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
 // Regression test: a transaction with 128 ranges over the whole store once crashed the server,
 // because its response exceeded the maximum length of a gRPC message.
 TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
-  TestMember::Config config = TestMember::DefaultConfig();
+  ThreadedMember::Config config = ThreadedMember::DefaultConfig();
   config.services.response_bytes_max = 5 << 20;
-  TestMember member(config);
+  ThreadedMember member(config);
   const std::shared_ptr<grpc::Channel> channel = Connect(member);
   const auto kv = pb::KV::NewStub(channel);
   const auto call = [](auto& stub, auto method, const auto& request, auto* response) {
@@ -611,8 +611,8 @@ TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
 
 class BigRequestTest : public HttpTest {
  protected:
-  static TestMember::Config Config() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config Config() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.server.max_request_bytes = 10485760;
     return config;
   }
@@ -634,8 +634,8 @@ TEST_F(BigRequestTest, LargeResponsesWorkOverGrpcAndTheGateway) {
 
 class WhitelistTest : public HttpTest {
  protected:
-  static TestMember::Config Config() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config Config() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.http.host_whitelist = {"good.example"};
     config.http.cors = {"http://a.example"};
     return config;
@@ -679,8 +679,8 @@ TEST_F(HttpTest, MetricsAreCompressedOnRequest) {
 
 class AbandonedRequestTest : public RpcTest {
  protected:
-  static TestMember::Config SmallBudget() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config SmallBudget() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.services.abandoned_bytes_max = 10'000;
     return config;
   }

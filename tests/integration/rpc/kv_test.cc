@@ -204,9 +204,9 @@ class FullResponsePoolTest : public RpcTest {
   struct FullPool : WorkPool {
     bool TrySubmit(absl::AnyInvocable<void()>) override { return false; }
   };
-  static TestMember::Config WithFullPool() {
+  static ThreadedMember::Config WithFullPool() {
     static FullPool pool;
-    TestMember::Config config = TestMember::DefaultConfig();
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.long_response_pool = &pool;
     return config;
   }
@@ -442,8 +442,8 @@ TEST_F(KvTest, AcknowledgedWritesSurviveARestart) {
 
 class SmallQuotaTest : public RpcTest {
  protected:
-  static TestMember::Config Config() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  static ThreadedMember::Config Config() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.server.quota_backend_bytes = 2 << 20;
     return config;
   }

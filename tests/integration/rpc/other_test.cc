@@ -45,11 +45,11 @@ class CountingHandler : public rpc::StreamHandler {
 // A watch stream may send as many more bytes as OnWritten() reports written. Regression test:
 // OnWritten() once counted gRPC's length prefixes too, so that allowance grew without bound.
 TEST(WrittenBytesTest, OnWrittenExcludesGrpcFraming) {
-  TestMember::Config config = TestMember::DefaultConfig();
+  ThreadedMember::Config config = ThreadedMember::DefaultConfig();
   config.snapshot_handler = [](const rpc::CallPtr& call) -> std::unique_ptr<rpc::StreamHandler> {
     return std::make_unique<CountingHandler>(*call);
   };
-  TestMember member(config);
+  ThreadedMember member(config);
   const auto stub = pb::Maintenance::NewStub(Connect(member));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
@@ -126,8 +126,8 @@ class MaintenancePoolTest : public RpcTest {
   std::function<Status(const WorkControl&)> open_;
 
  private:
-  TestMember::Config WithOpener() {
-    TestMember::Config config = TestMember::DefaultConfig();
+  ThreadedMember::Config WithOpener() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
     config.open_snapshot = [this](const auto&, const WorkControl& control) {
       return open_(control);
     };
@@ -138,7 +138,7 @@ class MaintenancePoolTest : public RpcTest {
 // Regression test: large range requests once had to wait while hashes, snapshots or
 // defragmentations occupied all threads of a shared pool.
 TEST_F(MaintenancePoolTest, BusyPoolDelaysNeitherReadsNorWatches) {
-  std::latch all_busy(TestMember::kMaintenanceThreads);
+  std::latch all_busy(ThreadedMember::kMaintenanceThreads);
   std::latch responded(1);
   open_ = [&](const WorkControl&) {
     all_busy.count_down();
@@ -149,7 +149,7 @@ TEST_F(MaintenancePoolTest, BusyPoolDelaysNeitherReadsNorWatches) {
     Put(key, std::string(1 << 20, 'v'));
   }
   std::vector<std::thread> snapshots;
-  for (int i = 0; i < TestMember::kMaintenanceThreads; ++i) {
+  for (int i = 0; i < ThreadedMember::kMaintenanceThreads; ++i) {
     snapshots.emplace_back([&] {
       grpc::ClientContext context;
       pb::SnapshotResponse response;

@@ -1,19 +1,17 @@
-// Tests server::Server with real threads, RocksDB and a WAL in a temporary directory, but without a
-// network. Acknowledged writes must survive restarts, and each concurrent write must get its own
-// revision.
+// Tests server::Server with real threads, RocksDB and a WAL, through direct calls. Acknowledged
+// writes must survive restarts, and each concurrent write must get its own revision.
 #include <gtest/gtest.h>
-#include <unistd.h>
 
 #include <condition_variable>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <thread>
 
 #include "member/server/server.h"
 #include "proto/etcdserverpb/rpc.pb.h"
-#include "store/backend/backend.h"
-#include "tests/support/silent_peers.h"
+#include "tests/harness/cpp/threaded_member.h"
 
 namespace mainstay::server {
 namespace {
@@ -44,53 +42,14 @@ class WaitingSink : public ReplySink {
 
 class ServerIntegrationTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    root_ = ::testing::TempDir() + "/mainstay_server_integration_" +
-            ::testing::UnitTest::GetInstance()->current_test_info()->name() + "_" +
-            std::to_string(::getpid());
-    ASSERT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
-    options_.data_dir = root_;
-    options_.initial_cluster = {{"default", {"http://127.0.0.1:2380"}}};
-    options_.advertise_client_urls = {"http://127.0.0.1:2379"};
-    options_.wal_segment_bytes = 4 << 20;
-  }
-  void TearDown() override {
-    server_.reset();
-    EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
-  }
   void Start() {
-    metrics_ = std::make_unique<MetricRegistry>();
-    Environment env{SystemClock(),
-                    PosixFileSystem(),
-                    SystemRandom(),
-                    *executor_,
-                    *pool_,
-                    *pool_,
-                    *metrics_,
-                    [](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
-                      return backend::OpenRocks(dir, {});
-                    },
-                    peers_};
-    StatusOr<std::unique_ptr<Server>> opened = Server::Open(options_, env);
-    ASSERT_TRUE(opened.ok()) << opened.status();
-    server_ = *std::move(opened);
-    server_->OnFatal([](const Status& status) { FAIL() << status; });
-    std::mutex mu;
-    std::condition_variable ready;
-    bool is_ready = false;
-    server_->OnReady([&] {
-      std::lock_guard lock(mu);
-      is_ready = true;
-      ready.notify_all();
-    });
-    server_->Start();
-    std::unique_lock lock(mu);
-    ASSERT_TRUE(ready.wait_for(lock, seconds(60), [&] { return is_ready; }));
+    if (member_) {
+      member_->Start();
+    } else {
+      member_.emplace(config_);
+    }
   }
-  void Stop() {
-    server_->Stop();
-    server_.reset();
-  }
+  void Stop() { member_->Stop(); }
   Reply Put(uint64_t call, const std::string& key, const std::string& value) {
     etcdserverpb::PutRequest put;
     put.set_key(key);
@@ -99,11 +58,11 @@ class ServerIntegrationTest : public ::testing::Test {
     proposal.kind = RequestKind::kPut;
     proposal.request = Buffer::Copy(put.SerializeAsString());
     proposal.responder = {&sink_, call};
-    server_->Propose({&proposal, 1});
+    member_->server().Propose({&proposal, 1});
     return sink_.Wait(call);
   }
   std::string Get(const std::string& key) {
-    const mvcc::ReadView view = server_->View();
+    const mvcc::ReadView view = member_->server().View();
     StatusOr<Buffer> record = view.Get(key, view.revision());
     mvcc::Record decoded;
     if (!record.ok() || record->empty() || !mvcc::DecodeRecord(record->view(), &decoded)) {
@@ -112,20 +71,15 @@ class ServerIntegrationTest : public ::testing::Test {
     return std::string(decoded.value);
   }
 
-  std::string root_;
-  Options options_;
-  std::unique_ptr<Executor> executor_ = NewThreadExecutor(SystemClock());
-  std::unique_ptr<WorkPool> pool_ = NewThreadPool("bg", 2, 1000);
-  std::unique_ptr<MetricRegistry> metrics_;
+  testing::ThreadedMember::Config config_ = testing::ThreadedMember::DefaultConfig();
   WaitingSink sink_;
-  testing::SilentPeers peers_;
-  std::unique_ptr<Server> server_;
+  std::optional<testing::ThreadedMember> member_;
 };
 
 TEST_F(ServerIntegrationTest, WritesSurviveRestarts) {
   for (int round = 0; round < 3; ++round) {
     Start();
-    EXPECT_EQ(server_->View().revision(), 1 + 50 * round);
+    EXPECT_EQ(member_->server().View().revision(), 1 + 50 * round);
     for (int i = 0; i < 50; ++i) {
       const Reply reply =
           Put(static_cast<uint64_t>(i), "k" + std::to_string(i), "r" + std::to_string(round));
@@ -134,10 +88,10 @@ TEST_F(ServerIntegrationTest, WritesSurviveRestarts) {
     Stop();
   }
   Start();
-  EXPECT_EQ(server_->View().revision(), 151);
+  EXPECT_EQ(member_->server().View().revision(), 151);
   EXPECT_EQ(Get("k0"), "r2");
   EXPECT_EQ(Get("k49"), "r2");
-  EXPECT_TRUE(server_->ReadBarrierInline());
+  EXPECT_TRUE(member_->server().ReadBarrierInline());
 }
 
 TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
@@ -152,7 +106,7 @@ TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
         const Reply reply =
             Put(static_cast<uint64_t>(w * 100000 + i), "w" + std::to_string(w), std::to_string(i));
         revisions[static_cast<size_t>(w)].push_back(reply.revision);
-        EXPECT_GE(server_->View().revision(), reply.revision)
+        EXPECT_GE(member_->server().View().revision(), reply.revision)
             << "a write must be visible before its reply is sent";
       }
     });
@@ -172,9 +126,9 @@ TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
 }
 
 TEST_F(ServerIntegrationTest, RestartsAfterOldWalSegmentsAreReleased) {
-  options_.snapshot_count = 100;
-  options_.snapshot_catchup_entries = 10;
-  options_.wal_segment_bytes = 256 << 10;
+  config_.server.snapshot_count = 100;
+  config_.server.snapshot_catchup_entries = 10;
+  config_.server.wal_segment_bytes = 256 << 10;
   for (int round = 0; round < 3; ++round) {
     Start();
     for (int i = 0; i < 200; ++i) {
@@ -183,7 +137,7 @@ TEST_F(ServerIntegrationTest, RestartsAfterOldWalSegmentsAreReleased) {
     Stop();
   }
   Start();
-  EXPECT_EQ(server_->View().revision(), 601);
+  EXPECT_EQ(member_->server().View().revision(), 601);
   EXPECT_EQ(Put(1, "k", "last").revision, 602);
   EXPECT_EQ(Get("k"), "last");
 }

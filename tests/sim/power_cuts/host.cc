@@ -42,7 +42,7 @@ Host::~Host() {
 
 StatusOr<std::unique_ptr<backend::Backend>> Host::OpenStore(const std::string& dir) {
   store_dir_ = dir;
-  if (process_->server != nullptr) {
+  if (incarnation_->server != nullptr) {
     phase_ = Activity::kSnapshotInstall;
   }
   return backend::OpenRocks(dir, p_.rocks);
@@ -50,41 +50,37 @@ StatusOr<std::unique_ptr<backend::Backend>> Host::OpenStore(const std::string& d
 
 Status Host::Start() {
   phase_ = Activity::kRecovery;
-  process_ = std::make_unique<MemberProcess>(p_.world, clock_);
-  MemberProcess& process = *process_;
-  process.peers =
-      p_.network.NewPeers(p_.number, process.tasks, clock_, [this] { return powered(); });
-  StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
-      p_.options, {clock_, disk_.environment().files, process.random, process.tasks, process.tasks,
-                   process.tasks, process.metrics,
-                   [this](const std::string& dir) { return OpenStore(dir); }, *process.peers});
+  installs_ = 0;
+  incarnation_ = std::make_unique<Incarnation>(p_.world, clock_, Latencies());
+  incarnation_->peers =
+      p_.network.NewPeers(p_.number, incarnation_->process, clock_, [this] { return powered(); });
+  const Status opened =
+      incarnation_->Open(p_.options, disk_.environment().files,
+                         [this](const std::string& dir) { return OpenStore(dir); });
   if (!opened.ok()) {
-    process_.reset();
-    return opened.status();
+    incarnation_.reset();
+    return opened;
   }
-  process.server = *std::move(opened);
-  process.server->OnFatal([this](const Status& status) {
+  incarnation_->server->OnFatal([this](const Status& status) {
     if (powered()) {
       p_.world.Violation(fmt::format("{} exits: {}", p_.options.name, Message(status)));
     }
   });
-  process.server->Start();
+  incarnation_->server->Start();
   return absl::OkStatus();
 }
 
 void Host::Stop() {
   if (running()) {
     phase_ = Activity::kShutdown;
-    process_->server->Stop();
-    process_->tasks.FinishWork();
-    process_->server.reset();
-    process_.reset();
+    incarnation_->Stop();
+    incarnation_.reset();
   }
 }
 
 bool Host::TakeInstall() {
   const uint64_t installs = server().stores_installed();
-  if (std::exchange(process_->installs, installs) == installs) {
+  if (std::exchange(installs_, installs) == installs) {
     return false;
   }
   phase_ = Activity::kOther;

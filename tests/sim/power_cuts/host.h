@@ -14,6 +14,7 @@
 
 #include "base/common/metrics.h"
 #include "member/server/server.h"
+#include "tests/sim/incarnation.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/network.h"
 #include "tests/sim/power_cuts/journal.h"
@@ -80,21 +81,11 @@ class Host {
   bool TakeInstall();
 
   bool powered() { return disk_.disk().powered(); }
-  bool running() const { return process_ != nullptr; }
-  server::Server& server() { return *process_->server; }  // REQUIRES: running().
+  bool running() const { return incarnation_ != nullptr; }
+  server::Server& server() { return *incarnation_->server; }  // REQUIRES: running().
   server::Options& options() { return p_.options; }
 
  private:
-  struct MemberProcess {
-    MemberProcess(World& world, const MachineClock& clock)
-        : tasks(world, clock, {}), random(world.random().Next64()) {}
-    Process tasks;
-    SeededRandom random;
-    MetricRegistry metrics;
-    std::unique_ptr<transport::Peers> peers;
-    std::unique_ptr<server::Server> server;
-    uint64_t installs = 0;
-  };
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);
   // Adds a disk operation of the calling thread to the journal, and returns its activity.
   Activity Observe(const DiskStep& step);
@@ -110,7 +101,8 @@ class Host {
   std::atomic<Activity> interrupted_ = Activity::kOther;
   Activity previous_ = Activity::kOther;  // The activity of the last step on the World's thread.
   std::string store_dir_;                 // The most recently opened store.
-  std::unique_ptr<MemberProcess> process_;
+  std::unique_ptr<Incarnation> incarnation_;
+  uint64_t installs_ = 0;  // The snapshots of this process that TakeInstall() has reported.
 };
 
 }  // namespace mainstay::sim

@@ -14,28 +14,18 @@
 
 #include "member/server/components.h"
 #include "store/backend/backend.h"
-#include "tests/support/manual_executor.h"
 #include "tests/support/memory_network.h"
 #include "tests/unit/member/harness.h"
-#include "tests/unit/member/memory_log.h"
 
 namespace mainstay::server {
 
 // One member of the cluster and the fakes that it runs on.
-struct Node {
-  Options options;
-  SeededRandom random{1};
-  testing::ManualExecutor executor;
-  testing::ManualPool pool;
-  std::unique_ptr<MetricRegistry> metrics;
-  LogDisk disk;
-  std::unique_ptr<backend::MemoryBackend> next_backend;
-  backend::MemoryBackend* backend = nullptr;
+struct Node : MemoryMember {
+  ~Node() { Stop(); }
+
   std::unique_ptr<transport::Peers> peers;
-  Status fatal;
   int drain_count = 0;  // Number of times the member told its clients to reconnect elsewhere.
   bool frozen = false;
-  std::unique_ptr<Server> server;
   MemberId id;
 };
 
@@ -49,10 +39,7 @@ class ClusterTest : public ::testing::Test {
   }
   void TearDown() override {
     for (auto& [name, node] : nodes_) {
-      if (node->server != nullptr) {
-        node->server->Stop();
-        node->server.reset();
-      }
+      node->Stop();
     }
     EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
@@ -100,43 +87,8 @@ class ClusterTest : public ::testing::Test {
   // Opens and starts member i. Returns the error if opening fails.
   Status TryOpen(int i) {
     Node& node = *nodes_.at(i);
-    node.metrics = std::make_unique<MetricRegistry>();
     node.peers = network_.NewPeers();
-    node.fatal = absl::OkStatus();
-    Environment env{clock_,
-                    PosixFileSystem(),
-                    node.random,
-                    node.executor,
-                    node.pool,
-                    node.pool,
-                    *node.metrics,
-                    [&node](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
-                      MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir));
-                      auto made = node.next_backend ? std::move(node.next_backend)
-                                                    : backend::NewMemoryBackend();
-                      node.backend = made.get();
-                      return made;
-                    },
-                    *node.peers};
-    StatusOr<std::unique_ptr<Server>> opened = OpenWithLog(
-        node.options, env,
-        [&node](const std::string& dir, std::optional<LogIdentity> create,
-                raft::EntryId) -> StatusOr<RecoveredLog> {
-          if (create) {
-            MS_RETURN_IF_ERROR(WriteFileAtomically(PosixFileSystem(), dir + "/0-0.wal", "x"));
-            node.disk.written.identity = *create;
-          }
-          RecoveredLog out;
-          out.log = std::make_unique<MemoryLog>(node.disk);
-          out.identity = *node.disk.written.identity;
-          out.hard_state = node.disk.written.state;
-          out.compacted = node.disk.written.compacted;
-          out.entries = node.disk.written.entries;
-          return out;
-        });
-    MS_RETURN_IF_ERROR(opened.status());
-    node.server = *std::move(opened);
-    node.server->OnFatal([&node](const Status& status) { node.fatal = status; });
+    MS_RETURN_IF_ERROR(node.Open(clock_, PosixFileSystem(), *node.peers));
     node.server->OnNotServing([&node] { ++node.drain_count; });
     node.id = node.server->Header().member_id;
     node.server->Start();
@@ -150,9 +102,7 @@ class ClusterTest : public ::testing::Test {
   // Shuts member i down gracefully, so that it loses no data.
   void Stop(int i) {
     Node& node = *nodes_.at(i);
-    node.server->Stop();
-    node.next_backend = node.backend->AfterCrash();
-    node.server.reset();
+    node.StopAndKeepData();
     node.peers.reset();
   }
 
@@ -172,8 +122,7 @@ class ClusterTest : public ::testing::Test {
       bool any = network_.Step();
       for (auto& [i, node] : nodes_) {
         if (node->server != nullptr && !node->frozen) {
-          any = node->executor.RunRound() || any;
-          any = node->pool.Run() || any;
+          any = node->Step() || any;
         }
       }
       if (!any) {

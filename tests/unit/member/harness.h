@@ -16,8 +16,7 @@
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
-#include "tests/support/default_options.h"
-#include "tests/support/manual_executor.h"
+#include "tests/harness/cpp/stepped_member.h"
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/memory_log.h"
 
@@ -35,6 +34,43 @@ class TestSink : public ReplySink {
   std::map<uint64_t, Reply> replies;
   std::vector<uint64_t> order;
   int flushes = 0;
+};
+
+// A member whose WAL and backend are in memory. The rest of its data directory is on the real disk.
+struct MemoryMember : testing::SteppedMember {
+  MemoryMember() {
+    open_backend = [this](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
+      MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir));
+      auto made = next_backend ? std::move(next_backend) : backend::NewMemoryBackend();
+      backend = made.get();
+      return made;
+    };
+    open_log = [this](const std::string& dir, std::optional<LogIdentity> create,
+                      raft::EntryId) -> StatusOr<RecoveredLog> {
+      if (create) {
+        MS_RETURN_IF_ERROR(WriteFileAtomically(PosixFileSystem(), dir + "/0-0.wal", "x"));
+        disk.written.identity = *create;
+      }
+      RecoveredLog out;
+      out.log = std::make_unique<MemoryLog>(disk);
+      out.identity = *disk.written.identity;
+      out.hard_state = disk.written.state;
+      out.compacted = disk.written.compacted;
+      out.entries = disk.written.entries;
+      return out;
+    };
+  }
+  ~MemoryMember() { Stop(); }
+  // Shuts the member down gracefully, and keeps its backend for the next start.
+  void StopAndKeepData() {
+    server->Stop();
+    next_backend = backend->AfterCrash();  // The server has flushed, so nothing is lost.
+    server.reset();
+  }
+
+  LogDisk disk;
+  std::unique_ptr<backend::MemoryBackend> next_backend;  // If null, the next store is empty.
+  backend::MemoryBackend* backend = nullptr;
 };
 
 class MemberTest : public ::testing::Test {
@@ -56,48 +92,11 @@ class MemberTest : public ::testing::Test {
     EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
 
-  // Opens the member without starting it. The member's WAL is disk_. Its backend is next_backend_,
-  // or a new empty backend if next_backend_ is null.
-  StatusOr<std::unique_ptr<Server>> Open() {
-    metrics_ = std::make_unique<MetricRegistry>();
-    Environment env{clock_,
-                    PosixFileSystem(),
-                    random_,
-                    executor_,
-                    pool_,
-                    pool_,
-                    *metrics_,
-                    [this](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
-                      MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir));
-                      auto made =
-                          next_backend_ ? std::move(next_backend_) : backend::NewMemoryBackend();
-                      backend_ = made.get();
-                      return made;
-                    },
-                    peers_};
-    return OpenWithLog(
-        options_, env,
-        [this](const std::string& dir, std::optional<LogIdentity> create,
-               raft::EntryId) -> StatusOr<RecoveredLog> {
-          if (create) {
-            MS_RETURN_IF_ERROR(WriteFileAtomically(PosixFileSystem(), dir + "/0-0.wal", "x"));
-            disk_.written.identity = *create;
-          }
-          RecoveredLog out;
-          out.log = std::make_unique<MemoryLog>(disk_);
-          out.identity = *disk_.written.identity;
-          out.hard_state = disk_.written.state;
-          out.compacted = disk_.written.compacted;
-          out.entries = disk_.written.entries;
-          return out;
-        });
-  }
+  // Opens the member without starting it.
+  Status Open() { return member_.Open(clock_, PosixFileSystem(), peers_); }
   // Opens and starts the member, and runs it until it is idle.
   void Start() {
-    StatusOr<std::unique_ptr<Server>> opened = Open();
-    ASSERT_TRUE(opened.ok()) << opened.status();
-    server_ = *std::move(opened);
-    server_->OnFatal([this](const Status& status) { fatal_ = status; });
+    ASSERT_EQ(Open(), Status());
     server_->Start();
     Run();
   }
@@ -105,7 +104,7 @@ class MemberTest : public ::testing::Test {
   void Run() {
     do {
       executor_.RunUntilIdle();
-    } while (pool_.Run());
+    } while (member_.pool.Run());
   }
   // Advances the clock by `span` while the member runs.
   void Pass(std::chrono::nanoseconds span) {
@@ -113,18 +112,13 @@ class MemberTest : public ::testing::Test {
     Run();
   }
   // Shuts the member down gracefully.
-  void Stop() {
-    server_->Stop();
-    next_backend_ = backend_->AfterCrash();  // Stop() has flushed, so nothing is lost.
-    server_.reset();
-  }
+  void Stop() { member_.StopAndKeepData(); }
   // Simulates a power loss. Unsynced WAL entries and unflushed backend writes are lost.
   void Crash() {
-    next_backend_ = backend_->AfterCrash();
+    member_.next_backend = member_.backend->AfterCrash();
     LogDisk kept = disk_;
     kept.Crash();
-    server_->Stop();
-    server_.reset();
+    member_.Stop();
     disk_ = kept;
   }
   void CrashAndRestart() {
@@ -243,20 +237,16 @@ class MemberTest : public ::testing::Test {
   }
 
   std::string root_;
-  Options options_ = testing::DefaultOptions();
   testing::FakeClock clock_;
-  SeededRandom random_{1};
-  testing::ManualExecutor executor_;
-  testing::ManualPool pool_;
-  std::unique_ptr<MetricRegistry> metrics_;
   testing::SilentPeers peers_;
-  LogDisk disk_;
-  std::unique_ptr<backend::MemoryBackend> next_backend_;
-  backend::MemoryBackend* backend_ = nullptr;
   TestSink sink_;
   uint64_t next_call_ = 1;
-  Status fatal_;
-  std::unique_ptr<Server> server_;
+  MemoryMember member_;
+  // Short names for the parts that most tests use.
+  Options& options_ = member_.options;
+  testing::ManualExecutor& executor_ = member_.executor;
+  LogDisk& disk_ = member_.disk;
+  std::unique_ptr<Server>& server_ = member_.server;
 };
 
 }  // namespace mainstay::server

@@ -6,6 +6,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <deque>
 #include <functional>
 #include <list>
@@ -20,9 +21,9 @@
 #include "member/server/components.h"
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
-#include "tests/support/manual_executor.h"
 
 namespace mainstay::server {
 
@@ -279,15 +280,13 @@ class DiskClusterTest : public ::testing::Test {
  protected:
   static constexpr std::chrono::milliseconds kStep{100};
 
-  struct Node : public ReplySink {
+  struct Node : ReplySink, testing::SteppedMember {
+    ~Node() override { server.reset(); }
     void Deliver(uint64_t a, Reply&& reply) override { replies[a] = std::move(reply); }
     void Flush() override {}
 
     sim::Disk disk;
-    std::unique_ptr<MetricRegistry> metrics;
     std::unique_ptr<TestNet::Links> links;
-    std::unique_ptr<Server> server;
-    Status fatal;
     std::map<uint64_t, Reply> replies;
   };
 
@@ -310,28 +309,13 @@ class DiskClusterTest : public ::testing::Test {
   // Opens and starts member i. Returns the error if opening fails.
   Status TryStart(size_t i) {
     Node& node = *nodes_[i];
-    Options options = options_;
-    options.name = "m" + std::to_string(i);
-    options.data_dir = "/data";
-    options.advertise_client_urls = {"http://127.0.0.1:" + std::to_string(2379 + 10 * i)};
-    node.metrics = std::make_unique<MetricRegistry>();
+    node.options = options_;
+    node.options.name = "m" + std::to_string(i);
+    node.options.data_dir = "/data";
+    node.options.advertise_client_urls = {"http://127.0.0.1:" + std::to_string(2379 + 10 * i)};
+    node.random = SeededRandom(random_.Next64());
     node.links = std::make_unique<TestNet::Links>(net_);
-    node.fatal = absl::OkStatus();
-    Environment env{clock_,
-                    node.disk,
-                    random_,
-                    executor_,
-                    pool_,
-                    pool_,
-                    *node.metrics,
-                    [&disk = node.disk](const std::string& dir) {
-                      return testing::FileBackend::Open(disk, dir);
-                    },
-                    *node.links};
-    MS_ASSIGN_OR_RETURN(node.server, Server::Open(options, std::move(env)));
-    node.server->OnFatal([&node](const Status& status) { node.fatal = status; });
-    node.server->Start();
-    return absl::OkStatus();
+    return node.Start(clock_, node.disk, *node.links);
   }
   void Start(size_t i) {
     const Status status = TryStart(i);
@@ -346,17 +330,15 @@ class DiskClusterTest : public ::testing::Test {
     ASSERT_TRUE(Leader().has_value());
   }
   static void Stop(Node& node) {
-    if (node.server != nullptr) {
-      node.server->Stop();
-      node.server.reset();
-    }
+    node.Stop();
     node.links.reset();
   }
   // Runs all members and the network until they are idle, without advancing the clock.
   void Run() {
-    do {
-      executor_.RunUntilIdle();
-    } while (pool_.Run() || net_.Run());
+    const auto step = [](const auto& node) { return node->Step(); };
+    for (int rounds = 0; std::ranges::count_if(nodes_, step) > 0 || net_.Run(); ++rounds) {
+      MS_CHECK_MSG(rounds < 1'000'000, "the cluster never became idle");
+    }
   }
   // Advances the clock by `span` in steps of kStep, and runs the members after each step.
   void Pass(std::chrono::nanoseconds span) {
@@ -439,11 +421,9 @@ class DiskClusterTest : public ::testing::Test {
     }
   }
 
-  Options options_;
+  Options options_ = testing::DefaultOptions();
   testing::FakeClock clock_;
   SeededRandom random_{1};
-  testing::ManualExecutor executor_;
-  testing::ManualPool pool_;
   TestNet net_;
   std::vector<std::unique_ptr<Node>> nodes_;
   uint64_t next_call_ = 1;

@@ -8,8 +8,6 @@
 #include <vector>
 
 #include "member/datadir/durable_log.h"
-#include "member/repair/start_check.h"
-#include "member/server/server.h"
 
 namespace mainstay::server {
 
@@ -92,13 +90,5 @@ class MemoryLog : public DurableLog {
  private:
   LogDisk& disk_;
 };
-
-// Like Server::Open(), but calls `open_log` to open the Raft log.
-inline StatusOr<std::unique_ptr<Server>> OpenWithLog(Options options,
-                                                     Environment env,
-                                                     const LogOpener& open_log) {
-  MS_ASSIGN_OR_RETURN(BootResult boot, BootWithoutSplit(options, env, open_log));
-  return std::make_unique<Server>(std::move(options), std::move(env), std::move(boot));
-}
 
 }  // namespace mainstay::server

@@ -13,7 +13,6 @@ using std::chrono::seconds;
 
 class BootTest : public MemberTest {
  protected:
-  void SetUp() override { MemberTest::SetUp(); }
   // Appends a configuration change to the member's WAL, as if the member had received it from a
   // leader.
   void AppendConf(raft::ConfChangeType type, uint64_t id, std::string context) {
@@ -91,7 +90,7 @@ TEST_F(BootTest, InterruptedFirstBootStartsOver) {
   Start();
   const MemberId self = server_->Header().member_id;
   Stop();
-  next_backend_.reset();
+  member_.next_backend.reset();
   disk_.written.entries.clear();
   disk_.written.state = {};
   disk_.synced = disk_.written;
@@ -112,7 +111,7 @@ TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
   backend::PutBucketEntry(batch, "auth", "authRevision", std::string_view("\0\0\0\0\0\0\0\7", 8));
   backend::PutBucketEntry(batch, "authUsers", "root",
                           auth::Encode(auth::User{"root", "", {"root"}, {}}));
-  ASSERT_TRUE(next_backend_->Write(batch, next_backend_->applied()).ok());
+  ASSERT_TRUE(member_.next_backend->Write(batch, member_.next_backend->applied()).ok());
   Start();
   ASSERT_TRUE(server_->authorizer().enabled());
   const Operation read{.access = Access::kRead, .key = "a"};
@@ -173,7 +172,7 @@ TEST_F(BootTest, ForcedEntriesGetANewTerm) {
   Stop();
   const Term before = disk_.written.state.term;
   options_.force_new_cluster = true;
-  server_ = Open().value();
+  ASSERT_EQ(Open(), Status());
   // Start the server without running its tasks. The checks below then see the state right after
   // startup, before any entry is applied.
   server_->Start();
@@ -212,8 +211,8 @@ TEST_F(BootTest, RemovedMemberCannotForceItsWayBack) {
   AppendConf(raft::ConfChangeType::kRemoveNode, self.value(), "");
   CommitAll();
   options_.force_new_cluster = true;
-  const auto opened = Open();
-  EXPECT_EQ(opened.status().code(), absl::StatusCode::kFailedPrecondition) << opened.status();
+  const Status opened = Open();
+  EXPECT_EQ(opened.code(), absl::StatusCode::kFailedPrecondition) << opened;
 }
 
 }  // namespace

@@ -12,11 +12,11 @@
 #include "member/server/server.h"
 #include "store/membership/member.h"
 #include "store/snapshot/bolt_writer.h"
+#include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/large_wal.h"
-#include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 
 namespace mainstay::server {
@@ -77,33 +77,23 @@ class RestoreTest : public ::testing::Test {
   }
 
   void Start() {
-    Options member = options_.member;
-    member.initial_cluster.clear();  // The member reads its identity from the data directory.
-    StatusOr<std::unique_ptr<Server>> opened = Server::Open(
-        member, {clock_, files_, random_, executor_, pool_, pool_, metrics_, OpenStore, peers_});
-    ASSERT_TRUE(opened.ok()) << opened.status();
-    server_ = *std::move(opened);
-    server_->Start();
+    member_.options = options_.member;
+    member_.options.initial_cluster.clear();  // The identity comes from the data directory.
+    ASSERT_EQ(member_.Start(clock_, files_, peers_), Status());
     for (int i = 0; i < 30; ++i) {
-      executor_.RunFor(clock_, std::chrono::milliseconds(100));
-      pool_.Run();
+      member_.executor.RunFor(clock_, std::chrono::milliseconds(100));
+      member_.pool.Run();
     }
   }
-  void Stop() {
-    server_->Stop();
-    server_.reset();
-  }
+  void Stop() { member_.Stop(); }
 
   FileSystem& files_ = PosixFileSystem();
   std::string root_;
   RestoreOptions options_;
   testing::FakeClock clock_;
   SeededRandom random_{1};
-  testing::ManualExecutor executor_;
-  testing::ManualPool pool_;
-  MetricRegistry metrics_;
   testing::SilentPeers peers_;
-  std::unique_ptr<Server> server_;
+  testing::SteppedMember member_{.open_backend = OpenStore};
 };
 
 TEST_F(RestoreTest, NoMemberStartsWhileTheSnapshotIsStillFetched) {
@@ -145,12 +135,12 @@ TEST_F(RestoreTest, OneMemberStartsWithTheData) {
   ASSERT_EQ(RestoreError(), "");
   EXPECT_TRUE(files_.Exists(root_ + "/m1/member/snap")) << "etcd would serve an empty store";
   Start();
-  EXPECT_TRUE(server_->ready());
+  EXPECT_TRUE(member_.server->ready());
   // etcdutl derives the same IDs from this URL and cluster token.
-  EXPECT_EQ(server_->Header().member_id, MemberId(0x581bc0976fc55bb9));
-  EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x384fcd853a983039));
-  ASSERT_EQ(server_->Members()->members.size(), 1u);
-  EXPECT_EQ(server_->View().revision(), 4);
+  EXPECT_EQ(member_.server->Header().member_id, MemberId(0x581bc0976fc55bb9));
+  EXPECT_EQ(member_.server->Header().cluster_id, ClusterId(0x384fcd853a983039));
+  ASSERT_EQ(member_.server->Members()->members.size(), 1u);
+  EXPECT_EQ(member_.server->View().revision(), 4);
   Stop();
 }
 
@@ -162,12 +152,12 @@ TEST_F(RestoreTest, ThreeMembersKnowEachOther) {
   options_.member.wal_dir = root_ + "/wal";
   ASSERT_EQ(RestoreError(), "");
   Start();
-  EXPECT_EQ(server_->Header().member_id, MemberId(0x9e737febb6b99eee));
-  EXPECT_EQ(server_->Header().cluster_id, ClusterId(0x73841b4a9097c907));
-  EXPECT_EQ(server_->Members()->members.size(), 3u);
-  EXPECT_EQ(server_->GetStatus().raft_applied_index, 3u)
+  EXPECT_EQ(member_.server->Header().member_id, MemberId(0x9e737febb6b99eee));
+  EXPECT_EQ(member_.server->Header().cluster_id, ClusterId(0x73841b4a9097c907));
+  EXPECT_EQ(member_.server->Members()->members.size(), 3u);
+  EXPECT_EQ(member_.server->GetStatus().raft_applied_index, 3u)
       << "one entry per member, as etcdutl writes";
-  EXPECT_FALSE(server_->has_leader()) << "two of three are missing";
+  EXPECT_FALSE(member_.server->has_leader()) << "two of three are missing";
   Stop();
 }
 
@@ -175,8 +165,8 @@ TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   options_.bump_revision = 1000;
   ASSERT_EQ(RestoreError(), "");
   Start();
-  EXPECT_EQ(server_->View().revision(), 1004);
-  EXPECT_EQ(server_->View().compact_revision(), 1004);
+  EXPECT_EQ(member_.server->View().revision(), 1004);
+  EXPECT_EQ(member_.server->View().compact_revision(), 1004);
   Stop();
 }
 
@@ -205,11 +195,9 @@ TEST_F(RestoreTest, ARestoreThatHitsADiskErrorLeavesNoFilesAndCanBeRunAgain) {
       ASSERT_EQ(restore(), Status());
     }
     testing::LoseUnsyncedData(disk);
-    MetricRegistry unused;
-    const auto member = Server::Open(
-        options_.member, {clock_, disk, random_, executor_, pool_, pool_, unused, stores, peers_});
-    ASSERT_EQ(member.status(), Status());
-    EXPECT_EQ((*member)->View().revision(), 4);
+    testing::SteppedMember member{.options = options_.member};
+    ASSERT_EQ(member.Open(clock_, disk, peers_), Status());
+    EXPECT_EQ(member.server->View().revision(), 4);
   });
 }
 
@@ -240,11 +228,9 @@ TEST_F(RestoreTest, AnInterruptedRestoreStartsNoMemberAndCanBeRunAgain) {
       ASSERT_THAT(start.ToString(), HasSubstr("restore that was interrupted"));
       ASSERT_EQ(RestoreMember(disk, open, options_), Status());
     }
-    MetricRegistry metrics;
-    const auto server = Server::Open(
-        options_.member, {clock_, disk, random_, executor_, pool_, pool_, metrics, open, peers_});
-    ASSERT_TRUE(server.ok()) << server.status();
-    EXPECT_EQ((*server)->View().revision(), 4);
+    testing::SteppedMember member{.options = options_.member};
+    ASSERT_EQ(member.Open(clock_, disk, peers_), Status());
+    EXPECT_EQ(member.server->View().revision(), 4);
   }
 }
 
@@ -252,9 +238,9 @@ TEST_F(RestoreTest, RestoredMemberWithAnEmptiedStoreFailsToStart) {
   ASSERT_EQ(RestoreError(), "");
   const std::string store = root_ + "/m1/member/store";
   ASSERT_TRUE(files_.RemoveTree(store).ok() && files_.MakeDirs(store).ok());
-  const auto server = Server::Open(options_.member, {clock_, files_, random_, executor_, pool_,
-                                                     pool_, metrics_, OpenStore, peers_});
-  EXPECT_THAT(server.status().ToString(), HasSubstr("is at index 0, but has been at 1"));
+  member_.options = options_.member;
+  EXPECT_THAT(member_.Open(clock_, files_, peers_).ToString(),
+              HasSubstr("is at index 0, but has been at 1"));
 }
 
 TEST_F(RestoreTest, FailedRestoreReportsTheCauseAndChangesNothing) {

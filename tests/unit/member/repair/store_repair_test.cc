@@ -418,10 +418,14 @@ TEST_F(StoreRepairTest, OnlyOneOfTwoConcurrentStoresIsInstalled) {
   // Wait with snapshot transfers paused. The damaged member keeps requesting a snapshot to replace
   // its store, so several transfers pile up.
   Pass(seconds(7));
-  executor_.Hang("apply");
+  for (const auto& node : nodes_) {
+    node->executor.Hang("apply");
+  }
   net_.pause_snapshots = false;
   Pass(seconds(1));
-  executor_.Hang("");
+  for (const auto& node : nodes_) {
+    node->executor.Hang("");
+  }
   Pass(seconds(10));
   ExpectHealthy();
 }

@@ -353,7 +353,7 @@ TEST_F(InstallTest, TransferIsReplacedIfTheSenderIsSlowButNotIfTheDiskIs) {
                 [](const Status& status) { EXPECT_TRUE(status.ok()); });
     clock_.Advance(seconds(6));
     EXPECT_FALSE(begin().ok());
-    pool_.Run();
+    nodes_[to]->pool.Run();
     EXPECT_EQ(begin().ok(), bytes == 1);
   }
 }

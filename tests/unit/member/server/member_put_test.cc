@@ -19,7 +19,7 @@ TEST_F(MemberTest, FirstBootElectsPublishesAndSetsTheClusterVersion) {
       << "as in etcd: the member, an empty entry, the version and the attributes";
   EXPECT_EQ(status.raft_term, 2u);
   EXPECT_EQ(status.revision, 1);
-  const std::string page = metrics_->RenderText();
+  const std::string page = member_.metrics->RenderText();
   EXPECT_NE(page.find("etcd_cluster_version{cluster_version=\"3.7\"} 1"), std::string::npos);
   EXPECT_NE(page.find("etcd_server_has_leader 1"), std::string::npos);
   const auto members = server_->Members();
@@ -103,7 +103,7 @@ TEST_F(MemberTest, EveryAcknowledgedWriteSurvivesPowerLossAtAnyStep) {
         calls[Propose(RequestKind::kPut, PutBytes(key, value))] = {key, value};
       }
       if (random.Below(20) == 0) {
-        ASSERT_TRUE(backend_->Flush().ok());
+        ASSERT_TRUE(member_.backend->Flush().ok());
       }
       executor_.Step(kTasks[random.Below(4)]);
     }
@@ -146,7 +146,7 @@ TEST_F(MemberTest, RestartAfterAnOrderlyStopReplaysNothing) {
   }
   const uint64_t applied = server_->GetStatus().raft_applied_index;
   Stop();
-  EXPECT_EQ(next_backend_->applied().index.value(), applied);
+  EXPECT_EQ(member_.next_backend->applied().index.value(), applied);
   Start();
   EXPECT_EQ(Revision(), 11);
   EXPECT_EQ(Put("k", "v").revision, 12);
@@ -159,7 +159,7 @@ TEST_F(MemberTest, FailedSyncStopsAcknowledgingAndNamesTheFile) {
   const uint64_t call = Propose(RequestKind::kPut, PutBytes("b", "2"));
   Run();
   EXPECT_FALSE(sink_.replies.contains(call));
-  EXPECT_NE(std::string(Message(fatal_)).find("/data/wal/0.wal"), std::string::npos);
+  EXPECT_NE(std::string(Message(member_.fatal)).find("/data/wal/0.wal"), std::string::npos);
   EXPECT_TRUE(server_->GetHealth().fatal);
   disk_.fail_sync = false;
   Pass(seconds(10));

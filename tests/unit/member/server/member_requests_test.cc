@@ -101,17 +101,18 @@ TEST_F(MemberRequestsTest, LongReplayIsFollowedByAFlush) {
   for (int i = 0; i < 1500; ++i) {
     Put("k" + std::to_string(i), "v");
   }
-  const Index before = backend_->flushed_applied_index();
+  const Index before = member_.backend->flushed_applied_index();
   CrashAndRestart();
   EXPECT_EQ(Get("k1499"), "v");  // The restart has replayed all 1,500 puts.
-  EXPECT_GE(backend_->flushed_applied_index().value(), before.value() + 1500);
+  EXPECT_GE(member_.backend->flushed_applied_index().value(), before.value() + 1500);
 }
 
 TEST_F(MemberRequestsTest, UnknownRequestIsNotSkippedButStopsTheMember) {
   Start();
   Propose(static_cast<RequestKind>(1999), "");
   Run();
-  EXPECT_NE(std::string(Message(fatal_)).find("request field 1999"), std::string::npos) << fatal_;
+  EXPECT_NE(std::string(Message(member_.fatal)).find("request field 1999"), std::string::npos)
+      << member_.fatal;
 }
 
 // An etcd member in the same cluster writes some read-only requests into the Raft log. Applying
@@ -125,7 +126,7 @@ TEST_F(MemberRequestsTest, ReadOnlyEntriesFromEtcdAreSkipped) {
   for (const uint32_t field : fields) {
     EXPECT_EQ(Do(static_cast<RequestKind>(field), "").error, Error::kOk) << field;
   }
-  EXPECT_TRUE(fatal_.ok()) << fatal_;
+  EXPECT_TRUE(member_.fatal.ok()) << member_.fatal;
   EXPECT_EQ(server_->GetStatus().raft_applied_index, applied + std::size(fields));
   EXPECT_EQ(server_->View().revision(), revision);
 }
@@ -137,9 +138,7 @@ TEST_F(MemberRequestsTest, LinearizableReadWaitsForAnEntryOfTheTerm) {
   Run();
   EXPECT_EQ(Take(500).error, Error::kOk);
   Crash();
-  StatusOr<std::unique_ptr<Server>> opened = Open();
-  ASSERT_TRUE(opened.ok());
-  server_ = *std::move(opened);
+  ASSERT_EQ(Open(), Status());
   EXPECT_FALSE(server_->ReadBarrierInline()) << "replay is not done";
   server_->Start();
   Run();
@@ -463,7 +462,7 @@ TEST_F(MemberRequestsTest, AppliedIndexAdvancesForEveryKindOfEntry) {
   for (int i = 0; i < 100; ++i) {
     AlarmCall(AlarmRequest::GET, 0, etcdserverpb::NONE);
   }
-  EXPECT_EQ(backend_->applied().index.value(), server_->GetStatus().raft_applied_index);
+  EXPECT_EQ(member_.backend->applied().index.value(), server_->GetStatus().raft_applied_index);
   Pass(minutes(3));
   EXPECT_GT(disk_.synced.compacted.index.value(), 50u) << "the log was released";
   CrashAndRestart();
@@ -517,12 +516,12 @@ TEST_F(MemberTest, ReportedSizesDoNotRevealTheExactSizeOfTheFiles) {
   const auto grow_files = [&](const std::string& key, size_t bytes) {
     backend::WriteBatch batch;
     batch.Put(key, std::string(bytes, 'v'));
-    EXPECT_EQ(backend_->Write(batch, backend_->applied()), Status());
+    EXPECT_EQ(member_.backend->Write(batch, member_.backend->applied()), Status());
     return server_->GetStatus().db_size_bytes;
   };
   EXPECT_EQ(grow_files("padding1", 2 << 20), 2 << 20);
   EXPECT_EQ(grow_files("padding2", 1000), 2 << 20);
-  const std::string page = metrics_->RenderText();
+  const std::string page = member_.metrics->RenderText();
   const std::string name = "\nmainstay_store_disk_bytes ";
   EXPECT_EQ(std::stod(page.substr(page.find(name) + name.size())), 3 << 20);
 }

@@ -30,10 +30,10 @@
 #include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"
 #include "store/wal/record.h"
+#include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
-#include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 #include "tests/support/wal_records.h"
 
@@ -101,23 +101,18 @@ class TakeoverTest : public ::testing::Test {
 
   void ExpectServes() {
     ASSERT_EQ(TakeOver(), Status());
-    testing::ManualExecutor executor;
-    testing::ManualPool pool;
     testing::SilentPeers peers;
-    MetricRegistry metrics;
-    const auto member = server::Server::Open(
-        options_, {clock_, *disk_, random_, executor, pool, pool, metrics, Stores(), peers});
-    ASSERT_EQ(member.status(), Status());
-    (*member)->Start();
-    for (int i = 0; i < 30 && !(*member)->ready(); ++i) {
-      executor.RunFor(clock_, std::chrono::milliseconds(100));
-      pool.Run();
+    testing::SteppedMember member{.options = options_, .open_backend = Stores()};
+    ASSERT_EQ(member.Start(clock_, *disk_, peers), Status());
+    for (int i = 0; i < 30 && !member.server->ready(); ++i) {
+      member.executor.RunFor(clock_, std::chrono::milliseconds(100));
+      member.pool.Run();
     }
-    EXPECT_TRUE((*member)->ready());
-    EXPECT_EQ((*member)->View().revision(), kRevision);
-    EXPECT_EQ((*member)->Members()->members.size(), 2u);
-    EXPECT_EQ((*member)->Members()->removed.size(), 1u);
-    (*member)->Stop();
+    EXPECT_TRUE(member.server->ready());
+    EXPECT_EQ(member.server->View().revision(), kRevision);
+    EXPECT_EQ(member.server->Members()->members.size(), 2u);
+    EXPECT_EQ(member.server->Members()->removed.size(), 1u);
+    member.Stop();
   }
   // Checks that the takeover fails, that its error contains `words`, and that no file was changed.
   // Then resets the disk to the original test data.

@@ -1,5 +1,5 @@
-// TestMember runs a complete single-member server inside the test process. It uses real threads and
-// a temporary data directory, and serves gRPC and HTTP on an ephemeral loopback port.
+// ThreadedMember runs a single-member cluster inside the test process. It uses real threads,
+// RocksDB and a temporary data directory, and serves gRPC and HTTP on an ephemeral loopback port.
 //
 // A test connects to address(). It can restart the member on the same data with Stop() and Start().
 #pragma once
@@ -68,7 +68,7 @@ class TestFront : public rpc::GrpcFront {
   rpc::Method snapshot_;
 };
 
-class TestMember {
+class ThreadedMember {
  public:
   static constexpr int kMaintenanceThreads = 2;
   struct Config {
@@ -96,14 +96,14 @@ class TestMember {
     return config;
   }
 
-  explicit TestMember(Config config = DefaultConfig()) : config_(std::move(config)) {
+  explicit ThreadedMember(Config config = DefaultConfig()) : config_(std::move(config)) {
     config_.server.data_dir = dir_.path() + "/data";
     config_.services.request_bytes_max = config_.server.max_request_bytes;
     Start();
   }
-  TestMember(const TestMember&) = delete;
-  TestMember& operator=(const TestMember&) = delete;
-  ~TestMember() { Stop(); }
+  ThreadedMember(const ThreadedMember&) = delete;
+  ThreadedMember& operator=(const ThreadedMember&) = delete;
+  ~ThreadedMember() { Stop(); }
 
   // Starts the member with the current config(), on the data of its previous run if there was one.
   void Start() {
@@ -121,6 +121,7 @@ class TestMember {
     StartFront();
     std::promise<void> ready;
     server_->OnReady([&ready] { ready.set_value(); });
+    server_->OnFatal([](const Status& status) { MS_CHECK_MSG(false, status.ToString()); });
     server_->Start();
     ready.get_future().wait();
     net_->Accept();
