@@ -1,3 +1,3 @@
 mainstay_test(rpc_test
-  SRCS request_log_test.cc response_header_test.cc service_builder_test.cc
+  SRCS protobuf_test.cc request_log_test.cc service_builder_test.cc
   DEPS rpc)

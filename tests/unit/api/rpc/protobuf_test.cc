@@ -1,6 +1,6 @@
 // Tests that ResponseHeader covers its message in the .proto file. The test names no field, so it
 // also applies to fields that are added later.
-#include "base/common/response_header.h"
+#include "api/rpc/protobuf.h"
 
 #include <gtest/gtest.h>
 
@@ -9,7 +9,7 @@
 #include <numeric>
 #include <string>
 
-#include "api/rpc/protobuf.h"
+#include "base/common/response_header.h"
 
 namespace mainstay::rpc {
 namespace {
