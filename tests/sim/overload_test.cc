@@ -409,7 +409,7 @@ TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
   }
 }
 
-TEST_F(OverloadTest, AlarmHasEtcdsTypeWhileAMemberHasNeverResponded) {
+TEST_F(OverloadTest, AlarmWaitsWhileAMemberHasNeverResponded) {
   Start();
   At(follower_).Kill();
   At(leader_).Kill();
@@ -417,8 +417,16 @@ TEST_F(OverloadTest, AlarmHasEtcdsTypeWhileAMemberHasNeverResponded) {
   Pass(seconds(10));
   FillWithLiveObjects(leader_);
   Pass(seconds(1));
-  // Only etcd's alarm type also stops the writes for which there is a reserve.
-  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kNoSpace);
+  const std::string object(64 << 10, 'v');
+  EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/new", object}})), Error::kNoSpace);
+  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kOk);
+  EXPECT_THAT(Alarms(leader_), ElementsAre()) << "the silent member may run etcd";
+  ASSERT_EQ(At(follower_).Start(), Status());
+  Pass(seconds(10));
+  EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/new", object}})), Error::kNoSpace);
+  Pass(seconds(1));
+  EXPECT_EQ(Alarms(leader_).size(), 1U);
+  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kOk);
 }
 
 TEST_F(OverloadTest, PrefixQuotaIsExactUnderConcurrentWritesAndReachesANewStore) {

@@ -47,15 +47,20 @@ void Proposer::RaiseNoSpace() {
   if (!alarm_raised_ns_.compare_exchange_strong(last, now)) {
     return;
   }
+  // A silent member may run etcd 3.5, which crashes at an unknown alarm type. etcd's own type would
+  // close the reserve. SpaceGate refuses the writes that do not fit even without an alarm.
+  if (reserve > 0 && features_.OfAll(Feature::kSpaceRules) != Support::kYes) {
+    MS_LOG(kWarn, "the store is over its quota; the alarm waits until all members have responded")
+        .Num("quota-size-bytes", c_.options.quota_bytes())
+        .Str("advice", "free some space, and start or remove the members that are down");
+    return;
+  }
   MS_LOG(kWarn, "alarm raised: the store is over its quota")
       .Hex("local-member-id", c_.self.value())
       .Num("quota-size-bytes", c_.options.quota_bytes())
       .Num("store-used-bytes", c_.shared.store_used_bytes.load())
       .Num("reserve-bytes", reserve);
-  // etcd 3.5 crashes at an alarm type that it does not know, and a silent member may run etcd.
-  const bool all_know_type = features_.OfAll(Feature::kSpaceRules) == Support::kYes;
-  const AlarmType type =
-      reserve > 0 && all_know_type ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
+  const AlarmType type = reserve > 0 ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
   // Ignore the result of this proposal. If the proposal fails, the next request that exceeds the
   // quota proposes the alarm again.
   ProposeOwn(RequestKind::kAlarm, EncodeAlarmRequest({c_.self, type}, /*active=*/true), Term(0),
