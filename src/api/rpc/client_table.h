@@ -1,7 +1,7 @@
 // Keeps what the Admin service reports about clients: the statistics of each connection, and which
 // connection uses which lease.
 //
-// Role        Every Call charges its ClientRecord. The handlers in admin_clients.cc and admin_leases.cc
+// Role        Every Call charges its ClientRecord. The handlers in api/admin
 //             read the records when an operator asks.
 // Threads     ClientTable is thread-safe. A ClientRecord is used only on its connection's event loop, so
 //             a request takes no lock.
