@@ -48,6 +48,11 @@ bool Survey::VotesIn(const Rival& rival, const membership::Member& voter) {
     if (report == nullptr) {
       continue;
     }
+    // A server that replays its WAL reports old member lists. A list without this member does not
+    // speak for a voter that knows this member.
+    if (PlaceOf(self_, rival.members) == nullptr && PlaceOf(self_, report->members) != nullptr) {
+      return false;
+    }
     const auto listed = [report](const membership::Member& member) {
       return std::ranges::count(report->members, member.id, &membership::Member::id) > 0;
     };
