@@ -82,7 +82,10 @@ class SplitRig : public LineageRig {
     ASSERT_NO_FATAL_FAILURE(PrepareOwn());
     ASSERT_NO_FATAL_FAILURE(StartOthers());
     Pass(std::chrono::seconds(5));
-    if (case_.late) {
+    // An old copy that is the only voter elects itself within milliseconds. If a heartbeat came even
+    // earlier, the member would simply catch up, and there would be no second cluster to test.
+    const bool elects_itself = case_.own == Own::kOld && case_.grown;
+    if (case_.late || elects_itself) {
       for (const int i : {1, 2}) {
         cluster.network.Cut(0, i);
         cluster.network.Cut(i, 0);
@@ -92,6 +95,9 @@ class SplitRig : public LineageRig {
     if (case_.late) {
       Pass(std::chrono::seconds(5));
       Write(1);
+      cluster.network.HealAll();
+    } else if (elects_itself) {
+      Run(std::chrono::milliseconds(100));
       cluster.network.HealAll();
     }
     Pass(std::chrono::seconds(12));
