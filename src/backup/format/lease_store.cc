@@ -12,6 +12,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/coding.h"
 #include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/sha256.h"
