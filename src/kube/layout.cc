@@ -29,6 +29,20 @@ std::optional<std::string_view> DirectoryAt(std::string_view key, size_t from) {
                                          : std::optional(key.substr(from, slash - from));
 }
 
+// Removes the last path component and its leading slash from `path`, and returns the component.
+// REQUIRES: `path` is empty or starts with a slash.
+std::string_view PopComponent(std::string_view* path) {
+  const size_t slash = path->rfind('/');
+  return std::exchange(*path, path->substr(0, slash)).substr(slash + 1);
+}
+
+// Returns false if `value` is known to be an object of another kind. A tenant can name a namespace
+// "masterleases", and its ConfigMaps must not be protected.
+bool MayHaveKind(std::string_view value, std::string_view kind) {
+  const std::optional<Envelope> envelope = ReadEnvelope(value);
+  return !envelope || envelope->type.empty() || envelope->type.ends_with(kind);
+}
+
 }  // namespace
 
 Layout::Layout(std::string_view prefix) {
@@ -86,8 +100,23 @@ bool Layout::Owns(std::string_view key) const {
   return key.starts_with(root_) || key == kCompactionKey;
 }
 
-std::vector<std::string> Layout::VitalPrefixes() const {
-  return {PrefixOf("leases"), PrefixOf("masterleases"), kCompactionKey};
+Protection Layout::ProtectionOf(std::string_view key, std::string_view value) const {
+  if (key == kCompactionKey) {
+    return Protection::kCritical;
+  }
+  if (!key.starts_with('/')) {
+    return Protection::kNone;
+  }
+  PopComponent(&key);
+  const std::string_view directory = PopComponent(&key);
+  if (directory == "masterleases" || directory == "peerserverleases") {
+    return MayHaveKind(value, "Endpoints") ? Protection::kCritical : Protection::kNone;
+  }
+  if (PopComponent(&key) != "leases" || !MayHaveKind(value, "Lease")) {
+    return Protection::kNone;
+  }
+  return directory == "kube-system" || directory == "kube-node-lease" ? Protection::kCritical
+                                                                      : Protection::kProtected;
 }
 
 std::string Layout::PrefixOf(std::string_view resource) const {

@@ -10,7 +10,6 @@
 
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "base/common/key_schema.h"
 
@@ -28,13 +27,14 @@ class Layout final : public KeySchema {
   Parts Parse(std::string_view key) const override;
   // Returns the name that kubectl uses, such as "nodes" for "/registry/minions/".
   std::string ResourceOf(std::string_view key) const override;
+  // Protects the keys that a control plane must write to stay alive. It recognizes them by their
+  // ends, and so protects every Kubernetes in the store, whatever its prefix.
+  Protection ProtectionOf(std::string_view key, std::string_view value) const override;
   // Returns MayBeTerminatingObject(value).
   bool MayBeDeletionStep(std::string_view value) const override;
 
   // Returns true if the API server may have written `key`.
   bool Owns(std::string_view key) const;
-  // Returns the prefixes of the keys that a control plane must be able to write to stay alive.
-  std::vector<std::string> VitalPrefixes() const;
   // Returns the prefix of all objects of `resource`, which is named as by ResourceOf().
   std::string PrefixOf(std::string_view resource) const;
   // Returns the key of a cluster-scoped object.

@@ -338,6 +338,7 @@ void Network::Links::SendCall(MemberId to,
                  ? call.path.starts_with("/mainstay/")
                  : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
                                                   call.path == transport::kFeaturesRoute.path ||
+                                                  call.path == transport::kSpaceRoute.path ||
                                                   call.path == rpc::admin::kReportRoute.path))) {
           return caller->Complete(number, transport::CallResponse{kHttpNotFound});
         }

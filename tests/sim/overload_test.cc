@@ -126,6 +126,11 @@ class OverloadTest : public ::testing::Test {
         Error::kOk);
     Pass(milliseconds(200));
   }
+  void FillWithHistory(int64_t percent) {
+    while (Used(leader_) < kSimQuota / 100 * percent) {
+      ASSERT_EQ(Put(leader_, "key0", std::string(10'000, 'v')), Error::kOk);
+    }
+  }
   // Creates objects through `node` until the store refuses them.
   void FillWithLiveObjects(int node) {
     Writer& filler = Add({.node = node,
@@ -146,7 +151,7 @@ class OverloadTest : public ::testing::Test {
 };
 
 // Several seeds are needed, because the members finish each compaction at different times.
-TEST_F(OverloadTest, FloodOfHistoryIsPacedAndCompactedWithoutAnAlarm) {
+TEST_F(OverloadTest, FloodOfHistoryIsDelayedAndCompactedWithoutAnAlarm) {
   for (uint64_t seed = 1; seed <= SeedCount(10); ++seed) {
     SCOPED_TRACE(seed);
     Start(SmallStore(), seed);
@@ -171,12 +176,12 @@ TEST_F(OverloadTest, FloodOfHistoryIsPacedAndCompactedWithoutAnAlarm) {
       EXPECT_THAT(writer->results, ElementsAre(Key(Error::kOk)));
       EXPECT_LT(writer->slowest, milliseconds(20));
     }
-    EXPECT_THAT(At(leader_).metrics().RenderText(),
+    EXPECT_THAT(At(follower_).metrics().RenderText(),
                 ::testing::ContainsRegex("\nmainstay_emergency_compactions_total [1-9]"));
   }
 }
 
-TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
+TEST_F(OverloadTest, EmergencyCompactionsContinueWithoutTheOldLeader) {
   Start();
   Add({.node = follower_, .prefix = "/flood/", .value_bytes = 10'000, .streams = 5});
   Pass(seconds(10));
@@ -187,7 +192,7 @@ TEST_F(OverloadTest, NewLeaderContinuesTheEmergencyCompactions) {
     Pass(seconds(1));
   }
   const int64_t compacted = cluster_->history.compacted();
-  Pass(seconds(5));
+  Pass(2 * kSimRetention);
   EXPECT_GT(cluster_->history.compacted(), compacted);
   EXPECT_EQ(Put(follower_, "/registry/pods/a"), Error::kOk);
 }
@@ -207,9 +212,8 @@ TEST_F(OverloadTest, EmergencyCompactionWaitsUntilAllMembersAreKnownToRunMainsta
   Start();
   cluster_->network.ActAs(follower_, Network::Implementation::kEtcd);
   Pass(seconds(7));
-  while (Used(leader_) < kSimQuota / 100 * 86) {
-    ASSERT_EQ(Put(leader_, "key", std::string(100'000, 'v')), Error::kOk);
-  }
+  FillWithHistory(96);
+  Add({.node = leader_, .prefix = "key", .pause = seconds(1)});
   Pass(3 * kSimRetention);
   EXPECT_EQ(cluster_->history.compacted(), -1) << "beside an etcd member";
   At(follower_).Kill();
@@ -271,9 +275,10 @@ TEST_F(OverloadTest, FlagOrSmallQuotaTurnsEmergencyCompactionOff) {
 TEST_F(OverloadTest, FullStoreAcceptsVitalWritesAndRecoversAfterDeletes) {
   Start();
   FillWithLiveObjects(follower_);
-  EXPECT_LT(Used(leader_), kSimQuota);
+  EXPECT_LT(Used(leader_), kSimQuota + 21'000);
+  EXPECT_FALSE(At(leader_).server().stored_alarms().no_space());
   EXPECT_THAT(Alarms(leader_),
-              ElementsAre(server::AlarmMember{At(follower_).id(), server::AlarmType::kNoSpace}));
+              ElementsAre(server::AlarmMember{At(leader_).id(), server::AlarmType::kNoSpace}));
   // The alarm and the reserve must survive a restart, and must not depend on all members.
   At(leader_).Kill();
   At((leader_ + 2) % 3).Kill();
@@ -294,41 +299,113 @@ TEST_F(OverloadTest, FullStoreAcceptsVitalWritesAndRecoversAfterDeletes) {
   EXPECT_EQ(Do(leader_, RequestKind::kDeleteRange,
                DeleteBytes("/registry/secrets/", "/registry/secrets/5")),
             Error::kOk);
-  Pass(seconds(60) + 2 * kSimRetention);
+  AddQuiet(leader_, "/registry/pods/");
+  Pass(2 * kSimRetention);
   EXPECT_THAT(Alarms(leader_), ElementsAre());
   EXPECT_EQ(Put(leader_, "/registry/pods/a"), Error::kOk);
 }
 
-TEST_F(OverloadTest, ReserveIsBoundedAndDeletionsLeaveHalfOfItToProtectedKeys) {
+TEST_F(OverloadTest, NoFloodOfVitalWritesTakesTheReserveOfTheControlPlane) {
   ClusterOptions options = SmallStore();
   options.server.emergency_compaction = false;
   Start(options);
+  const auto lease_of = [](int team) { return fmt::format("/registry/leases/team{}/", team); };
+  ASSERT_EQ(Put(leader_, kLeaderLease), Error::kOk);
+  ASSERT_EQ(Put(leader_, "/other/leases/kube-system/0"), Error::kOk);
+  for (int team = 0; team < 50; ++team) {
+    ASSERT_EQ(Put(leader_, lease_of(team) + "0"), Error::kOk);
+  }
   FillWithLiveObjects(leader_);
+  const int64_t filled = Used(leader_);
   const std::string terminating = kTerminating + std::string(20'000, ' ');
-  for (int i = 0; i < 100 && Put(leader_, "/registry/secrets/1", terminating) == Error::kOk; ++i) {
+  for (int i = 0; Put(leader_, "/registry/secrets/1", terminating) == Error::kOk; ++i) {
+    ASSERT_LT(i, 5);
   }
-  EXPECT_GT(Used(leader_), kSimQuota);
-  EXPECT_LT(Used(leader_), kSimQuota + kSimQuota / 32);
-  Writer& leases = Add(
-      {.node = leader_, .prefix = kLeaderLease, .keys = 1000, .value_bytes = 1000, .streams = 300});
-  Pass(seconds(2));
-  EXPECT_THAT(leases.results, ElementsAre(Key(Error::kOk), Key(Error::kNoSpace)));
-  EXPECT_LT(Used(leader_), kSimQuota + kSimQuota / 16);
-  leases.stopped = true;
-  Pass(seconds(1));
-  EXPECT_EQ(Put(leader_, std::string(*At(leader_).server().View().FirstKeyFrom(kLeaderLease))),
-            Error::kOk)
-      << "a renewal outranks creations";
-  Writer& renewals = Add(
-      {.node = leader_, .prefix = kLeaderLease, .keys = 50, .value_bytes = 200, .streams = 300});
-  Pass(seconds(2));
-  EXPECT_THAT(renewals.results, ElementsAre(Key(Error::kOk), Key(Error::kNoSpace)));
-  EXPECT_LT(Used(leader_), kSimQuota + kSimQuota / 16 * 5 / 4);
-  Error granted = Error::kOk;
-  for (int id = 1; id < 100 && granted == Error::kOk; ++id) {
-    granted = Do(leader_, RequestKind::kLeaseGrant, GrantBytes(id, 100));
+  Add({.node = leader_, .prefix = kLeaderLease, .keys = 1000, .value_bytes = 1000, .streams = 50});
+  Add({.node = leader_, .prefix = "/other/leases/kube-system/", .streams = 50});
+  for (int team = 0; team < 50; ++team) {
+    Add({.node = leader_, .prefix = lease_of(team)});
   }
-  EXPECT_EQ(granted, Error::kNoSpace);
+  Pass(seconds(2));
+  for (const Writer& flood : writers_) {
+    EXPECT_THAT(flood.results, ElementsAre(Key(Error::kOk), Key(Error::kNoSpace)));
+  }
+  EXPECT_LT(Used(leader_), filled + kSimQuota / 16);
+  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kOk);
+  EXPECT_EQ(Do(leader_, RequestKind::kLeaseGrant, GrantBytes(1, 15)), Error::kOk);
+}
+
+TEST_F(OverloadTest, CompactionsRefillTheReserveOfAStoreThatStaysFull) {
+  Start();
+  Writer& lease = Add(
+      {.node = follower_, .prefix = kLeaderLease, .value_bytes = 500, .pause = milliseconds(500)});
+  FillWithLiveObjects(leader_);
+  Pass(seconds(150));
+  EXPECT_THAT(lease.results, ElementsAre(Key(Error::kOk)));
+  EXPECT_GT(cluster_->history.compacted(), 0);
+}
+
+TEST_F(OverloadTest, FloodOfManyLeaseObjectsDelaysNoOtherDirectory) {
+  Start();
+  Writer& lease = AddQuiet(leader_, kLeaderLease);
+  Writer& pod = AddQuiet(leader_, "/registry/pods/a/");
+  for (int node = 0; node < 3; ++node) {
+    Add({.node = node,
+         .prefix = "/registry/leases/team/",
+         .keys = 100,
+         .value_bytes = 3000,
+         .streams = 100});
+  }
+  Pass(3 * kSimRetention);
+  EXPECT_GT(cluster_->history.compacted(), 0);
+  for (const Writer* writer : {&lease, &pod}) {
+    EXPECT_THAT(writer->results, ElementsAre(Key(Error::kOk)));
+    EXPECT_LT(writer->slowest, milliseconds(100));
+  }
+}
+
+TEST_F(OverloadTest, HistoryGoesOnlyWhenAWriteNeedsItAndOnlyInPart) {
+  Start();
+  FillWithHistory(96);
+  Pass(5 * kSimRetention);
+  ASSERT_EQ(Put(leader_, "new"), Error::kOk);
+  Pass(kSimRetention);
+  EXPECT_EQ(cluster_->history.compacted(), -1);
+  ASSERT_EQ(Put(follower_, "key0"), Error::kOk);
+  Pass(kSimRetention);
+  EXPECT_EQ(Used(leader_) * 100 / kSimQuota, 84);
+}
+
+TEST_F(OverloadTest, RetentionOfAnyMemberIsKeptUnlessItsOperatorChoseOtherwise) {
+  for (const bool chosen : {false, true}) {
+    ClusterOptions options = SmallStore();
+    options.machines[2].adjust_options = [chosen](server::Options& own) {
+      own.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+      own.auto_compaction_retention = std::chrono::hours(72);
+      own.emergency_compaction_explicit = chosen;
+    };
+    Start(options);
+    Writer& flood = Add({.node = 0, .prefix = "/flood/", .value_bytes = 50'000});
+    Pass(2 * kSimRetention);
+    EXPECT_EQ(cluster_->history.compacted() > 0, chosen);
+    EXPECT_EQ(flood.results.contains(Error::kNoSpace), !chosen);
+  }
+}
+
+TEST_F(OverloadTest, MemberWithASmallerQuotaRefusesOnlyItsOwnClients) {
+  ClusterOptions options = SmallStore();
+  options.machines[0].adjust_options = [](server::Options& own) {
+    own.quota_backend_bytes = kSimQuota / 4;
+  };
+  Start(options);
+  Writer& flood = Add({.node = 0, .prefix = "/flood/", .value_bytes = 50'000});
+  Writer& quiet = AddQuiet(1, "/flood/");
+  Pass(3 * kSimRetention);
+  EXPECT_TRUE(flood.results.contains(Error::kNoSpace));
+  EXPECT_THAT(quiet.results, ElementsAre(Key(Error::kOk)));
+  EXPECT_THAT(Alarms(1), ElementsAre());
+  EXPECT_EQ(Put(0, kLeaderLease), Error::kOk);
+  EXPECT_EQ(cluster_->history.compacted(), -1);
 }
 
 TEST_F(OverloadTest, RenewalsOutlastTheTombstonesOfAMassDelete) {
@@ -369,7 +446,7 @@ TEST_F(OverloadTest, FloodGainsNothingByUsingManyKeyGroups) {
   EXPECT_THAT(quiet.results, ElementsAre(Key(Error::kOk)));
 }
 
-TEST_F(OverloadTest, DisarmClearsBothFormsOfTheAlarm) {
+TEST_F(OverloadTest, DisarmClearsOnlyTheAlarmThatWasRaisedByHand) {
   Start();
   FillWithLiveObjects(leader_);
   const server::AlarmMember alarm{At(leader_).id(), server::AlarmType::kNoSpace};
@@ -379,11 +456,12 @@ TEST_F(OverloadTest, DisarmClearsBothFormsOfTheAlarm) {
         Error::kOk);
   };
   change(true);
-  EXPECT_THAT(Alarms(follower_), ElementsAre(alarm));
+  EXPECT_THAT(Alarms(follower_), ::testing::Contains(alarm));
   EXPECT_EQ(Put(follower_, kLeaderLease), Error::kNoSpace)
       << "an operator's alarm works as in etcd";
   change(false);
-  EXPECT_THAT(Alarms(follower_), ElementsAre());
+  EXPECT_EQ(Put(follower_, kLeaderLease), Error::kOk);
+  EXPECT_EQ(Put(follower_, "ordinary"), Error::kNoSpace);
 }
 
 TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
@@ -409,24 +487,21 @@ TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
   }
 }
 
-TEST_F(OverloadTest, AlarmWaitsWhileAMemberHasNeverResponded) {
-  Start();
+TEST_F(OverloadTest, FullStoreRecoversWithoutTheMemberThroughWhichItWasFilled) {
+  ClusterOptions options = SmallStore();
+  options.server.emergency_compaction_explicit = true;
+  Start(options);
+  FillWithLiveObjects(follower_);
   At(follower_).Kill();
   At(leader_).Kill();
   ASSERT_EQ(At(leader_).Start(), Status());
   Pass(seconds(10));
-  FillWithLiveObjects(leader_);
-  Pass(seconds(1));
-  const std::string object(64 << 10, 'v');
-  EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/new", object}})), Error::kNoSpace);
-  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kOk);
-  EXPECT_THAT(Alarms(leader_), ElementsAre()) << "the silent member may run etcd";
-  ASSERT_EQ(At(follower_).Start(), Status());
-  Pass(seconds(10));
-  EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/new", object}})), Error::kNoSpace);
-  Pass(seconds(1));
   EXPECT_EQ(Alarms(leader_).size(), 1U);
-  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kOk);
+  ASSERT_EQ(Do(leader_, RequestKind::kDeleteRange, DeleteBytes("/", "0")), Error::kOk);
+  AddQuiet(leader_, "/registry/pods/");
+  Pass(2 * kSimRetention);
+  EXPECT_THAT(Alarms(leader_), ElementsAre());
+  EXPECT_EQ(Put(leader_, "ordinary"), Error::kOk);
 }
 
 TEST_F(OverloadTest, PrefixQuotaIsExactUnderConcurrentWritesAndReachesANewStore) {
@@ -462,16 +537,16 @@ TEST_F(OverloadTest, PrefixQuotaIsExactUnderConcurrentWritesAndReachesANewStore)
 
 TEST_F(OverloadTest, ByteQuotaRefusesOnlyGrowth) {
   Start();
-  const std::string large(5000, 'x');
-  ASSERT_EQ(Put(leader_, "/registry/leases/a", large), Error::kOk);
+  const std::string large(3000, 'x');
+  ASSERT_EQ(Put(leader_, "/registry/leases/team/a", large), Error::kOk);
   ASSERT_EQ(Put(leader_, "/registry/pods/a", large), Error::kOk);
   ASSERT_EQ(Put(leader_, "/registry/pods/b", large), Error::kOk);
-  SetQuota({.pattern = "/registry/*/", .bytes = 5000});
+  SetQuota({.pattern = "/registry/*/", .bytes = 3000});
   EXPECT_EQ(Put(leader_, "/registry/pods/a", large + large), Error::kPrefixQuota);
   EXPECT_EQ(Put(leader_, "/registry/pods/a", large), Error::kOk);
   EXPECT_EQ(Put(leader_, "/registry/pods/a", kTerminating + large), Error::kOk);
-  EXPECT_EQ(Put(leader_, "/registry/leases/a", large + "grows a little"), Error::kOk);
-  EXPECT_EQ(Put(leader_, "/registry/leases/b"), Error::kPrefixQuota);
+  EXPECT_EQ(Put(leader_, "/registry/leases/team/a", large + "grows a little"), Error::kOk);
+  EXPECT_EQ(Put(leader_, "/registry/leases/team/b"), Error::kPrefixQuota);
   EXPECT_EQ(
       Do(leader_, RequestKind::kDeleteRange, DeleteBytes("/registry/pods/", "/registry/pods0")),
       Error::kOk);
@@ -586,7 +661,7 @@ TEST_F(OverloadTest, MembersWithDifferentFlagsAgreeUnderFloodsAndCrashes) {
     Pass(seconds(20));
     for (int node = 0; node < 3; ++node) {
       EXPECT_EQ(At(node).server().View().revision(), cluster_->history.revision());
-      EXPECT_EQ(Alarms(node), Alarms(0));
+      EXPECT_EQ(At(node).server().stored_alarms().Get({}), At(0).server().stored_alarms().Get({}));
       At(node).CompareStore();
     }
     ASSERT_EQ(cluster_->world.violations(), std::vector<std::string>());

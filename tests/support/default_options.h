@@ -12,7 +12,6 @@ namespace mainstay::testing {
 inline server::Options DefaultOptions() {
   server::Options defaults;
   defaults.key_schema = std::make_shared<kube::Layout>();
-  defaults.protected_prefixes = kube::Layout().VitalPrefixes();
   return defaults;
 }
 

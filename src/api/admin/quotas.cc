@@ -128,9 +128,16 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
       FillSpace(response.add_prefixes(), prefix, usage);
     }
   }
-  response.set_reserve_bytes(server.space().reserve_bytes());
-  if (options.emergency_compaction && options.manages_space()) {
-    response.set_emergency_retention_seconds(options.emergency_retention / std::chrono::seconds(1));
+  const server::SpaceState& space = server.space();
+  response.set_used_bytes(space.fill().bytes);
+  response.set_limit_bytes(std::min(
+      space.fill().limit, options.quota_bytes() < 0 ? server::kNoLimit : options.quota_bytes()));
+  response.set_reserve_bytes(
+      space.quota_raises_alarm() && options.quota_bytes() >= 0 ? 0 : space.reserve_bytes());
+  const server::CompactionPolicy policy = space.compaction_policy();
+  response.set_emergency_objection(policy.objection);
+  if (policy.objection.empty()) {
+    response.set_emergency_retention_seconds(policy.retention / std::chrono::seconds(1));
   }
   response.set_no_space_alarm(std::ranges::count(server.GetHealth().alarms,
                                                  server::AlarmType::kNoSpace,

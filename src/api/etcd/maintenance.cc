@@ -44,11 +44,26 @@ void Alarm(const CallPtr& call, Buffer request) {
   if (!Permitted(call, read_only ? Access::kAuthenticated : Access::kAdmin)) {
     return;
   }
+  // An alarm can name any member ID, and each one is stored.
+  constexpr size_t kAlarmsMax = 1024;
+  if (alarm.action() == etcdserverpb::AlarmRequest::ACTIVATE &&
+      ServerOf(*call).GetHealth().alarms.size() >= kAlarmsMax) {
+    return call->Finish(
+        {Code::kResourceExhausted, "mainstay: there are too many alarms; run `alarm disarm`"});
+  }
   ProposeFor(call, server::RequestKind::kAlarm, std::move(request),
-             [](const CallPtr& c, server::Reply&& r) {
+             [read_only, type = alarm.alarm()](const CallPtr& c, server::Reply&& r) {
+               std::vector<server::AlarmMember>& alarms =
+                   std::get<server::AlarmResult>(r.body).alarms;
+               if (read_only) {
+                 alarms = ServerOf(*c).GetHealth().alarms;  // This list also shows a full store.
+                 std::erase_if(alarms, [type](const server::AlarmMember& a) {
+                   return type != etcdserverpb::NONE && ToProto(a.type) != type;
+                 });
+               }
                etcdserverpb::AlarmResponse response;
                FillHeader(response.mutable_header(), MakeHeader(*c, r));
-               for (const server::AlarmMember& a : std::get<server::AlarmResult>(r.body).alarms) {
+               for (const server::AlarmMember& a : alarms) {
                  etcdserverpb::AlarmMember* to = response.add_alarms();
                  to->set_memberid(a.member.value());
                  to->set_alarm(ToProto(a.type));

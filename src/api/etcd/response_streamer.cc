@@ -9,8 +9,8 @@ namespace mainstay::rpc {
 namespace {
 
 bool StoreIsAlmostFull(const server::Server& server) {
-  return server.options().manages_space() &&
-         server::HistoryFillsStore(server.options().quota_bytes(), server.View().UsageOfPrefix(""));
+  const server::Fill fill = server.space().fill();
+  return fill.almost_full() && server.View().UsageOfPrefix("").history_bytes >= fill.free();
 }
 
 }  // namespace

@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <span>
 #include <utility>
+#include <vector>
 
 #include "api/rpc/errors.h"
 #include "api/rpc/services.h"
 #include "base/common/status.h"
+#include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/quota.h"
 
@@ -32,31 +34,40 @@ constexpr int kReplyRoundsMax = 64;
 // replies wait, so that thousands of them do not delay the other connections.
 constexpr size_t kRepliesPerTurn = 64;
 
-// Returns a permission error if `proposal` is a write from an unknown user, and kOk in all other
-// cases. The user is unknown if the client is anonymous, or if its certificate or JWT names a user
-// that does not exist. The caller can thus reject the write before it enters the Raft log.
-Error RefusalOfNonUser(const server::Server& server, const server::Proposal& proposal) {
+template <class Request>
+void DecodeOperations(std::string_view encoded,
+                      bool (*decode)(std::string_view, Request*),
+                      std::vector<server::Operation>* out) {
+  if (Request request; decode(encoded, &request)) {
+    server::Flatten(request, out);
+  }
+}
+
+// Returns the permission error with which applying `proposal` would fail now, or kOk. The caller can
+// thus reject the write before it meets the space rules or enters the Raft log.
+Error PermissionErrorOf(const server::Server& server, const server::Proposal& proposal) {
   using enum server::RequestKind;
-  if (!server.authorizer().enabled() || server.Users()->Find(proposal.info.username) != nullptr) {
+  if (!server.authorizer().enabled()) {
     return Error::kOk;
   }
   const server::RequestKind kind = proposal.kind;
-  const bool writes_keys = kind == kPut || kind == kDeleteRange || kind == kTxn;
-  const bool changes_auth =
-      kind != kAuthenticate &&
-      server::FindRequestKind(static_cast<uint32_t>(kind))->scope == server::RequestScope::kAuth;
-  if (!writes_keys && !changes_auth) {
-    return Error::kOk;  // The handlers of all other requests check the permission themselves.
+  std::vector<server::Operation> operations;
+  if (kind == kPut) {
+    DecodeOperations(proposal.request.view(), mvcc::DecodePut, &operations);
+  } else if (kind == kDeleteRange) {
+    DecodeOperations(proposal.request.view(), mvcc::DecodeDeleteRange, &operations);
+  } else if (kind == kTxn) {
+    DecodeOperations(proposal.request.view(), mvcc::DecodeTxn, &operations);
+  } else if (kind != kAuthenticate && server::FindRequestKind(static_cast<uint32_t>(kind))->scope ==
+                                          server::RequestScope::kAuth) {
+    operations.push_back({.access = server::Access::kAdmin});
   }
-  // Ask the authorizer which error to return. The operation needs no key, because an unknown user
-  // is denied access to every key.
-  const server::Operation operation{.access = writes_keys ? server::Access::kWrite
-                                                          : server::Access::kAdmin};
-  return server.Authorize(proposal.info, {&operation, 1});
+  // The handlers of all other requests check the permission themselves.
+  return operations.empty() ? Error::kOk : server.Authorize(proposal.info, operations);
 }
 
 // Returns the error for a write that has failed the permission check. Normally the result is
-// `refusal`, the permission error. But an oversized request or an active alarm takes precedence,
+// `refusal`, the permission error. But an oversized request or a stored alarm takes precedence,
 // because etcd checks those first.
 Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
   const auto kind = static_cast<uint32_t>(proposal.kind);
@@ -67,15 +78,11 @@ Error FirstErrorOf(const server::Server& server, const server::Proposal& proposa
   if (server::FindRequestKind(kind)->scope != server::RequestScope::kKeys) {
     return refusal;
   }
-  for (const server::AlarmMember& alarm : server.GetHealth().alarms) {
-    if (alarm.type == server::AlarmType::kCorrupt) {
-      return Error::kCorrupt;
-    }
-    if (alarm.type == server::AlarmType::kNoSpace && server::RequestCost(kind, request) > 0) {
-      refusal = Error::kNoSpace;
-    }
+  const server::Alarms& alarms = server.stored_alarms();
+  if (alarms.corrupt()) {
+    return Error::kCorrupt;
   }
-  return refusal;
+  return alarms.no_space() && server::RequestCost(kind, request) > 0 ? Error::kNoSpace : refusal;
 }
 
 }  // namespace
@@ -107,16 +114,16 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connec
     proposals_.push_back(std::move(admitted));
   };
   server::Server& server = services_.server();
-  if (RefusalOfNonUser(server, proposal) == Error::kOk) {
+  if (PermissionErrorOf(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
-  // The client is not a known user, so reject the write without proposing it. A proposal would fail
-  // only after being written to every member's WAL and to the backups. This member's list of users
-  // may be stale, so first catch up with the leader (ReadIndex) and check the user again.
+  // The client lacks the permission, so reject the write without proposing it. A proposal would fail
+  // only after being written to every member's WAL and to the backups. This member's users and roles
+  // may be stale, so first catch up with the leader (ReadIndex) and check again.
   server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
     const Error refusal =
-        barrier.error == Error::kOk ? RefusalOfNonUser(server, proposal) : barrier.error;
+        barrier.error == Error::kOk ? PermissionErrorOf(server, proposal) : barrier.error;
     if (refusal == Error::kOk) {
       return enqueue(proposal, then);
     }

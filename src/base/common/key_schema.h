@@ -7,10 +7,18 @@
 // Threads     All methods are thread-safe.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
 namespace mainstay {
+
+// Writes to protected keys go first under overload, and may use the reserve of a full store.
+enum class Protection : uint8_t {
+  kNone,
+  kProtected,
+  kCritical,  // The application itself fails without this key, and its tenants cannot write it.
+};
 
 class KeySchema {
  public:
@@ -29,6 +37,10 @@ class KeySchema {
   virtual Parts Parse(std::string_view /*key*/) const { return {}; }
   // Returns the name under which users know the resource of a key or prefix, or "" if it has none.
   virtual std::string ResourceOf(std::string_view /*key*/) const { return {}; }
+  // Returns the protection of a put of `value` to `key`. It is called for every put.
+  virtual Protection ProtectionOf(std::string_view /*key*/, std::string_view /*value*/) const {
+    return Protection::kNone;
+  }
   // Returns true if overwriting a key with `value` may be a step toward deleting that key.
   virtual bool MayBeDeletionStep(std::string_view /*value*/) const { return false; }
 };

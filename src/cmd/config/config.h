@@ -38,7 +38,6 @@ struct TlsConfig {
 // Returns the default options of a member that serves the Kubernetes cluster with `layout`.
 inline server::Options MemberDefaults(const kube::Layout& layout) {
   server::Options options;
-  options.protected_prefixes = layout.VitalPrefixes();
   options.key_schema = std::make_shared<kube::Layout>(layout);
   return options;
 }

@@ -630,16 +630,16 @@ const FlagRow kFeatureFlags[] = {
              "itself."},
     {.name = "emergency-compaction",
      .value = Into(&server::Options::emergency_compaction),
-     .help =
-         "Compact the oldest history when the store is almost full, and delay the prefixes that "
-         "create history faster than it can be compacted."},
+     .help = "Compact the oldest history when writes are about to be refused for lack of space. "
+             "With --auto-compaction-retention, this is off unless the flag is set explicitly."},
     {.name = "emergency-compaction-retention",
      .value = Into(&server::Options::emergency_retention),
      .help = "Recent history that an emergency compaction always keeps, from 1s to 1h."},
     {.name = "protected-prefixes",
      .value = Into(&server::Options::protected_prefixes),
      .help = "Comma-separated key prefixes whose writes go first under overload and keep working "
-             "when the store is full."},
+             "when the store is full. A * stands for one directory. The leases of Kubernetes are "
+             "always protected."},
     {.name = "watch-progress-notify-interval",
      .value = Into(&server::Options::watch_progress_interval),
      .help = "Interval between progress notifications to idle watchers that request them. 0 means "

@@ -17,6 +17,7 @@
 #include "cmd/config/config.h"
 #include "cmd/config/default_host.h"
 #include "cmd/config/flag_table.h"
+#include "member/space/prefix_quota.h"
 
 namespace mainstay::main {
 namespace {
@@ -223,10 +224,15 @@ std::string CheckSpaceSettings(const server::Options& options) {
     return "--protected-prefixes contains an empty prefix, which would protect every key; remove "
            "the extra comma";
   }
+  if (!std::ranges::all_of(options.protected_prefixes, server::HasValidWildcards)) {
+    return "a * in --protected-prefixes must be a whole path component that ends with a slash, as "
+           "in /tenants/*/locks/";
+  }
   return {};
 }
 
 std::string SetAutoCompaction(Config* c) {
+  c->member.emergency_compaction_explicit = c->was_set("emergency-compaction");
   if (c->auto_compaction_mode.empty()) {
     return "undefined auto-compaction-mode; expected periodic or revision";
   }

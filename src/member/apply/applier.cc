@@ -44,6 +44,7 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
   c_.shared.applied_index.store(last_.index.value());
   c_.shared.applied_term.store(last_.term.value());
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.space.SetSideBytes(p_.state.lessor.size(), p_.state.users.stored_bytes());
   c_.shared.revision.store(p_.state.store.revision());
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
@@ -206,7 +207,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     }
   }
   const auto took = c_.clock.Now() - start;
-  if (effects.over_quota) {
+  // A member that is catching up can be behind with its compactions, and only seems to be full.
+  if (effects.over_quota && p_.space.quota_raises_alarm() && !compacting_) {
     // etcd also reports kNoSpace here, which hides from the client that its write was applied.
     listener_.OnOverQuota();
   }
@@ -344,6 +346,7 @@ void Applier::Publish() {
 
 void Applier::PublishProgress() {
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
+  p_.space.SetSideBytes(p_.state.lessor.size(), p_.state.users.stored_bytes());
   c_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
   if (c_.shared.applied_term.load() != last_.term.value()) {

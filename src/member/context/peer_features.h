@@ -24,7 +24,7 @@ namespace mainstay::server {
 
 // peer_features.cc lists the names under which the members announce these features.
 enum class Feature : uint8_t {
-  kSpaceRules,  // The reserve, pacing and prefix quotas.
+  kSpaceRules,  // The reserve and prefix quotas.
 };
 
 // Returns the body with which this member responds on kFeaturesRoute.

@@ -4,6 +4,7 @@
 
 #include "absl/container/inlined_vector.h"
 
+#include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
@@ -21,10 +22,20 @@ namespace {
 
 constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 
+// Returns the client's request inside the Raft entry of `write`.
+std::string_view RequestOf(const PendingProposal& write) {
+  for (WireReader reader(write.data.view()); reader.Next();) {
+    if (reader.field() == write.waiter.kind) {
+      return reader.bytes();
+    }
+  }
+  return {};
+}
+
 }  // namespace
 
 Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
-  if (space_.reserve_bytes() > 0 ||
+  if (!space_.quota_raises_alarm() ||
       !RequestOverQuota(c_.options.quota_bytes(), c_.shared.store_used_bytes.load(),
                         static_cast<uint32_t>(kind), request)) {
     return Error::kOk;
@@ -34,9 +45,7 @@ Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
 }
 
 void Proposer::RaiseNoSpace() {
-  const int64_t reserve = space_.reserve_bytes();
-  if (reserve > 0 ? alarms_.on_reserve() || alarms_.no_space()
-                  : alarms_.Has({c_.self, AlarmType::kNoSpace})) {
+  if (alarms_.Has({c_.self, AlarmType::kNoSpace})) {
     return;
   }
   const int64_t now = c_.clock.Now().count();
@@ -47,24 +56,14 @@ void Proposer::RaiseNoSpace() {
   if (!alarm_raised_ns_.compare_exchange_strong(last, now)) {
     return;
   }
-  // A silent member may run etcd 3.5, which crashes at an unknown alarm type. etcd's own type would
-  // close the reserve. SpaceGate refuses the writes that do not fit even without an alarm.
-  if (reserve > 0 && features_.OfAll(Feature::kSpaceRules) != Support::kYes) {
-    MS_LOG(kWarn, "the store is over its quota; the alarm waits until all members have responded")
-        .Num("quota-size-bytes", c_.options.quota_bytes())
-        .Str("advice", "free some space, and start or remove the members that are down");
-    return;
-  }
   MS_LOG(kWarn, "alarm raised: the store is over its quota")
       .Hex("local-member-id", c_.self.value())
       .Num("quota-size-bytes", c_.options.quota_bytes())
-      .Num("store-used-bytes", c_.shared.store_used_bytes.load())
-      .Num("reserve-bytes", reserve);
-  const AlarmType type = reserve > 0 ? AlarmType::kNoSpaceWithReserve : AlarmType::kNoSpace;
+      .Num("store-used-bytes", c_.shared.store_used_bytes.load());
   // Ignore the result of this proposal. If the proposal fails, the next request that exceeds the
   // quota proposes the alarm again.
-  ProposeOwn(RequestKind::kAlarm, EncodeAlarmRequest({c_.self, type}, /*active=*/true), Term(0),
-             {});
+  ProposeOwn(RequestKind::kAlarm,
+             EncodeAlarmRequest({c_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
 }
 
 Error Proposer::Serving() const {
@@ -150,6 +149,17 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   return out;
 }
 
+bool Proposer::Examine(const Proposal& proposal, PendingProposal& write, MonoTime now) {
+  Admission admission =
+      examiner_.Examine(proposal.kind, RequestOf(write), proposal.info.username, now, &write.claim);
+  if (admission.error != Error::kOk) {
+    write.waiter.responder.Send(
+        {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});
+  }
+  write.waiter.space_hold = std::move(admission.hold);
+  return admission.error == Error::kOk;
+}
+
 void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = c_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
@@ -161,7 +171,7 @@ void Proposer::Propose(std::span<Proposal> batch) {
       proposal.responder.Send(refusal);
     } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
       proposal.responder.Send(prepared.error());
-    } else {
+    } else if (Examine(proposal, *prepared, now)) {
       // Connections whose addresses have the same checksum merely share one turn.
       prepared->connection = uint64_t{Crc32c(proposal.info.client_address)} + 1;
       ready.push_back(*std::move(prepared));

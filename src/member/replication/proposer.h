@@ -4,8 +4,8 @@
 //
 // Threads     All methods are thread-safe.
 // Errors      These errors are sent immediately, and the request is never proposed: kStopped,
-//             kStoreFault, kNoSpace, kRequestTooLarge, and kTooManyRequests if the raft thread's
-//             inbox is full.
+//             kStoreFault, kNoSpace, kPrefixQuota, kRequestTooLarge, and kTooManyRequests if the
+//             raft thread's inbox is full.
 #pragma once
 
 #include <atomic>
@@ -13,13 +13,13 @@
 #include <string_view>
 
 #include "member/context/context.h"
-#include "member/context/peer_features.h"
 #include "member/replication/consensus.h"
 #include "member/replication/raft_driver.h"
 #include "member/request/alarms.h"
 #include "member/request/authorize.h"
 #include "member/request/proposal.h"
 #include "member/request/request_ids.h"
+#include "member/space/write_examiner.h"
 
 namespace mainstay::server {
 
@@ -30,21 +30,21 @@ class Proposer final : public Consensus {
            const Authorizer& authorizer,
            const Alarms& alarms,
            const SpaceState& space,
-           const PeerFeatures& features)
+           WriteExaminer& examiner)
       : c_(context),
         driver_(driver),
         authorizer_(authorizer),
         alarms_(alarms),
         space_(space),
-        features_(features),
+        examiner_(examiner),
         ids_(c_.self, c_.clock.WallNow()) {}
 
   // Implements Server::Propose(). Each proposal gets its result through its responder.
   void Propose(std::span<Proposal> batch);
   // Returns kOk if the request fits in the quota. Otherwise raises the NOSPACE alarm and returns
-  // kNoSpace. While there is a reserve, the result is always kOk, and SpaceGate decides later.
+  // kNoSpace. The result is always kOk unless SpaceState::quota_raises_alarm().
   Error CheckQuota(RequestKind kind, std::string_view request);
-  // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if an equivalent
+  // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if that
   // alarm is active.
   void RaiseNoSpace();
 
@@ -64,6 +64,8 @@ class Proposer final : public Consensus {
   // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
   // the result. On failure, the caller must still send the reply.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
+  // Fills in the claim of a client's write. Replies, and returns false, if the write is refused.
+  bool Examine(const Proposal& proposal, PendingProposal& write, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 
   const Context& c_;
@@ -71,7 +73,7 @@ class Proposer final : public Consensus {
   const Authorizer& authorizer_;
   const Alarms& alarms_;
   const SpaceState& space_;
-  const PeerFeatures& features_;
+  WriteExaminer& examiner_;
   RequestIds ids_;
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/common/coding.h"
 #include "base/common/log.h"
 #include "member/request/entry_codec.h"
 #include "member/space/prefix_usage.h"
@@ -17,7 +16,7 @@ constexpr size_t kBacklogBytesMax = 256 << 20;
 // A connection that uses less than this fraction of the queue's limits may exceed those limits.
 constexpr size_t kLightShareDivisor = 16;
 // The window is at most this fraction of the quota, so that the writes in flight on all members
-// cannot use up the reserve.
+// stay far below it.
 constexpr int64_t kQuotaToWindowRatio = 128;
 // Writes up to this size may skip the queue, as long as the cost of such writes in flight is below
 // the following limits. Protected writes have the higher limit, so that others cannot crowd them out.
@@ -35,16 +34,6 @@ size_t SizeWithWork(const PendingProposal& write) {
   return write.data.size() + static_cast<size_t>(CostOfWork(write));
 }
 
-// Returns the client's request inside the Raft entry of `write`.
-std::string_view RequestOf(const PendingProposal& write) {
-  for (WireReader reader(write.data.view()); reader.Next();) {
-    if (reader.field() == write.waiter.kind) {
-      return reader.bytes();
-    }
-  }
-  return {};
-}
-
 }  // namespace
 
 WriteScheduler::WriteScheduler(DriverContext& context,
@@ -54,9 +43,9 @@ WriteScheduler::WriteScheduler(DriverContext& context,
     : c_(context),
       gate_(gate),
       ready_(ready),
-      paced_total_(metrics.AddCounter(
-          "mainstay_writes_delayed_for_space_total",
-          "Writes that were delayed because the store or a prefix was almost full.")),
+      paced_total_(
+          metrics.AddCounter("mainstay_writes_delayed_for_space_total",
+                             "Writes that were delayed because the store was almost full.")),
       overload_refusals_(metrics.AddCounter("mainstay_writes_refused_for_overload_total",
                                             "Writes that failed with \"too many requests\" because "
                                             "they could not be proposed in time.")),
@@ -85,8 +74,7 @@ bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
   }
   return (window_.express_cost() < kQuietExpressCostMax &&
           waiting_.Backlog(write.connection) == 0) ||
-         (gate_ != nullptr &&
-          gate_->IsProtected(static_cast<RequestKind>(write.waiter.kind), RequestOf(write)));
+         write.claim.goes_first;
 }
 
 void WriteScheduler::Add(PendingProposal write, MonoTime now) {
@@ -140,9 +128,7 @@ SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime no
   if (gate_ == nullptr) {
     return {};
   }
-  return gate_->Decide({static_cast<RequestKind>(write.waiter.kind), RequestOf(write),
-                        window_.next_sequence(), window_.bytes()},
-                       now);
+  return gate_->Decide(write.claim, window_.next_sequence(), now);
 }
 
 void WriteScheduler::Dispatch(PendingProposal write,
@@ -224,7 +210,7 @@ void WriteScheduler::Tick(MonoTime now) {
   window_.Abandon(now - c_.options.election_timeout);
   OnWindowMoved();
   if (gate_ != nullptr) {
-    gate_->Tick(now);
+    gate_->Tick();
   }
   WarnOfOverload(now);
   // Refuse a write while it would still have two election timeouts to commit. A write that was
@@ -269,7 +255,7 @@ void WriteScheduler::FailOlderThan(MonoTime time, Error error) {
     return true;
   };
   waiting_.RemoveOldest(fail_if_old);
-  for (auto& [name, queue] : delayed_) {
+  for (auto& [number, queue] : delayed_) {
     queue.RemoveOldest(fail_if_old);
   }
   std::erase_if(delayed_, [](const auto& named) { return named.second.empty(); });

@@ -16,7 +16,6 @@
 #include <array>
 #include <atomic>
 #include <map>
-#include <string>
 #include <vector>
 
 #include "base/common/log_limit.h"
@@ -94,9 +93,9 @@ class WriteScheduler {
   Gauge& backlog_bytes_gauge_;
 
   WriteWindow window_;
-  std::array<Arrivals, 1024> arrivals_;   // By connection. Connections that collide look busier.
-  Queue waiting_;                         // The writes that wait for the window.
-  std::map<std::string, Queue> delayed_;  // The writes that SpaceGate delays, by Verdict::queue.
+  std::array<Arrivals, 1024> arrivals_;  // By connection. Connections that collide look busier.
+  Queue waiting_;                        // The writes that wait for the window.
+  std::map<int, Queue> delayed_;         // The writes that SpaceGate delays, by Verdict::queue.
   // True if time has passed or writes have finished since `delayed_` was last tried in vain.
   bool retry_delayed_ = false;
   std::atomic<size_t> backlog_{0};

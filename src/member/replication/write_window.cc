@@ -38,8 +38,7 @@ bool WriteWindow::HasSpace(MonoTime now) {
 
 uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost) {
   const auto size = static_cast<int64_t>(bytes);
-  const Write write{size, size + kCostPerWrite + extra_cost, now, express};
-  bytes_ += size;
+  const Write write{size + kCostPerWrite + extra_cost, now, express};
   const uint64_t sequence = next_sequence();
   writes_.push_back(write);
   if (express) {
@@ -79,7 +78,6 @@ void WriteWindow::Abandon(MonoTime time) {
 
 void WriteWindow::FinishOldest() {
   (writes_.front().express ? express_cost_ : cost_) -= writes_.front().cost;
-  bytes_ -= writes_.front().bytes;
   writes_.pop_front();
   ++finished_;
   if (probe_ && probe_->sequence == finished_) {

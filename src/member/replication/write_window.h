@@ -52,8 +52,6 @@ class WriteWindow {
   uint64_t next_sequence() const { return finished_ + writes_.size() + 1; }
   // Returns the sequence number up to which all writes have been applied or abandoned.
   uint64_t finished() const { return finished_; }
-  // Returns the total size of the unfinished writes.
-  int64_t bytes() const { return bytes_; }
   // Returns the total cost of the unfinished express writes.
   int64_t express_cost() const { return express_cost_; }
   // Returns the current limit on the cost of the other unfinished writes.
@@ -61,7 +59,6 @@ class WriteWindow {
 
  private:
   struct Write {
-    int64_t bytes;
     int64_t cost;
     MonoTime started;
     bool express;
@@ -87,7 +84,6 @@ class WriteWindow {
   int64_t express_cost_ = 0;
   uint64_t finished_ = 0;
   std::deque<Write> writes_;  // The unfinished writes, beginning with number finished_ + 1.
-  int64_t bytes_ = 0;
   std::deque<Committed> committed_;
   std::optional<Probe> probe_;
   std::optional<std::chrono::nanoseconds> base_latency_;   // The latency of an uncrowded pipeline.

@@ -44,16 +44,17 @@ void Alarms::Count(AlarmMember alarm, int by) {
     no_space_.fetch_add(by);
   } else if (alarm.type == AlarmType::kCorrupt) {
     corrupt_.fetch_add(by);
-  } else if (alarm.type == AlarmType::kNoSpaceWithReserve) {
-    on_reserve_.fetch_add(by);
   }
-  const std::vector<AlarmMember> active = Get(AlarmType::kNone);
+  Export(alarm, by > 0);
+}
+
+void Alarms::Export(AlarmMember alarm, bool active) const {
   metrics_
       .AddGauge("etcd_debugging_server_alarms",
                 "Alarms for every member in cluster. 1 for 'server_id' server with current ID. 2 "
                 "for 'alarm_type' type of this alarm",
                 {{"server_id", HexId(alarm.member.value())}, {"alarm_type", AlarmName(alarm.type)}})
-      .Set(std::ranges::binary_search(active, PublicForm(alarm)) ? 1 : 0);
+      .Set(active ? 1 : 0);
 }
 
 void Alarms::Clear() {

@@ -53,13 +53,13 @@ class Alarms {
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
   // type. Both forms of NOSPACE are reported as kNoSpace.
   std::vector<AlarmMember> Get(AlarmType type) const;
+  // Sets the metric of `alarm`. A full store is shown in this way although no alarm is stored.
+  void Export(AlarmMember alarm, bool active) const;
   // Returns true if `alarm` is active.
   bool Has(AlarmMember alarm) const;
   // Returns true if any member has a kNoSpace alarm. The cluster then rejects every put, every lease
   // grant, and every transaction that contains a put. Takes no lock.
   bool no_space() const { return no_space_.load(std::memory_order_acquire) > 0; }
-  // Returns true if any member has a kNoSpaceWithReserve alarm. Takes no lock.
-  bool on_reserve() const { return on_reserve_.load(std::memory_order_acquire) > 0; }
   // Returns true if any member has a CORRUPT alarm. All writes to keys and leases are then
   // rejected. Takes no lock.
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire) > 0; }
@@ -71,7 +71,6 @@ class Alarms {
 
   MetricRegistry& metrics_;
   std::atomic<int> no_space_{0};
-  std::atomic<int> on_reserve_{0};
   std::atomic<int> corrupt_{0};
   mutable Mutex mu_;
   std::set<AlarmMember> alarms_ ABSL_GUARDED_BY(mu_);

@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <optional>
 #include <queue>
 #include <vector>
@@ -32,7 +33,8 @@ struct Waiter {
   MonoTime appended{0}, committed{0};
   // The number under which the WriteWindow tracks this write, or 0 if it does not track it.
   uint64_t sequence = 0;
-  uint64_t connection = 0;  // A copy of PendingProposal::connection.
+  uint64_t connection = 0;                      // A copy of PendingProposal::connection.
+  std::shared_ptr<const void> space_hold = {};  // See Admission::hold.
 };
 
 class WaitTable {

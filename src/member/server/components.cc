@@ -88,11 +88,11 @@ Components::Components(Options settings, Environment environment, BootResult rec
            .metrics = env.metrics,
            .pool = &pool,
            .revision = boot.store->revision()}),
-      space(options),
-      space_gate({options, env.metrics, shared, space, *boot.alarms, *boot.store, *boot.lessor,
-                  [this] { OnOverQuota(); }}),
+      space(options, shared),
+      examiner(options, env.metrics, space, *boot.store, *boot.users),
+      space_gate(options, env.metrics, space, *boot.store),
       driver(context, *this, *boot.log, CoreOptionsOf(context), boot.initial, &space_gate),
-      proposer(context, driver, authorizer, *boot.alarms, space, features),
+      proposer(context, driver, authorizer, *boot.alarms, space, examiner),
       leader_calls(context),
       wal_task(context, *boot.log, stores),
       applier(context,
@@ -105,11 +105,11 @@ Components::Components(Options settings, Environment environment, BootResult rec
                .applied = boot.applied,
                .conf_state = boot.initial.conf_state,
                .space = space}),
-      housekeeper(
-          context, *this, proposer, *boot.lessor, *boot.alarms, leader_calls, lineage_guard),
+      housekeeper(context, *this, proposer, *boot.lessor, leader_calls, lineage_guard),
       jobs(context, stores, *boot.store),
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
-      space_monitor(context, space, *boot.store, proposer, features),
+      space_monitor(context, space, *boot.store, *boot.alarms, features),
+      emergency_compactor(context, space, *boot.store, proposer),
       leases(context, *boot.lessor, proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
@@ -193,6 +193,7 @@ void Components::Maintain() {
   FreeSpace();
   features.Tick(now);
   space_monitor.Tick(now);
+  emergency_compactor.Tick(now);
   metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();
   if (shared.repair.store_ok()) {
@@ -263,13 +264,17 @@ int64_t Components::DbSize() const {
 
 int64_t Components::DbSizeInUse() const {
   // The size of an etcd database without keys, leases, users or roles.
-  constexpr size_t kEmptyFileBytes = 4 * 4096;
-  constexpr size_t kLeaseEntryBytes = 40;
-  constexpr size_t kAuthEntryBytes = 128;
-  const std::shared_ptr<const auth::View> users = boot.users->view();
-  const size_t other_bytes = kEmptyFileBytes + kLeaseEntryBytes * boot.lessor->size() +
-                             kAuthEntryBytes * (users->users.size() + users->roles.size());
-  return shared.store_used_bytes.load() + static_cast<int64_t>(other_bytes);
+  constexpr int64_t kEmptyFileBytes = 4 * int64_t{4096};
+  return space.fill().bytes + kEmptyFileBytes;
+}
+
+std::vector<AlarmMember> Components::ActiveAlarms() const {
+  std::vector<AlarmMember> alarms = boot.alarms->Get(AlarmType::kNone);
+  const AlarmMember own{boot.self, AlarmType::kNoSpace};
+  if (space.fill().full() && !std::ranges::binary_search(alarms, own)) {
+    alarms.insert(std::ranges::upper_bound(alarms, own), own);
+  }
+  return alarms;
 }
 
 HealthInfo Components::Health() const {
@@ -288,7 +293,7 @@ HealthInfo Components::Health() const {
   const std::chrono::nanoseconds leaderless = shared.leadership.LeaderlessFor(env.clock.Now());
   health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
                    leaderless < kLeaderlessTimeouts * options.election_timeout;
-  health.alarms = boot.alarms->Get(AlarmType::kNone);
+  health.alarms = ActiveAlarms();
   return health;
 }
 

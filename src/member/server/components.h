@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "member/apply/applier.h"
 #include "member/context/context.h"
@@ -25,6 +26,7 @@
 #include "member/replication/snapshot_sender.h"
 #include "member/replication/wal_task.h"
 #include "member/request/authorize.h"
+#include "member/server/emergency_compactor.h"
 #include "member/server/flush_scheduler.h"
 #include "member/server/housekeeper.h"
 #include "member/server/leader_calls.h"
@@ -60,10 +62,12 @@ class Components final : public watch::HeaderSource,
   // size before compression.
   int64_t DbSize() const;
   // Estimates the size that the data would have in an etcd database file. The estimate includes
-  // leases, users and roles, although only key-values count toward the quota.
+  // leases, users and roles.
   int64_t DbSizeInUse() const;
   // Returns the store's disk space in bytes, rounded up to the next MiB.
   uint64_t DiskBytes() const;
+  // Returns the stored alarms, and NOSPACE for this member while its store is full, sorted.
+  std::vector<AlarmMember> ActiveAlarms() const;
 
   // ---- watch::HeaderSource
   ResponseHeader Header() const override {
@@ -139,6 +143,7 @@ class Components final : public watch::HeaderSource,
   watch::StoreHistory store_history;
   watch::Hub hub;
   SpaceState space;
+  WriteExaminer examiner;
   SpaceGate space_gate;
   RaftDriver driver;
   Proposer proposer;
@@ -149,6 +154,7 @@ class Components final : public watch::HeaderSource,
   StoreJobs jobs;
   FlushScheduler flush_scheduler;
   SpaceMonitor space_monitor;
+  EmergencyCompactor emergency_compactor;
   LeaseRouter leases;
   LeaseHandover lease_handover;
   MembershipChanges changes;

@@ -19,14 +19,8 @@ using std::chrono::seconds;
 
 constexpr std::chrono::nanoseconds kCheckpointRound = seconds(1);
 constexpr size_t kCheckpointsMax = 1000;
-constexpr std::chrono::nanoseconds kSpaceCheck = seconds(1);
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
-// A member clears its own NOSPACE alarm once the store's size has stayed below kLowPercent of the
-// quota for the duration kLowFor. The delay is for operators who follow etcd's procedure (compact,
-// defragment, disarm) and expect the alarm to still exist at the last step.
-constexpr int64_t kLowPercent = 90;
-constexpr std::chrono::nanoseconds kLowFor = seconds(60);
 
 // A removed member keeps running for this long, so that it can still tell the other members that
 // its removal is committed. etcd uses the same delay.
@@ -60,14 +54,12 @@ Housekeeper::Housekeeper(const Context& context,
                          Host& host,
                          Consensus& consensus,
                          lease::Lessor& lessor,
-                         const Alarms& alarms,
                          LeaderCalls& leader_calls,
                          LineageGuard& lineage)
     : c_(context),
       host_(host),
       consensus_(consensus),
       lessor_(lessor),
-      alarms_(alarms),
       leader_calls_(leader_calls),
       lineage_(lineage),
       compactor_(c_.options, c_.clock.Now()),
@@ -216,10 +208,6 @@ bool Housekeeper::RunOnce() {
     Compact(now);
     any = true;
   }
-  if (Due(&next_space_check_, kSpaceCheck, now)) {
-    MaybeClearNoSpaceAlarm(now);
-    any = true;
-  }
   if (Due(&next_maintenance_, kMaintenance, now)) {
     Maintain();
     any = true;
@@ -235,8 +223,8 @@ MonoTime Housekeeper::NextWake() const {
   if (c_.shared.fatal.raised()) {
     return kNever;
   }
-  MonoTime next = std::min({next_lease_round_, next_space_check_, next_maintenance_,
-                            compactor_.next_tick(), leader_calls_.NextWake(), publish_.repeat_at});
+  MonoTime next = std::min({next_lease_round_, next_maintenance_, compactor_.next_tick(),
+                            leader_calls_.NextWake(), publish_.repeat_at});
   if (c_.options.lease_checkpoint) {
     next = std::min(next, next_checkpoint_);
   }
@@ -342,35 +330,6 @@ void Housekeeper::Compact(MonoTime now) {
   if (!ProposeForTask(PeriodicTask::kCompact, RequestKind::kCompaction, wire::Serialize(request),
                       *target, now, Term(0))) {
     compactor_.Done(*target, false, now);
-  }
-}
-
-// Clears this member's NOSPACE alarm once the store's size has stayed well below the quota. In
-// etcd, an operator must defragment and then disarm the alarm. Mainstay frees space automatically,
-// so it also clears the alarm automatically.
-void Housekeeper::MaybeClearNoSpaceAlarm(MonoTime now) {
-  const int64_t quota = c_.options.quota_bytes();
-  AlarmMember own{c_.self, AlarmType::kNoSpace};
-  if (!alarms_.Has(own)) {
-    own.type = AlarmType::kNoSpaceWithReserve;
-  }
-  const int64_t used = c_.shared.store_used_bytes.load();
-  const bool low = quota < 0 || used < quota / 100 * kLowPercent;
-  if (!alarms_.Has(own) || !low) {
-    low_since_ = kNever;
-    return;
-  }
-  if (low_since_ == kNever) {
-    low_since_ = now;
-  }
-  if (now - low_since_ < kLowFor) {
-    return;
-  }
-  if (ProposeForTask(PeriodicTask::kClearAlarm, RequestKind::kAlarm,
-                     EncodeAlarmRequest(own, /*active=*/false), 0, now, Term(0))) {
-    MS_LOG(kInfo, "clearing the NOSPACE alarm because the store is well below its quota")
-        .Num("quota-size-bytes", quota)
-        .Num("store-used-bytes", used);
   }
 }
 

@@ -1,7 +1,7 @@
 // server::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
 // entries: publishing the member's name and client URLs, setting the cluster version, revoking
-// expired leases, checkpointing leases, auto compaction, and clearing the member's own NOSPACE
-// alarm. It also drains the Mailbox, and drives the timers of other components.
+// expired leases, checkpointing leases, and auto compaction. It also drains the Mailbox, and
+// drives the timers of other components.
 //
 // Role        The housekeeper changes replicated state only by proposing Raft entries.
 // Threads     RunOnce() and NextWake() run on the timer thread. OnNotServing() must be called
@@ -21,7 +21,6 @@
 #include "member/context/context.h"
 #include "member/repair/lineage_guard.h"
 #include "member/replication/consensus.h"
-#include "member/request/alarms.h"
 #include "member/server/auto_compactor.h"
 #include "member/server/leader_calls.h"
 #include "member/server/server.h"
@@ -49,7 +48,6 @@ class Housekeeper : public Task {
               Host& host,
               Consensus& consensus,
               lease::Lessor& lessor,
-              const Alarms& alarms,
               LeaderCalls& leader_calls,
               LineageGuard& lineage);
 
@@ -67,15 +65,8 @@ class Housekeeper : public Task {
 
  private:
   // The periodic tasks that propose Raft entries.
-  enum class PeriodicTask : uint64_t {
-    kPublish,
-    kVersion,
-    kCompact,
-    kRevoke,
-    kClearAlarm,
-    kCheckpoint
-  };
-  static constexpr size_t kPeriodicTaskCount = 6;
+  enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kCheckpoint };
+  static constexpr size_t kPeriodicTaskCount = 5;
   // The result of a periodic task's proposal.
   struct ProposalResult {
     PeriodicTask task;
@@ -101,7 +92,6 @@ class Housekeeper : public Task {
   void RevokeExpiredLeases(MonoTime now);
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
-  void MaybeClearNoSpaceAlarm(MonoTime now);
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
   // Returns false without proposing if the task's previous proposal is still outstanding or has
   // just failed. This restriction does not apply to kRevoke and kPublish.
@@ -119,7 +109,6 @@ class Housekeeper : public Task {
   Host& host_;
   Consensus& consensus_;
   lease::Lessor& lessor_;
-  const Alarms& alarms_;
   LeaderCalls& leader_calls_;
   LineageGuard& lineage_;
   std::atomic<bool> ready_{false};
@@ -135,11 +124,7 @@ class Housekeeper : public Task {
   VersionMonitor versions_;
   MonoTime next_lease_round_{0};
   MonoTime next_checkpoint_{0};
-  MonoTime next_space_check_{0};
   MonoTime next_maintenance_{0};
-  // The time at which the store's size fell below kLowPercent of the quota. kNever unless this
-  // member has a NOSPACE alarm and the size is still that low.
-  MonoTime low_since_ = kNever;
   absl::AnyInvocable<void()> not_serving_;
   // The value of HealthInfo::serving at the last check. When that value changes to false,
   // `not_serving_` is called. The initial value is true, so that `not_serving_` is also called on a

@@ -245,6 +245,10 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
   member.ReadBarrier(RespondWith(std::move(call.respond), write));
 }
 
+void ServeSpace(Components& member, PeerCall call) {
+  call.respond({kHttpOk, transport::kProtobufBody, OwnSpaceReport(member.context)});
+}
+
 void ServeFeatures(Components& /*member*/, PeerCall call) {
   call.respond({kHttpOk, transport::kJsonBody, OwnFeatures()});
 }
@@ -293,6 +297,7 @@ void AddPeerCalls(Components& member) {
   add(transport::kVersionRoute, kNothing, ServeVersion);
   add(transport::kDowngradeEnabledRoute, kNothing, ServeDowngradeEnabled);
   add(transport::kFeaturesRoute, kNothing, ServeFeatures);
+  add(transport::kSpaceRoute, kNothing, ServeSpace);
   add(transport::kLineageRoute, kNothing, ServeLineage);
   add(transport::kStateHashRoute, kHealthyStore, ServeStateHash);
   add(transport::kStoreRoute, kHealthyStore, ServeStore);

@@ -160,7 +160,7 @@ MemberStatus Server::GetStatus() const {
   // both (see member/apply/state_machine.cc).
   status.storage_version = cluster->cluster_version;
   status.downgrade_target = cluster->downgrade.enabled ? cluster->downgrade.target_version : "";
-  status.alarms = parts_->boot.alarms->Get(AlarmType::kNone);
+  status.alarms = parts_->ActiveAlarms();
   status.revision = parts_->shared.revision.load();
   return status;
 }
@@ -236,7 +236,11 @@ void Server::Propose(std::span<Proposal> batch) {
 }
 
 Error Server::CheckQuota(RequestKind kind, std::string_view request) {
-  return parts_->proposer.CheckQuota(kind, request);
+  return authorizer().enabled() ? Error::kOk : parts_->proposer.CheckQuota(kind, request);
+}
+
+const Alarms& Server::stored_alarms() const {
+  return *parts_->boot.alarms;
 }
 
 const SpaceState& Server::space() const {

@@ -61,6 +61,7 @@
 
 namespace mainstay::server {
 
+class Alarms;
 struct BootResult;
 class Components;
 struct Context;
@@ -215,9 +216,12 @@ class Server {
   // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
   // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
   // validates a request, because etcd checks the quota first.
-  // While the store has a reserve, the result is always kOk, and Propose() checks the quota instead.
+  // The result is always kOk unless SpaceState::quota_raises_alarm(). It is also kOk with
+  // authentication, because the permission comes first. Propose() then checks the space.
   Error CheckQuota(RequestKind kind, std::string_view request);
-  // Returns the prefix quotas and the state of the reserve.
+  // Returns the alarms that were raised through Raft. A full store is not among them.
+  const Alarms& stored_alarms() const;
+  // Returns how full the store is, and the prefix quotas.
   const SpaceState& space() const;
 
   // ---- Reads

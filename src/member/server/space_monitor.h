@@ -1,21 +1,19 @@
-// SpaceMonitor does the periodic work that keeps the store from filling up. It runs emergency
-// compactions, warns about an almost full store, and exports the usage as metrics.
+// SpaceMonitor tells the operator how full the store is, through the log and metrics. It also notices
+// the members that lack the space rules.
 //
-// Threads     Tick() runs on the timer thread, about once per second. Responses from Raft
-//             and from the worker pool arrive on other threads.
-// Ownership   The Raft driver and the pool must have stopped before destruction.
-// Sources     docs/operations/overload.md.
+// Threads     Tick() runs on the timer thread, about once per second.
+// Ownership   The pool must have stopped before destruction.
+// Sources     docs/operations/space-rules.md.
 #pragma once
 
 #include <atomic>
-#include <deque>
 #include <set>
 #include <vector>
 
 #include "base/common/log_limit.h"
 #include "member/context/context.h"
 #include "member/context/peer_features.h"
-#include "member/replication/consensus.h"
+#include "member/request/alarms.h"
 #include "member/space/space_state.h"
 
 namespace mainstay::server {
@@ -25,40 +23,34 @@ class SpaceMonitor {
   SpaceMonitor(const Context& context,
                SpaceState& space,
                const mvcc::Store& store,
-               Consensus& consensus,
+               const Alarms& alarms,
                const PeerFeatures& features);
 
   // Does the work that is due at `now`.
   void Tick(MonoTime now);
 
  private:
-  struct Sample {
-    MonoTime time;
-    int64_t revision;
-  };
-
   void NoticeUnsupportedMembers();
   void WarnIfAlmostFull(const mvcc::ReadView& view, const mvcc::Usage& total, MonoTime now);
-  void CompactIfAlmostFull(const mvcc::ReadView& view, const mvcc::Usage& total, MonoTime now);
+  void ReportIfFull();
   // Updates the metrics of the prefix quotas. Runs on the worker pool.
   void ExportQuotas();
 
   const Context& c_;
   SpaceState& space_;
   const mvcc::Store& store_;
-  Consensus& consensus_;
+  const Alarms& alarms_;
   const PeerFeatures& features_;
-  Counter& compactions_;
   Gauge& live_bytes_;
   Gauge& history_bytes_;
   Gauge& unsupported_members_;
-  // These flags are true while a compaction or ExportQuotas() is outstanding.
-  std::atomic<bool> compacting_{false}, exporting_{false};
+  // True while ExportQuotas() is outstanding.
+  std::atomic<bool> exporting_{false};
   std::set<MetricLabels> exported_;  // Belongs to ExportQuotas() while `exporting_` is true.
 
   // The fields below are used only on the timer thread.
-  std::deque<Sample> samples_;  // The store's revision during the retention period, oldest first.
-  MonoTime next_compaction_{0}, next_export_{0};
+  bool was_full_ = false;
+  MonoTime next_export_{0};
   LogLimit warnings_{std::chrono::minutes(5)};
 };
 

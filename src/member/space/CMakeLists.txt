@@ -1,4 +1,5 @@
 mainstay_library(space
-  SRCS pacer.cc prefix_quota.cc prefix_usage.cc space_gate.cc space_state.cc
-  DEPS common env mvcc lease request state
-  LIBS absl::flat_hash_map)
+  SRCS prefix_quota.cc prefix_usage.cc quota_checker.cc reserve.cc space_gate.cc space_state.cc
+       write_examiner.cc
+  DEPS common env mvcc auth request state
+  LIBS absl::flat_hash_map absl::hash absl::inlined_vector)

@@ -16,7 +16,7 @@ constexpr size_t kQuotaValueBytesMax = 1024;
 
 }  // namespace
 
-std::optional<std::string_view> PrefixQuota::Match(std::string_view key) const {
+std::optional<std::string_view> MatchKeyPattern(std::string_view pattern, std::string_view key) {
   size_t matched = 0;
   for (const char c : pattern) {
     if (c == '*') {
@@ -28,6 +28,16 @@ std::optional<std::string_view> PrefixQuota::Match(std::string_view key) const {
     }
   }
   return key.substr(0, matched);
+}
+
+bool HasValidWildcards(std::string_view pattern) {
+  for (size_t i = 0; i < pattern.size(); ++i) {
+    if (pattern[i] == '*' &&
+        ((i > 0 && pattern[i - 1] != '/') || !pattern.substr(i + 1).starts_with('/'))) {
+      return false;
+    }
+  }
+  return true;
 }
 
 double PrefixQuota::Fullness(const mvcc::Usage& usage) const {
@@ -43,13 +53,10 @@ Status CheckQuota(const PrefixQuota& quota) {
     return InvalidArgument(
         fmt::format("a quota's pattern must be 1 to {} bytes of UTF-8", kPatternBytesMax));
   }
-  for (size_t i = 0; i < pattern.size(); ++i) {
-    if (pattern[i] == '*' &&
-        ((i > 0 && pattern[i - 1] != '/') || !pattern.substr(i + 1).starts_with('/'))) {
-      return InvalidArgument(
-          "a * in a quota's pattern must be a whole path component that ends with a slash, as in "
-          "/tenants/*/");
-    }
+  if (!HasValidWildcards(pattern)) {
+    return InvalidArgument(
+        "a * in a quota's pattern must be a whole path component that ends with a slash, as in "
+        "/tenants/*/");
   }
   if (quota.bytes < 0 || quota.keys < 0 || (quota.bytes == 0 && quota.keys == 0)) {
     return InvalidArgument("a quota needs a positive limit on bytes, on keys, or on both");

@@ -21,16 +21,21 @@ namespace mainstay::server {
 inline constexpr std::string_view kQuotaKeyPrefix = "__mainstay/quota/";
 inline constexpr size_t kQuotasMax = 256;
 
+// A key pattern is a prefix in which "*" stands for any one path component, as in "/registry/*/".
+// Returns the prefix of `key` that `pattern` matches, or nullopt. The result points into `key`.
+std::optional<std::string_view> MatchKeyPattern(std::string_view pattern, std::string_view key);
+// Returns true if every "*" in `pattern` is a whole path component that ends with a slash.
+bool HasValidWildcards(std::string_view pattern);
+
 struct PrefixQuota {
-  // A key prefix in which "*" stands for any one path component, as in "/registry/*/". Each matching
-  // prefix has its own limits.
-  std::string pattern;
-  int64_t bytes = 0;  // The limit on live bytes, or 0 for no limit.
-  int64_t keys = 0;   // The limit on the number of keys, or 0 for no limit.
+  std::string pattern;  // A key pattern. Each matching prefix has its own limits.
+  int64_t bytes = 0;    // The limit on live bytes, or 0 for no limit.
+  int64_t keys = 0;     // The limit on the number of keys, or 0 for no limit.
   bool warn_only = false;
 
-  // Returns the prefix of `key` that the pattern matches, or nullopt. The result points into `key`.
-  std::optional<std::string_view> Match(std::string_view key) const;
+  std::optional<std::string_view> Match(std::string_view key) const {
+    return MatchKeyPattern(pattern, key);
+  }
   // Returns the fraction of the nearer limit that `usage` has reached. 1 means full.
   double Fullness(const mvcc::Usage& usage) const;
 };

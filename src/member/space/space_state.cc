@@ -1,5 +1,6 @@
 #include "member/space/space_state.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/common/keys.h"
@@ -9,7 +10,9 @@
 namespace mainstay::server {
 namespace {
 
-constexpr int64_t kQuotaToReserveRatio = 16;
+constexpr int64_t kLimitToReserveRatio = 16;
+constexpr int64_t kReserveBytesMax = 512 << 20;
+constexpr int64_t kLimitToSideBudgetRatio = 8;
 
 StatusOr<PrefixQuotas> ReadQuotas(const mvcc::ReadView& view) {
   const std::string end = RangeEndOfPrefix(kQuotaKeyPrefix);
@@ -39,9 +42,58 @@ StatusOr<PrefixQuotas> ReadQuotas(const mvcc::ReadView& view) {
 
 }  // namespace
 
-bool HistoryFillsStore(int64_t quota_bytes, const mvcc::Usage& total) {
-  return total.bytes() >= PercentOf(quota_bytes, kAlmostFullPercent) &&
-         total.history_bytes >= quota_bytes - total.bytes();
+Fill SpaceState::fill() const {
+  return {.bytes = shared_.store_used_bytes.load() + lease_bytes_.load() + auth_bytes_.load(),
+          .limit = std::min({quota_raises_alarm() ? kNoLimit : options_.quota_bytes(),
+                             shared_.disk_limit_bytes.load(), quorum_disk_limit_.load()})};
+}
+
+int64_t SpaceState::reserve_bytes() const {
+  return std::min(std::max(fill().limit, options_.managed_quota_bytes_min) / kLimitToReserveRatio,
+                  kReserveBytesMax);
+}
+
+int64_t SpaceState::side_budget_bytes() const {
+  return std::max(fill().limit, options_.managed_quota_bytes_min) / kLimitToSideBudgetRatio;
+}
+
+void SpaceState::SetSideBytes(size_t leases, int64_t auth_bytes) {
+  lease_bytes_.store(kLeaseBytes * static_cast<int64_t>(leases));
+  auth_bytes_.store(auth_bytes);
+}
+
+CompactionPolicy SpaceState::compaction_policy() const {
+  MutexLock lock(mu_);
+  return policy_;
+}
+
+void SpaceState::SetCompactionPolicy(CompactionPolicy policy) {
+  MutexLock lock(mu_);
+  policy_ = std::move(policy);
+}
+
+bool SpaceState::MayCompactAt(int64_t revision) const {
+  MutexLock lock(mu_);
+  return policy_.objection.empty() && revision != useless_at_;
+}
+
+void SpaceState::OnCompactionUseless(int64_t revision) {
+  MutexLock lock(mu_);
+  useless_at_ = revision;
+}
+
+void SpaceState::AddDemand(SpaceDemand demand) {
+  MutexLock lock(mu_);
+  demand_.free_bytes = std::max(demand_.free_bytes, demand.free_bytes);
+  // The oldest revision goes first, because a newer one may still be within the retention.
+  if (demand.revision > 0 && (demand_.revision == 0 || demand.revision < demand_.revision)) {
+    demand_.revision = demand.revision;
+  }
+}
+
+SpaceDemand SpaceState::TakeDemand() {
+  MutexLock lock(mu_);
+  return std::exchange(demand_, {});
 }
 
 std::vector<MemberId> SpaceState::unsupported_members() const {
@@ -53,11 +105,6 @@ void SpaceState::SetUnsupportedMembers(std::vector<MemberId> members) {
   MutexLock lock(mu_);
   supported_.store(members.empty());
   unsupported_ = std::move(members);
-}
-
-int64_t SpaceState::reserve_bytes() const {
-  return options_.manages_space() && supported() ? options_.quota_bytes() / kQuotaToReserveRatio
-                                                 : 0;
 }
 
 std::shared_ptr<const PrefixQuotas> SpaceState::quotas() const {

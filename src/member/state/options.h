@@ -113,13 +113,13 @@ struct Options {
   // How many revisions are kept if the auto-compaction mode is kRevision.
   int64_t auto_compaction_revisions = 0;
 
-  // If true, the leader compacts the oldest history when the store is almost full, and members pace
-  // the prefixes that create history too fast.
+  // If true, the oldest history may be compacted when writes are about to be refused.
   bool emergency_compaction = true;
+  // True if the operator has set that flag. Only then does it override a configured retention.
+  bool emergency_compaction_explicit = false;
   // The recent history that an emergency compaction always keeps.
   std::chrono::nanoseconds emergency_retention = std::chrono::seconds(30);
-  // Writes to keys with these prefixes go first under overload, and may use the reserve of a full
-  // store.
+  // Key patterns that have Protection::kCritical, beside the keys that `key_schema` protects.
   std::vector<std::string> protected_prefixes{};
   // What the keys and values mean. It is never null.
   std::shared_ptr<const KeySchema> key_schema = std::make_shared<KeySchema>();
@@ -154,7 +154,7 @@ struct Options {
   // store/mvcc/held_views.h.
   size_t held_view_bytes_max = 4 << 20;
   // A quota below this size keeps etcd's behavior, because tests use such quotas to provoke the
-  // NOSPACE alarm. There is then no reserve, no pacing and no emergency compaction.
+  // NOSPACE alarm. There is then no reserve and no emergency compaction.
   int64_t managed_quota_bytes_min = 16 << 20;
   // A compaction waits for slow readers that still need the old revisions. If the store grows by
   // this many bytes during that wait, their reads fail and the compaction proceeds.

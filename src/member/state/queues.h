@@ -15,6 +15,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 #include "member/request/responder.h"
+#include "member/request/space_claim.h"
 #include "member/request/wait_table.h"
 #include "raft/output.h"
 #include "raft/types.h"
@@ -43,6 +44,7 @@ struct PendingProposal {
   int64_t work_bytes = 0;               // See Proposal::work_bytes.
   int64_t store_bytes_max = INT64_MAX;  // Follows from Proposal::growth_bytes_max.
   Index checked_at = {};                // See raft::Proposal::checked_at.
+  SpaceClaim claim = {};                // Set for a client's write. It points into `data`.
 };
 
 // A linearizable read that is waiting for its read index. If too many reads are waiting, the client

@@ -23,6 +23,7 @@ class Intervals {
   // Returns true if the added ranges together contain every key of [key, range_end).
   // REQUIRES: Build() was called.
   bool Cover(std::string_view key, std::string_view range_end) const;
+  bool empty() const { return intervals_.empty(); }
 
  private:
   struct Interval {

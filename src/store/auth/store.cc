@@ -82,6 +82,24 @@ bool IsValidRange(std::string_view key, std::string_view range_end) {
          (range_end.empty() || key < range_end || range_end == std::string_view("\0", 1));
 }
 
+int64_t StoredBytesOf(const View& view) {
+  constexpr size_t kEntryBytes = 32;
+  size_t bytes = 0;
+  for (const auto& [name, account] : view.users) {
+    bytes += kEntryBytes + 2 * name.size() + account->user.password.size();
+    for (const std::string& role : account->user.roles) {
+      bytes += kEntryBytes + role.size();
+    }
+  }
+  for (const auto& [name, role] : view.roles) {
+    bytes += kEntryBytes + 2 * name.size();
+    for (const Permission& permission : role.permissions) {
+      bytes += kEntryBytes + permission.key.size() + permission.range_end.size();
+    }
+  }
+  return static_cast<int64_t>(bytes);
+}
+
 }  // namespace
 
 Store::Store(View loaded) {
@@ -95,6 +113,7 @@ std::shared_ptr<const View> Store::view() const {
 
 void Store::Publish(View next) {
   const bool enabled = next.enabled;
+  stored_bytes_.store(StoredBytesOf(next));
   {
     MutexLock lock(mu_);
     view_ = std::make_shared<View>(std::move(next));

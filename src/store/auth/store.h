@@ -111,6 +111,8 @@ class Store {
   std::shared_ptr<const View> view() const;
   // Returns view()->enabled, without taking a lock.
   bool enabled() const { return enabled_.load(std::memory_order_acquire); }
+  // Returns about how much space the users and roles take. Takes no lock.
+  int64_t stored_bytes() const { return stored_bytes_.load(); }
 
  private:
   // Begins a change. Returns a copy of the current state with the auth revision incremented, and
@@ -120,6 +122,7 @@ class Store {
 
   std::function<void()> changed_;
   std::atomic<bool> enabled_{false};
+  std::atomic<int64_t> stored_bytes_{0};
   mutable Mutex mu_;
   std::shared_ptr<const View> view_ ABSL_GUARDED_BY(mu_);
 };

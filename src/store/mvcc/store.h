@@ -50,6 +50,7 @@
 namespace mainstay::mvcc {
 
 class ReadView;
+struct KeyVersion;  // Defined in key_record.h.
 struct PublishedState;
 struct ViewHold;
 struct RetainedVersion;  // These three types are defined in key_history.h.
@@ -186,6 +187,8 @@ class ReadView {
   // history includes compacted versions until they have been deleted.
   Usage UsageOf(KeyRange range) const;
   Usage UsageOfPrefix(std::string_view prefix) const;
+  // Returns the current version of `key`, without its value, or nullopt if the key does not exist.
+  std::optional<KeyVersion> LiveVersion(std::string_view key) const;
   // Returns the first key at or after `key` that occupies space, or nullopt if there is none. A
   // deleted key occupies space until it is compacted. The result is valid as long as this view.
   std::optional<std::string_view> FirstKeyFrom(std::string_view key) const;
@@ -245,10 +248,20 @@ class ReadView {
   };
   // Calls `visit` for each write of the revisions `from` to `to`, inclusive and in order, until `visit`
   // returns false. It reads no values. Returns an error if reading the backend fails.
-  // REQUIRES: from > compact_revision() and to <= revision().
+  // REQUIRES: from >= compact_revision() and to <= revision().
   Status ForEachWrite(int64_t from,
                       int64_t to,
                       const std::function<bool(const Write&)>& visit) const;
+
+  // A compaction, and the history that it frees.
+  struct Freed {
+    int64_t revision = 0;
+    int64_t bytes = 0;
+  };
+  // Returns the lowest compaction that frees at least `bytes`. If none up to `revision_max` does,
+  // returns the lowest of those that free the most. It scans the writes up to there without their
+  // values, and fails if the backend cannot be read. REQUIRES: No compaction is in progress.
+  StatusOr<Freed> PlanCompaction(int64_t bytes, int64_t revision_max) const;
 
   // The result of HashKv(), with the fields of etcd's HashKVResponse.
   struct KvHash {

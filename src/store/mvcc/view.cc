@@ -189,6 +189,40 @@ Status ReadView::ForEachWrite(int64_t from,
   return scan->status();
 }
 
+StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revision_max) const {
+  Freed freed;
+  int64_t scanned = 0;
+  int64_t tombstones = 0;  // Those of the revision `scanned`. Only a later compaction frees them.
+  const auto visit = [&](const Write& write) {
+    int64_t gain = 0;
+    if (std::exchange(scanned, write.revision) != write.revision) {
+      if (freed.bytes >= bytes) {
+        return false;
+      }
+      gain = std::exchange(tombstones, 0);
+    }
+    const KeyRecord* const record = FindKey(published_->root, write.key);
+    const VersionInfo* const replaced = record != nullptr ? record->LiveAt(scanned - 1) : nullptr;
+    gain += replaced != nullptr ? LogicalBytes(*replaced) : 0;
+    tombstones += write.is_delete ? write.bytes : 0;
+    if (gain > 0) {
+      freed = {scanned, freed.bytes + gain};
+    }
+    return true;
+  };
+  if (revision_max > compact_revision()) {
+    MS_RETURN_IF_ERROR(ForEachWrite(std::max<int64_t>(compact_revision(), 0),
+                                    std::min(revision_max, revision()), visit));
+  }
+  return freed;
+}
+
+std::optional<KeyVersion> ReadView::LiveVersion(std::string_view key) const {
+  const KeyRecord* const record = FindKey(published_->root, key);
+  return record != nullptr && record->live() ? std::optional(record->newest.Unpack())
+                                             : std::nullopt;
+}
+
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
   const KeyRecord* record = FindKey(published_->root, key);
   const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;

@@ -36,8 +36,21 @@ TEST(LayoutTest, EverythingButTheCompactionKeyFollowsThePrefix) {
   EXPECT_TRUE(layout.Owns("/a.b/health"));
   EXPECT_TRUE(layout.Owns("compact_rev_key"));
   EXPECT_FALSE(layout.Owns("/a.bc/pods/team/x"));
-  EXPECT_THAT(layout.VitalPrefixes(),
-              ::testing::ElementsAre("/a.b/leases/", "/a.b/masterleases/", "compact_rev_key"));
+}
+
+TEST(LayoutTest, LeasesAreProtectedUnderEveryPrefix) {
+  using enum Protection;
+  const Layout layout;
+  for (const std::string root : {"", "/registry", "/kubernetes.io", "/tenants/a/registry"}) {
+    EXPECT_EQ(layout.ProtectionOf(root + "/leases/kube-node-lease/a", ""), kCritical) << root;
+    EXPECT_EQ(layout.ProtectionOf(root + "/masterleases/10.0.0.1", ""), kCritical) << root;
+    EXPECT_EQ(layout.ProtectionOf(root + "/leases/team/a", ""), kProtected) << root;
+    EXPECT_EQ(layout.ProtectionOf(root + "/configmaps/leases/a", ""), kNone) << root;
+    EXPECT_EQ(layout.ProtectionOf(root + "/", ""), kNone) << root;
+  }
+  EXPECT_EQ(layout.ProtectionOf("compact_rev_key", ""), kCritical);
+  const std::string secret = std::string("k8s\0", 4) + "\x0a\x08\x12\x06Secret";
+  EXPECT_EQ(layout.ProtectionOf("/registry/secrets/masterleases/a", secret), kNone);
 }
 
 TEST(LayoutTest, KeysUseTheDirectoryOfTheirResource) {

@@ -460,7 +460,6 @@ TEST(UsageTest, HelpAndVersion) {
 TEST(ConfigDefaultsTest, AMemberKnowsTheDefaultLayoutOfKubernetes) {
   const server::Options member = Config().member;
   EXPECT_EQ(member.key_schema->ResourceOf("/registry/minions/a"), "nodes");
-  EXPECT_THAT(member.protected_prefixes, ::testing::Contains("/registry/leases/"));
 }
 
 }  // namespace

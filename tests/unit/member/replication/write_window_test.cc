@@ -68,12 +68,10 @@ TEST(WriteWindowTest, LostWritesDoNotKeepTheWindowClosed) {
   window.Start(WriteWindow::kCostMin, /*express=*/false, start);
   const uint64_t later = window.Start(1, /*express=*/true, start);
   EXPECT_FALSE(window.HasSpace(start));
-  EXPECT_EQ(window.bytes(), WriteWindow::kCostMin + 1);
   window.OnCommitted(later, Index(5));
   window.OnApplied(Index(4), start);
   EXPECT_FALSE(window.HasSpace(start));
   window.OnApplied(Index(5), start);
-  EXPECT_EQ(window.bytes(), 0);
 
   const uint64_t abandoned = window.Start(WriteWindow::kCostMin, /*express=*/false, start);
   window.Abandon(start + milliseconds(1));

@@ -419,19 +419,14 @@ TEST_F(QuotaMemberTest, CompactionAndDisarmRecoverFromNoSpace) {
   EXPECT_EQ(Put("new", "v").error, Error::kOk);
 }
 
-TEST_F(QuotaMemberTest, AlarmClearsAfterAMinuteBelowTheQuota) {
+TEST_F(QuotaMemberTest, StoredAlarmStaysUntilItIsDisarmed) {
   options_.quota_backend_bytes = 1 << 20;
   Start();
   ASSERT_EQ(Fill(), Error::kNoSpace);
-  Pass(minutes(3));
-  EXPECT_FALSE(server_->GetStatus().alarms.empty()) << "it is still full";
   Delete("fill", "film");
   Compact(Revision(), true);
-  EXPECT_FALSE(server_->GetStatus().alarms.empty())
-      << "the alarm is still there for an operator to disarm";
-  Pass(seconds(70));
-  EXPECT_TRUE(server_->GetStatus().alarms.empty());
-  EXPECT_EQ(Put("new", "v").error, Error::kOk);
+  Pass(minutes(3));
+  EXPECT_EQ(Put("new", "v").error, Error::kNoSpace);
 }
 
 TEST_F(QuotaMemberTest, WriteThatCrossesTheQuotaSucceedsAndRaisesTheAlarm) {

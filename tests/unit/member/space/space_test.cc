@@ -1,4 +1,4 @@
-// Tests the patterns of prefix quotas and the search for large prefixes.
+// Tests the budgets, the patterns of prefix quotas and the search for large prefixes.
 // tests/sim/overload_test.cc tests the rules that use them.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -83,6 +83,78 @@ TEST_F(PrefixUsageTest, QuotaListsItsFullestPrefixes) {
   EXPECT_THAT(Names(usage[1].fullest), ::testing::ElementsAre("/c/x/"));
   EXPECT_EQ(usage[2].fullest.size(), 20U);
   EXPECT_EQ(usage[2].omitted, 5);
+}
+
+class SpaceBudgetTest : public MemberTest {
+ protected:
+  void SetUp() override {
+    options_.quota_backend_bytes = options_.managed_quota_bytes_min = 64'000;
+    options_.max_request_bytes = 20'000;
+    Start();
+  }
+  Error PutInBranches(const std::string& key, size_t bytes, const std::string& emptied) {
+    etcdserverpb::TxnRequest txn;
+    etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+    put->set_key(key);
+    put->set_value(std::string(bytes, 'x'));
+    txn.add_failure()->mutable_request_put()->set_key(emptied);
+    return Do(RequestKind::kTxn, txn.SerializeAsString()).error;
+  }
+};
+
+TEST_F(SpaceBudgetTest, ConcurrentGrantsStayWithinTheBudgetOfLeases) {
+  etcdserverpb::LeaseGrantRequest grant;
+  grant.set_ttl(100);
+  for (int i = 0; i < 300; ++i) {
+    Error refusal = Error::kOk;
+    Propose(RequestKind::kLeaseGrant, grant.SerializeAsString(), &refusal);
+  }
+  Run();
+  EXPECT_EQ(server_->space().fill().bytes, 8000);
+  EXPECT_EQ(Put("key", "v").error, Error::kOk);
+}
+
+TEST_F(SpaceBudgetTest, RolesHaveABudget) {
+  etcdserverpb::AuthRoleAddRequest role;
+  role.set_name(std::string(4000, 'a'));
+  EXPECT_EQ(Do(RequestKind::kAuthRoleAdd, role.SerializeAsString()).error, Error::kOk);
+  role.set_name("b");
+  EXPECT_EQ(Do(RequestKind::kAuthRoleAdd, role.SerializeAsString()).error, Error::kNoSpace);
+}
+
+TEST_F(SpaceBudgetTest, OversizedTransactionChangesNothingForOthers) {
+  etcdserverpb::TxnRequest txn;
+  for (const char* key : {"a", "b", "c"}) {
+    ASSERT_EQ(Put(key, std::string(15'000, 'x')).error, Error::kOk);
+    etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
+    put->set_key(key);
+    put->set_ignore_value(true);
+  }
+  EXPECT_EQ(Do(RequestKind::kTxn, txn.SerializeAsString()).error, Error::kNoSpace);
+  EXPECT_TRUE(server_->GetStatus().alarms.empty());
+  EXPECT_EQ(Put("d", "v").error, Error::kOk);
+}
+
+TEST_F(SpaceBudgetTest, BranchThatDoesNotRunEarnsNoCreditUnderAPrefixQuota) {
+  Put(std::string(kQuotaKeyPrefix) + "/t/", EncodeQuota({"", 10'000}));
+  ASSERT_EQ(Put("/t/large", std::string(8000, 'x')).error, Error::kOk);
+  EXPECT_EQ(PutInBranches("/t/new", 5000, "/t/large"), Error::kPrefixQuota);
+  EXPECT_EQ(PutInBranches("/t/new", 1000, "/t/large"), Error::kOk);
+}
+
+TEST_F(SpaceBudgetTest, CompactionFreesWhatItsPlanSays) {
+  for (size_t i = 0; i < 60; ++i) {
+    const std::string key = std::to_string(i * i % 7);
+    i % 4 == 3 ? Delete(key) : Put(key, std::string(i, 'x'));
+  }
+  for (int round = 0; round < 8; ++round) {
+    const int64_t before = server_->space().fill().bytes;
+    const mvcc::ReadView::Freed freed = server_->View().PlanCompaction(300, Revision()).value();
+    EXPECT_LT(server_->View().PlanCompaction(300, freed.revision - 1)->bytes, 300);
+    ASSERT_EQ(Compact(freed.revision, true).error, Error::kOk);
+    EXPECT_EQ(before - server_->space().fill().bytes, freed.bytes);
+    EXPECT_GE(freed.bytes, 300);
+  }
 }
 
 }  // namespace

@@ -1,0 +1,34 @@
+// SpaceClaim summarizes the space that a client's write needs. It has a fixed size, so the raft
+// thread can decide on any write in constant time. member/space creates and judges the claims.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+namespace mainstay::server {
+
+// The kinds of writes that keep working in a full store. Each has its own part of the reserve.
+enum class VitalKind : uint8_t {
+  kCriticalRenewal,  // A small update of a key with Protection::kCritical.
+  kRenewal,          // A small update of any other protected key.
+  kProtected,        // Any other put to a protected key.
+  kDeletion,         // An update that may be a step toward deleting its key.
+};
+inline constexpr size_t kVitalKinds = 4;
+
+// All sizes are logical bytes (see mvcc::Usage).
+struct SpaceClaim {
+  int64_t bytes = 0;  // What the puts add to the store. It is 0 if the write has no put.
+  // The part of `bytes` that no compaction will free. It is known only for a vital write.
+  int64_t growth = 0;
+  // How much larger than `bytes` the write can become. A put with ignore_value copies whatever value
+  // its key has when the put is applied.
+  int64_t uncertain_bytes = 0;
+  int64_t store_bytes = 0;    // The size of the store when the write was examined.
+  std::string_view key = {};  // The key of the largest put. It points into the write's Raft entry.
+  std::optional<VitalKind> vital = {};
+  bool goes_first = false;  // True if the write may overtake others under overload.
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,215 @@
+#include "member/space/quota_checker.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/hash/hash.h"
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "member/space/prefix_usage.h"
+
+namespace mainstay::server {
+namespace {
+
+// Writes with several puts may have this many unfinished keys. The write queue limits the others.
+constexpr size_t kUnfinishedKeysMax = 1 << 18;
+// A prefix that may be close to its quota can have this many unfinished keys.
+constexpr size_t kCountedKeysMax = 4096;
+constexpr size_t kOversizedPrefixesMax = 1 << 16;
+constexpr int64_t kLimitToAllowanceRatio = 16;
+constexpr int64_t kAllowanceBytesMin = 64 << 10;
+
+// Returns what a put of `bytes` to `key` adds to the live data. A smaller value earns no credit,
+// because the put may never run.
+mvcc::Usage GrowthOf(std::string_view key, int64_t bytes, const mvcc::ReadView& view) {
+  const mvcc::Usage old = view.UsageOf({key, {}});
+  return {1 - old.keys, std::max<int64_t>(bytes - old.live_bytes, 0)};
+}
+
+}  // namespace
+
+QuotaChecker::QuotaChecker(MetricRegistry& metrics, const mvcc::Store& store)
+    : store_(store),
+      refusals_(metrics.AddCounter(
+          "mainstay_prefix_quota_refusals_total",
+          "Writes that this member refused because they exceeded a prefix quota.")),
+      warnings_(metrics.AddCounter("mainstay_prefix_quota_warnings_total",
+                                   "Writes that exceeded a prefix quota in warn-only mode.")) {}
+
+std::vector<QuotaChecker::Share> QuotaChecker::SharesOf(const PrefixQuotas& quotas,
+                                                        std::span<const PutEffect> puts) {
+  std::vector<Share> shares;
+  for (const PrefixQuota& quota : quotas) {
+    const auto literal = std::string_view(quota.pattern).substr(0, quota.pattern.find('*'));
+    auto put = std::ranges::lower_bound(puts, literal, {}, &PutEffect::key);
+    while (put != puts.end() && put->key.starts_with(literal)) {
+      const auto first = put++;
+      if (const std::optional<std::string_view> prefix = quota.Match(first->key)) {
+        put = std::find_if_not(
+            put, puts.end(), [&](const PutEffect& next) { return next.key.starts_with(*prefix); });
+        shares.push_back({&quota, *prefix, {first, put}});
+      }
+    }
+  }
+  // Of the quotas for one prefix, those with the fewest wildcards apply. See IsOverridden().
+  const auto rank = [](const Share& share) {
+    return std::pair(share.prefix, std::ranges::count(share.quota->pattern, '*'));
+  };
+  std::ranges::stable_sort(shares, {}, rank);
+  std::vector<Share> applying;
+  for (const Share& share : shares) {
+    if (applying.empty() || applying.back().prefix != share.prefix ||
+        rank(applying.back()) == rank(share)) {
+      applying.push_back(share);
+    }
+  }
+  return applying;
+}
+
+Admission QuotaChecker::Check(const std::shared_ptr<const PrefixQuotas>& quotas,
+                              std::span<const PutEffect> puts,
+                              MonoTime now) {
+  const std::vector<Share> shares = SharesOf(*quotas, puts);
+  if (shares.empty()) {
+    return {};
+  }
+  MutexLock lock(mu_);
+  if (std::exchange(quotas_, quotas) != quotas) {
+    oversized_.clear();
+  }
+  ForgetFinished();
+  const mvcc::ReadView view = store_.View();  // It contains all writes that were just forgotten.
+  std::vector<const PutEffect*> limited;
+  for (const Share& share : shares) {
+    if (Admission refusal = CheckShare(share, view, now); refusal.error != Error::kOk) {
+      return refusal;
+    }
+    for (const PutEffect& put : share.puts) {
+      if (!share.quota->warn_only && (limited.empty() || limited.back() < &put)) {
+        limited.push_back(&put);
+      }
+    }
+  }
+  if (limited.size() > 1 && unfinished_.size() >= kUnfinishedKeysMax) {
+    return {Error::kTooManyRequests};
+  }
+  return {.hold = Hold(limited)};
+}
+
+Admission QuotaChecker::CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now) {
+  mvcc::Usage growth;
+  bool vital = true;
+  for (const PutEffect& put : share.puts) {
+    growth += GrowthOf(put.key, put.bytes, view);
+    vital = vital && put.vital && put.vital != VitalKind::kProtected;
+  }
+  const PrefixQuota& quota = *share.quota;
+  const mvcc::Usage usage = view.UsageOfPrefix(share.prefix);
+  const int64_t bytes_max =
+      vital && quota.bytes > 0 ? BytesWithAllowance(share, usage.live_bytes) : quota.bytes;
+  const auto exceeds_with = [&](const mvcc::Usage& others) {
+    const auto exceeds = [](int64_t limit, int64_t used, int64_t added) {
+      return limit > 0 && added > 0 && used + added > limit;
+    };
+    return exceeds(quota.keys, usage.keys + others.keys, growth.keys) ||
+           exceeds(bytes_max, usage.live_bytes + others.live_bytes, growth.live_bytes);
+  };
+  if (!exceeds_with({})) {
+    if (quota.warn_only || !exceeds_with({std::ssize(unfinished_), unfinished_bytes_})) {
+      return {};
+    }
+    const std::optional<mvcc::Usage> others = UnfinishedGrowth(share, view);
+    if (!others || !exceeds_with(*others)) {
+      return {others ? Error::kOk : Error::kTooManyRequests};
+    }
+  }
+  (quota.warn_only ? warnings_ : refusals_).Add();
+  if (lines_.Allow(now)) {
+    MS_LOG(kWarn, "a write exceeds a prefix quota; delete keys under the prefix or raise the quota")
+        .Str("prefix", PrintablePrefix(share.prefix))
+        .Str("quota", quota.pattern)
+        .Bool("refused", !quota.warn_only)
+        .Num("keys", usage.keys)
+        .Num("keys-limit", quota.keys)
+        .Num("live-bytes", usage.live_bytes)
+        .Num("bytes-limit", quota.bytes);
+  }
+  if (quota.warn_only) {
+    return {};
+  }
+  return {Error::kPrefixQuota,
+          fmt::format("the prefix {} holds {} keys and {} bytes, and its quota is {}",
+                      PrintablePrefix(share.prefix), usage.keys, usage.live_bytes, quota.pattern)};
+}
+
+std::optional<mvcc::Usage> QuotaChecker::UnfinishedGrowth(const Share& share,
+                                                          const mvcc::ReadView& view) const {
+  mvcc::Usage growth;
+  size_t counted = 0;
+  for (auto at = unfinished_.lower_bound(share.prefix);
+       at != unfinished_.end() && at->first.starts_with(share.prefix); ++at) {
+    if (++counted > kCountedKeysMax) {
+      return std::nullopt;
+    }
+    const std::string_view key = at->first;
+    growth += GrowthOf(key, at->second.bytes, view);
+    // Two puts to one key need only as much as the larger one.
+    if (const auto own = std::ranges::lower_bound(share.puts, key, {}, &PutEffect::key);
+        own != share.puts.end() && own->key == key) {
+      growth = growth - GrowthOf(key, std::min(own->bytes, at->second.bytes), view);
+    }
+  }
+  return growth;
+}
+
+// A quota is often set after a flood, far below the size of its prefix. The allowance then starts at
+// the lowest size since, so that the objects can still be deleted.
+int64_t QuotaChecker::BytesWithAllowance(const Share& share, int64_t live_bytes) {
+  const auto allowance = [](int64_t bytes) {
+    return std::min(std::max(bytes / kLimitToAllowanceRatio, kAllowanceBytesMin),
+                    INT64_MAX - bytes);
+  };
+  int64_t base = share.quota->bytes;
+  const size_t id = absl::HashOf(share.prefix);
+  if (live_bytes <= base) {
+    oversized_.erase(id);
+  } else if (oversized_.size() < kOversizedPrefixesMax || oversized_.contains(id)) {
+    int64_t& lowest = oversized_.try_emplace(id, live_bytes).first->second;
+    base = lowest = std::min(lowest, live_bytes);
+  }
+  return base + allowance(base);
+}
+
+std::shared_ptr<const void> QuotaChecker::Hold(const std::vector<const PutEffect*>& puts) {
+  struct Holder {
+    ~Holder() { finished->Push(std::move(keys)); }
+    std::shared_ptr<BoundedQueue<HeldKeys>> finished;
+    HeldKeys keys;
+  };
+  auto holder = std::make_shared<Holder>();
+  holder->finished = finished_;
+  for (const PutEffect* put : puts) {
+    const auto at = unfinished_.try_emplace(std::string(put->key)).first;
+    const int64_t added = std::max<int64_t>(put->bytes - at->second.bytes, 0);
+    at->second = {at->second.bytes + added, at->second.puts + 1};
+    unfinished_bytes_ += added;
+    holder->keys.push_back(at);
+  }
+  return holder;
+}
+
+void QuotaChecker::ForgetFinished() {
+  std::vector<HeldKeys> writes;
+  finished_->PopAll(&writes);
+  for (const HeldKeys& keys : writes) {
+    for (const auto& at : keys) {
+      if (--at->second.puts == 0) {
+        unfinished_bytes_ -= at->second.bytes;
+        unfinished_.erase(at);
+      }
+    }
+  }
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,103 @@
+// QuotaChecker enforces the prefix quotas on the writes that this member receives.
+//
+// Invariants  I1 A write passes only if the prefix stays within its quota when this write and all
+//                unfinished ones are applied, in any order and whichever of their branches run.
+//             I2 Renewals and deletion steps may exceed a byte limit by a fixed allowance.
+// Threads     All methods are thread-safe, and never read the disk.
+// Errors      kPrefixQuota, or kTooManyRequests if too many puts are unfinished.
+// Limits      A member does not know the unfinished writes of the other members.
+// Sources     docs/operations/prefix-quotas.md.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/common/log_limit.h"
+#include "base/common/metrics.h"
+#include "base/common/mutex.h"
+#include "base/common/queue.h"
+#include "member/request/space_claim.h"
+#include "member/space/prefix_quota.h"
+#include "store/mvcc/store.h"
+
+namespace mainstay::server {
+
+// The effect of one put on the store, in logical bytes.
+struct PutEffect {
+  std::string_view key;
+  int64_t bytes = 0;   // The size of the new version.
+  int64_t growth = 0;  // How much larger it is than the current version, or 0.
+  bool creates = false;
+  std::optional<VitalKind> vital = {};
+};
+
+// The result of examining a write.
+struct Admission {
+  Error error = Error::kOk;
+  std::string detail = {};  // An optional explanation of the error for the operator.
+  // The write counts as unfinished until this object is destroyed, which any thread may do.
+  std::shared_ptr<const void> hold = {};
+};
+
+class QuotaChecker {
+ public:
+  QuotaChecker(MetricRegistry& metrics, const mvcc::Store& store);
+
+  // Checks a write against `quotas`. REQUIRES: `puts` is sorted by key, and no key is repeated.
+  Admission Check(const std::shared_ptr<const PrefixQuotas>& quotas,
+                  std::span<const PutEffect> puts,
+                  MonoTime now);
+
+ private:
+  // The puts of a write under one prefix that has a quota.
+  struct Share {
+    const PrefixQuota* quota;
+    std::string_view prefix;
+    std::span<const PutEffect> puts;
+  };
+  struct UnfinishedKey {
+    int64_t bytes = 0;  // The size of the largest put.
+    int64_t puts = 0;
+  };
+  using Unfinished = std::map<std::string, UnfinishedKey, std::less<>>;
+  using HeldKeys = std::vector<Unfinished::iterator>;
+
+  static std::vector<Share> SharesOf(const PrefixQuotas& quotas, std::span<const PutEffect> puts);
+  Admission CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns what the unfinished puts to other keys can still add to the share's prefix, or nullopt
+  // if there are too many to count.
+  std::optional<mvcc::Usage> UnfinishedGrowth(const Share& share, const mvcc::ReadView& view) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns the share's byte limit with the allowance for renewals and deletion steps.
+  int64_t BytesWithAllowance(const Share& share, int64_t live_bytes)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  std::shared_ptr<const void> Hold(const std::vector<const PutEffect*>& puts)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void ForgetFinished() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+
+  const mvcc::Store& store_;
+  Counter& refusals_;
+  Counter& warnings_;
+  // Receives the keys of finished writes, so that the thread that finishes one has constant work.
+  const std::shared_ptr<BoundedQueue<HeldKeys>> finished_ =
+      std::make_shared<BoundedQueue<HeldKeys>>(0);
+
+  Mutex mu_;
+  Unfinished unfinished_ ABSL_GUARDED_BY(mu_);
+  int64_t unfinished_bytes_ ABSL_GUARDED_BY(mu_) = 0;
+  // The lowest live size of each prefix that was found above its quota, by the hash of the prefix.
+  // The map is cleared when the quotas change.
+  std::map<size_t, int64_t> oversized_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<const PrefixQuotas> quotas_ ABSL_GUARDED_BY(mu_);
+  LogLimit lines_ ABSL_GUARDED_BY(mu_){std::chrono::seconds(10)};
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,65 @@
+#include "member/space/reserve.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/hash/hash.h"
+
+#include "member/space/key_levels.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr int64_t kReserveWriteBytesMin = 256;
+constexpr int64_t kTakenToSparedRatio = 4;
+
+}  // namespace
+
+void ReservePart::Account::Add(const Levels& levels, int64_t bytes) {
+  total += bytes;
+  for (const size_t level : levels) {
+    if ((by_level[level] += bytes) == 0) {
+      by_level.erase(level);
+    }
+  }
+}
+
+int64_t ReservePart::Account::Of(size_t level) const {
+  const auto found = by_level.find(level);
+  return found == by_level.end() ? 0 : found->second;
+}
+
+ReservePart::Levels ReservePart::HashLevels(std::string_view key) {
+  Levels hashes;
+  for (const std::string_view level : LevelsOf(key)) {
+    hashes.push_back(absl::HashOf(level));
+  }
+  return hashes;
+}
+
+int64_t ReservePart::RoomFor(std::string_view key, int64_t size) const {
+  int64_t room = size - history_.total - growth_.total;
+  for (const size_t level : HashLevels(key)) {
+    room -= (history_.Of(level) + growth_.Of(level)) / kTakenToSparedRatio;
+  }
+  return room;
+}
+
+void ReservePart::Take(const SpaceClaim& claim, int64_t revision) {
+  Levels levels = HashLevels(claim.key);
+  const int64_t bytes = std::max(claim.bytes, kReserveWriteBytesMin);
+  const int64_t growth = claim.growth >= claim.bytes ? bytes : claim.growth;
+  growth_.Add(levels, growth);
+  if (bytes > growth) {
+    history_.Add(levels, bytes - growth);
+    writes_.push_back({std::move(levels), revision, bytes - growth});
+  }
+}
+
+void ReservePart::ReleaseHistory(int64_t revision) {
+  for (; !writes_.empty() && writes_.front().revision <= revision; writes_.pop_front()) {
+    history_.Add(writes_.front().levels, -writes_.front().history_bytes);
+  }
+}
+
+}  // namespace mainstay::server

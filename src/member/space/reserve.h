@@ -1,0 +1,62 @@
+// ReservePart accounts for one kind of vital writes that this member accepts in a full store.
+//
+// A write must leave free a quarter of what each level of its key (key_levels.h) has taken. A flood
+// therefore stops before the part is used up, and the keys outside its directory can still be written.
+//
+// Invariants  I1 The writes take at most the part's size, however many keys they use.
+//             I2 The account depends only on this member's own writes. Tombstones, a lowered quota
+//                and the writes of other members cannot use it up.
+// Threads     The class is not thread-safe.
+// Limits      The account is in memory, so it starts anew after a restart. Every write counts as at
+//             least 256 bytes, which bounds that memory.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <string_view>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/inlined_vector.h"
+
+#include "member/request/space_claim.h"
+
+namespace mainstay::server {
+
+class ReservePart {
+ public:
+  // Returns how many bytes a write to `key` may take from a part of `size` bytes.
+  int64_t RoomFor(std::string_view key, int64_t size) const;
+  // Records a write that is proposed while the store is at `revision`.
+  void Take(const SpaceClaim& claim, int64_t revision);
+  // Gives back the history that the writes up to `revision` have created.
+  void ReleaseHistory(int64_t revision);
+  // Gives back the live bytes that all writes have added.
+  void ReleaseGrowth() { growth_ = {}; }
+
+  // Returns the bytes that compactions can give back.
+  int64_t history_bytes() const { return history_.total; }
+  // Returns the revision whose compaction gives back half of the writes.
+  // REQUIRES: history_bytes() > 0.
+  int64_t median_revision() const { return writes_[writes_.size() / 2].revision; }
+
+ private:
+  using Levels = absl::InlinedVector<size_t, 5>;  // The hashes of a key's levels.
+  struct Account {
+    void Add(const Levels& levels, int64_t bytes);
+    int64_t Of(size_t level) const;
+    int64_t total = 0;
+    absl::flat_hash_map<size_t, int64_t> by_level;
+  };
+  struct Write {
+    Levels levels;
+    int64_t revision;
+    int64_t history_bytes;
+  };
+  static Levels HashLevels(std::string_view key);
+
+  Account history_;
+  Account growth_;
+  std::deque<Write> writes_;  // The writes in `history_`, oldest first.
+};
+
+}  // namespace mainstay::server

@@ -1,0 +1,181 @@
+#include "member/space/write_examiner.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
+
+#include "store/mvcc/key_record.h"
+
+namespace mainstay::server {
+namespace {
+
+// A Kubernetes Lease has less than 1 KiB, or a little more if it is encrypted.
+constexpr int64_t kRenewalBytesMax = 4096;
+// An update that deletes a Kubernetes object adds only a timestamp, a finalizer or a few conditions.
+constexpr int64_t kDeletionGrowthBytesMax = 4096;
+
+using PutList = absl::InlinedVector<mvcc::PutRequest, 2>;
+
+void CollectPuts(const mvcc::TxnRequest& txn, PutList* out) {
+  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
+        out->push_back(*put);
+      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+        CollectPuts(**nested, out);
+      }
+    }
+  }
+}
+
+// Returns the puts in all branches of a request, because it is not known yet which branch will run.
+// A malformed request has none.
+PutList PutsOf(RequestKind kind, std::string_view request) {
+  PutList puts;
+  if (mvcc::PutRequest put; kind == RequestKind::kPut && mvcc::DecodePut(request, &put)) {
+    puts.push_back(put);
+  }
+  if (mvcc::TxnRequest txn; kind == RequestKind::kTxn && mvcc::DecodeTxn(request, &txn)) {
+    CollectPuts(txn, &puts);
+  }
+  return puts;
+}
+
+// Returns the effect of `put` on a key whose current version is `old`. An update keeps the old
+// version's numbers, so that only a longer value counts as growth.
+PutEffect EffectOf(const mvcc::PutRequest& put,
+                   const std::optional<mvcc::KeyVersion>& old,
+                   int64_t revision) {
+  mvcc::KeyVersion next = old.value_or(mvcc::KeyVersion{revision, revision, 1, put.lease.value()});
+  if (!put.ignore_value || !old) {
+    next.bytes = static_cast<uint32_t>(mvcc::EncodedSize(
+        {put.key, put.value, next.create, next.mod, next.version, LeaseId(next.lease)}));
+  }
+  const int64_t bytes = mvcc::LogicalBytes(next);
+  return {.key = put.key,
+          .bytes = bytes,
+          .growth = std::max<int64_t>(bytes - (old ? mvcc::LogicalBytes(*old) : 0), 0),
+          .creates = !old};
+}
+
+}  // namespace
+
+Admission WriteExaminer::Examine(RequestKind kind,
+                                 std::string_view request,
+                                 std::string_view user,
+                                 MonoTime now,
+                                 SpaceClaim* claim) {
+  switch (kind) {
+    case RequestKind::kPut:
+    case RequestKind::kTxn:
+      return ExaminePuts(kind, request, now, claim);
+    case RequestKind::kLeaseGrant:
+      claim->goes_first = true;
+      return CheckLeaseBudget(user);
+    case RequestKind::kAuthUserAdd:
+    case RequestKind::kAuthUserChangePassword:
+    case RequestKind::kAuthUserGrantRole:
+    case RequestKind::kAuthRoleAdd:
+    case RequestKind::kAuthRoleGrantPermission:
+      return CheckAuthBudget();
+    default:
+      return {};
+  }
+}
+
+// Any user may grant leases. Those who cannot attach a key to one get only half of the budget, so
+// that they can neither fill the store nor take the leases of others away.
+Admission WriteExaminer::CheckLeaseBudget(std::string_view user) const {
+  int64_t budget = space_.side_budget_bytes();
+  if (users_.enabled()) {
+    const std::shared_ptr<const auth::View> users = users_.view();
+    const auth::Account* const account = users->Find(user);
+    if (account == nullptr || (!account->is_root && account->write.empty())) {
+      budget = space_.fill().almost_full() ? 0 : budget / 2;
+    }
+  }
+  return space_.lease_bytes() + kLeaseBytes * grants_.use_count() <= budget
+             ? Admission{.hold = grants_}
+             : Admission{Error::kNoSpace, "there are too many leases; revoke some of them"};
+}
+
+Admission WriteExaminer::CheckAuthBudget() const {
+  return users_.stored_bytes() < space_.side_budget_bytes()
+             ? Admission()
+             : Admission{Error::kNoSpace, "the users and roles are too large; delete some of them"};
+}
+
+Protection WriteExaminer::ProtectionOf(const mvcc::PutRequest& put) const {
+  const Protection known = options_.key_schema->ProtectionOf(put.key, put.value);
+  const auto matches = [&put](const std::string& pattern) {
+    return MatchKeyPattern(pattern, put.key).has_value();
+  };
+  return known == Protection::kNone && std::ranges::any_of(options_.protected_prefixes, matches)
+             ? Protection::kCritical
+             : known;
+}
+
+std::optional<VitalKind> WriteExaminer::VitalKindOf(const mvcc::PutRequest& put,
+                                                    const PutEffect& effect) const {
+  const Protection protection = ProtectionOf(put);
+  const bool updates = !effect.creates && !put.ignore_value;
+  if (protection != Protection::kNone && updates && effect.bytes <= kRenewalBytesMax) {
+    return protection == Protection::kCritical ? VitalKind::kCriticalRenewal : VitalKind::kRenewal;
+  }
+  if (updates && effect.growth <= kDeletionGrowthBytesMax &&
+      options_.key_schema->MayBeDeletionStep(put.value)) {
+    return VitalKind::kDeletion;
+  }
+  // The size of a put with ignore_value is uncertain, so the reserve cannot account for it.
+  return protection != Protection::kNone && !put.ignore_value ? std::optional(VitalKind::kProtected)
+                                                              : std::nullopt;
+}
+
+Admission WriteExaminer::ExaminePuts(RequestKind kind,
+                                     std::string_view request,
+                                     MonoTime now,
+                                     SpaceClaim* claim) {
+  const PutList puts = PutsOf(kind, request);
+  if (puts.empty()) {
+    return {};
+  }
+  const Fill fill = space_.fill();
+  const bool has_quotas = space_.enforces_quotas();
+  const int64_t copies = std::ranges::count(puts, true, &mvcc::PutRequest::ignore_value);
+  claim->store_bytes = fill.bytes;
+  claim->uncertain_bytes =
+      copies * static_cast<int64_t>(std::min<uint64_t>(options_.max_request_bytes, INT32_MAX));
+  claim->goes_first = std::ranges::all_of(
+      puts, [this](const mvcc::PutRequest& put) { return ProtectionOf(put) != Protection::kNone; });
+  // Most writes need no lookup in the key index.
+  const bool looks_up = claim->goes_first || copies > 0 || has_quotas || fill.almost_full();
+  const mvcc::ReadView view = looks_up ? store_.View() : mvcc::ReadView();
+  absl::InlinedVector<PutEffect, 2> effects;
+  for (const mvcc::PutRequest& put : puts) {
+    PutEffect& effect = effects.emplace_back(
+        looks_up ? EffectOf(put, view.LiveVersion(put.key), view.revision() + 1)
+                 : EffectOf(put, std::nullopt, INT32_MAX));
+    // Decoding an object is costly, and Kubernetes writes one object at a time.
+    if (claim->goes_first || (looks_up && puts.size() == 1)) {
+      effect.vital = VitalKindOf(put, effect);
+    }
+  }
+  const auto vital = [](const PutEffect& put) { return put.vital.has_value(); };
+  if (std::ranges::all_of(effects, vital)) {
+    claim->vital = std::ranges::max(effects, {}, &PutEffect::vital).vital;
+  }
+  // Several branches may put the same key, but only one of them runs. Keep the largest put.
+  std::ranges::sort(effects, {},
+                    [](const PutEffect& put) { return std::pair(put.key, -put.bytes); });
+  effects.erase(std::ranges::unique(effects, {}, &PutEffect::key).begin(), effects.end());
+  claim->key = std::ranges::max(effects, {}, &PutEffect::bytes).key;
+  for (const PutEffect& effect : effects) {
+    claim->bytes += effect.bytes;
+    claim->growth += effect.growth;
+  }
+  return has_quotas ? quotas_.Check(space_.quotas(), effects, now) : Admission();
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,61 @@
+// WriteExaminer does the part of the space rules whose cost depends on the request. It summarizes a
+// client's write as a SpaceClaim, and checks the prefix quotas and the budgets for leases and users.
+//
+// Role        Proposer calls it before a write is queued for the raft thread. The RPC layer has
+//             checked the client's permission by then.
+// Threads     All methods are thread-safe, and never read the disk.
+// Sources     docs/operations/space-rules.md.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "base/common/metrics.h"
+#include "member/request/request_kinds.h"
+#include "member/request/space_claim.h"
+#include "member/space/quota_checker.h"
+#include "member/space/space_state.h"
+#include "store/auth/store.h"
+
+namespace mainstay::server {
+
+class WriteExaminer {
+ public:
+  WriteExaminer(const Options& options,
+                MetricRegistry& metrics,
+                const SpaceState& space,
+                const mvcc::Store& store,
+                const auth::Store& users)
+      : options_(options), space_(space), store_(store), users_(users), quotas_(metrics, store) {}
+
+  // Examines the encoded `request` of `user`, and fills in `claim`, which points into `request`. The
+  // errors are kNoSpace and those of QuotaChecker.
+  Admission Examine(RequestKind kind,
+                    std::string_view request,
+                    std::string_view user,
+                    MonoTime now,
+                    SpaceClaim* claim);
+
+ private:
+  Admission ExaminePuts(RequestKind kind,
+                        std::string_view request,
+                        MonoTime now,
+                        SpaceClaim* claim);
+  Admission CheckLeaseBudget(std::string_view user) const;
+  Admission CheckAuthBudget() const;
+  Protection ProtectionOf(const mvcc::PutRequest& put) const;
+  // Returns the kind of vital write that `put` is, if any.
+  std::optional<VitalKind> VitalKindOf(const mvcc::PutRequest& put, const PutEffect& effect) const;
+
+  const Options& options_;
+  const SpaceState& space_;
+  const mvcc::Store& store_;
+  const auth::Store& users_;
+  QuotaChecker quotas_;
+  // Each unfinished lease grant holds a copy, so that the use count includes those leases.
+  const std::shared_ptr<const void> grants_ = std::make_shared<char>();
+};
+
+}  // namespace mainstay::server
