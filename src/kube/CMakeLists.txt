@@ -1,3 +1,5 @@
+find_package(ZLIB REQUIRED)
 mainstay_library(kube
-  SRCS layout.cc objects.cc specs.cc
-  DEPS common)
+  SRCS encoding.cc layout.cc objects.cc specs.cc
+  DEPS common
+  LIBS ZLIB::ZLIB)

@@ -1,11 +1,13 @@
 #include "kube/layout.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
 #include "fmt/format.h"
 
 #include "base/common/text.h"
+#include "kube/encoding.h"
 #include "kube/objects.h"
 
 namespace mainstay::kube {
@@ -13,6 +15,10 @@ namespace {
 
 // The API servers coordinate their compactions through this key, whatever their prefix is.
 constexpr char kCompactionKey[] = "compact_rev_key";
+// Its value is a revision in decimal, which is shorter than any object.
+constexpr size_t kCompactionValueBytesMax = 20;
+// An API server's own lease is far smaller than this. By default, every object in a frame is larger.
+constexpr size_t kServerLeaseBytesMax = 1023;
 
 // The resources whose directory differs from their name.
 constexpr std::pair<std::string_view, std::string_view> kRenamedResources[] = {
@@ -49,6 +55,12 @@ Layout::Layout(std::string_view prefix) {
   for (const std::string& part : Split(prefix, '/')) {
     root_ += part.empty() ? "" : part + "/";
   }
+}
+
+Layout Layout::At(std::string_view directory) {
+  Layout layout;
+  layout.root_ = directory;
+  return layout;
 }
 
 Layout::Parts Layout::Parse(std::string_view key) const {
@@ -101,16 +113,18 @@ bool Layout::Owns(std::string_view key) const {
 }
 
 Protection Layout::ProtectionOf(std::string_view key, std::string_view value) const {
-  if (key == kCompactionKey) {
+  // A gRPC proxy with --namespace puts an arbitrary text before each key.
+  if (key.ends_with(kCompactionKey) &&
+      (key == kCompactionKey || value.size() <= kCompactionValueBytesMax)) {
     return Protection::kCritical;
   }
-  if (!key.starts_with('/')) {
-    return Protection::kNone;
-  }
+  key.remove_prefix(std::min(key.find('/'), key.size()));
   PopComponent(&key);
   const std::string_view directory = PopComponent(&key);
   if (directory == "masterleases" || directory == "peerserverleases") {
-    return MayHaveKind(value, "Endpoints") ? Protection::kCritical : Protection::kNone;
+    return MayHaveKind(value, "Endpoints") && FramedSize(value).value_or(0) <= kServerLeaseBytesMax
+               ? Protection::kCritical
+               : Protection::kNone;
   }
   if (PopComponent(&key) != "leases" || !MayHaveKind(value, "Lease")) {
     return Protection::kNone;

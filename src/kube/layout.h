@@ -22,6 +22,9 @@ class Layout final : public KeySchema {
  public:
   // `prefix` is the API server's --etcd-prefix. Missing and repeated slashes do not matter.
   explicit Layout(std::string_view prefix = kDefaultPrefix);
+  // Returns the layout whose root() is exactly `directory`. Behind a gRPC proxy with --namespace,
+  // the keys need not start with a slash.
+  static Layout At(std::string_view directory);
 
   std::string_view root() const override { return root_; }
   Parts Parse(std::string_view key) const override;

@@ -9,13 +9,16 @@
 #include "base/common/coding.h"
 #include "base/common/json.h"
 #include "base/common/text.h"
+#include "base/common/utf8.h"
+#include "kube/encoding.h"
 
 namespace mainstay::kube {
 namespace {
 
-constexpr std::string_view kProtobufMagic("k8s\0", 4);
-constexpr std::string_view kEncryptedMagic = "k8s:enc:";
-constexpr std::string_view kCborMagic = "\xd9\xd9\xf7";
+// MayBeTerminatingObject() decompresses only this much, because it runs on the event loops.
+constexpr size_t kPeekedBytesMax = 16 << 10;
+constexpr uint32_t kApiVersionField = 1;         // In TypeMeta.
+constexpr uint32_t kKindField = 2;               // In TypeMeta.
 constexpr uint32_t kTypeMetaField = 1;           // In runtime.Unknown.
 constexpr uint32_t kRawObjectField = 2;          // In runtime.Unknown.
 constexpr uint32_t kMetadataField = 1;           // In every object.
@@ -128,61 +131,119 @@ std::string LastJsonManager(std::string_view value) {
   return managers.Text();
 }
 
+// Returns the beginning of the field `number`, given the beginning of a message whose fields are in
+// ascending order. The result is empty if the field is absent, and nullopt if that is unknown.
+std::optional<std::string_view> PeekField(std::string_view message, uint32_t number) {
+  const char* at = message.data();
+  const char* const end = at + message.size();
+  for (uint64_t tag = 0, size = 0;
+       ConsumeVarint(&at, end, &tag) && ConsumeVarint(&at, end, &size);) {
+    if (tag >> 3 > number) {
+      return std::string_view();
+    }
+    if (static_cast<WireType>(tag & 7) == WireType::kBytes) {
+      const std::string_view bytes = std::string_view(at, end).substr(0, size);
+      if (tag == BytesTag(number)) {
+        return bytes.empty() ? std::nullopt : std::optional(bytes);
+      }
+      at += bytes.size();
+    }
+  }
+  return std::nullopt;
+}
+
+// Returns true if the beginning of a protobuf object shows that it has no deletionTimestamp.
+bool BeginsLiveProtobuf(std::string_view start) {
+  const auto object = PeekField(start.substr(kProtobufMagic.size()), kRawObjectField).value_or("");
+  if (const std::string_view whole = FirstField(object, kMetadataField); !whole.empty()) {
+    return FirstField(whole, kDeletionTimestampField).empty();
+  }
+  return PeekField(PeekField(object, kMetadataField).value_or(""), kDeletionTimestampField) == "";
+}
+
+// Returns true if the beginning of a JSON object extends beyond the place of its deletionTimestamp.
+bool PassesJsonTimestamp(std::string_view start) {
+  return start.substr(0, start.find('{', 1)).ends_with(R"("metadata":)") &&
+         (start.find(R"("managedFields":[)") != std::string_view::npos ||
+          start.find(R"(},"spec":)") != std::string_view::npos);
+}
+
 }  // namespace
 
 bool MayBeTerminatingObject(std::string_view value) {
-  if (value.starts_with(kProtobufMagic)) {
-    return !FirstField(ProtobufMetadata(value), kDeletionTimestampField).empty();
+  const PlainValue plain(value, kPeekedBytesMax);
+  const std::string_view bytes = plain.bytes();
+  switch (plain.encoding()) {
+    case Encoding::kProtobuf:
+      return plain.truncated()
+                 ? !BeginsLiveProtobuf(bytes)
+                 : !FirstField(ProtobufMetadata(bytes), kDeletionTimestampField).empty();
+    // Custom resources are stored as JSON or CBOR. A search for the field's name can also match
+    // elsewhere in the object. That is tolerable, because the reserve is bounded.
+    case Encoding::kJson:
+      return bytes.find(R"("deletionTimestamp":")") != std::string_view::npos ||
+             (plain.truncated() && !PassesJsonTimestamp(bytes));
+    case Encoding::kCbor:
+      return plain.truncated() || bytes.find("deletionTimestamp") != std::string_view::npos;
+    default:
+      return plain.encoding() != Encoding::kOther;
   }
-  // Custom resources are stored as JSON or CBOR. A search for the field's name can also match
-  // elsewhere in the object. That is tolerable, because the reserve is bounded.
-  if (value.starts_with('{')) {
-    return value.find(R"("deletionTimestamp":")") != std::string_view::npos;
-  }
-  if (value.starts_with(kCborMagic)) {
-    return value.find("deletionTimestamp") != std::string_view::npos;
-  }
-  return value.starts_with(kEncryptedMagic);
 }
 
 std::string LastManagerOf(std::string_view value) {
-  if (value.starts_with(kProtobufMagic)) {
-    return LastProtobufManager(value);
+  switch (const PlainValue plain(value); plain.encoding()) {
+    case Encoding::kProtobuf:
+      return LastProtobufManager(plain.bytes());
+    case Encoding::kJson:
+      return LastJsonManager(plain.bytes());
+    case Encoding::kEncrypted:
+      return "(encrypted)";
+    case Encoding::kUnknown:
+      return "(unknown encoding)";
+    default:
+      return "";
   }
-  if (value.starts_with('{')) {
-    return LastJsonManager(value);
-  }
-  return value.starts_with(kEncryptedMagic) ? "(encrypted)" : "";
 }
 
-std::string_view ObjectFieldAt(std::string_view value, std::initializer_list<uint32_t> path) {
-  if (!value.starts_with(kProtobufMagic)) {
+std::string ObjectFieldAt(std::string_view value, std::initializer_list<uint32_t> path) {
+  const PlainValue plain(value);
+  if (plain.encoding() != Encoding::kProtobuf) {
     return {};
   }
-  value = FirstField(value.substr(kProtobufMagic.size()), kRawObjectField);
+  std::string_view field = FirstField(plain.bytes().substr(kProtobufMagic.size()), kRawObjectField);
   for (const uint32_t number : path) {
-    value = FirstField(value, number);
+    field = FirstField(field, number);
   }
-  return value;
+  return std::string(field);
 }
 
 ObjectMetadata ReadObjectMetadata(std::string_view value) {
-  if (value.starts_with(kProtobufMagic)) {
-    return ReadProtobufMetadata(ProtobufMetadata(value));
+  const PlainValue plain(value);
+  const std::string_view bytes = plain.bytes();
+  switch (plain.encoding()) {
+    case Encoding::kProtobuf:
+      return ReadProtobufMetadata(ProtobufMetadata(bytes));
+    case Encoding::kJson:
+      return ReadJsonMetadata(bytes);
+    case Encoding::kCbor: {
+      const bool is_object = bytes.find("apiVersion") != std::string_view::npos;
+      return {.is_object = is_object, .terminating = is_object && MayBeTerminatingObject(bytes)};
+    }
+    case Encoding::kOther:
+      return {.opaque = bytes.find('\0') != std::string_view::npos || !ValidUtf8(bytes)};
+    default:
+      return {.is_object = true, .opaque = true};
   }
-  if (value.starts_with('{')) {
-    return ReadJsonMetadata(value);
-  }
-  if (value.starts_with(kCborMagic)) {
-    const bool is_object = value.find("apiVersion") != std::string_view::npos;
-    return {.is_object = is_object, .terminating = is_object && MayBeTerminatingObject(value)};
-  }
-  const bool encrypted = value.starts_with(kEncryptedMagic);
-  return {.is_object = encrypted, .encrypted = encrypted};
 }
 
-bool IsEncrypted(std::string_view value) {
-  return value.starts_with(kEncryptedMagic);
+bool IsNamespaceObject(std::string_view value) {
+  const PlainValue plain(value);
+  if (plain.encoding() == Encoding::kJson) {
+    const Json object(plain.bytes());
+    return object["apiVersion"].String() == "v1" && object["kind"].String() == "Namespace";
+  }
+  const std::string_view type = ReadEnvelope(plain.bytes()).value_or(Envelope()).type;
+  return FirstField(type, kApiVersionField) == "v1" && FirstField(type, kKindField) == "Namespace";
 }
 
 std::optional<Envelope> ReadEnvelope(std::string_view value) {

@@ -37,7 +37,7 @@ int64_t IntegerField(std::string_view message, uint32_t number) {
 }  // namespace
 
 std::optional<std::vector<std::string>> AddressesOfService(std::string_view value) {
-  const std::string_view spec = ObjectFieldAt(value, {kSpecField});
+  const std::string spec = ObjectFieldAt(value, {kSpecField});
   if (spec.empty()) {
     return std::nullopt;
   }
@@ -60,7 +60,7 @@ std::optional<std::vector<std::string>> AddressesOfService(std::string_view valu
   return addresses;
 }
 
-std::optional<std::string_view> VolumeOfClaim(std::string_view value) {
+std::optional<std::string> VolumeOfClaim(std::string_view value) {
   if (ObjectFieldAt(value, {kSpecField}).empty()) {
     return std::nullopt;
   }

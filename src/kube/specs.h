@@ -1,7 +1,6 @@
 // Reads the specs of particular Kubernetes resources. All functions accept arbitrary bytes.
 //
 // Threads     All functions are thread-safe.
-// Ownership   Each string_view in a result points into the value.
 // Sources     The field numbers are those of generated.proto in k8s.io/api/core/v1 and
 //             k8s.io/api/coordination/v1.
 #pragma once
@@ -20,11 +19,11 @@ std::optional<std::vector<std::string>> AddressesOfService(std::string_view valu
 
 // Returns the name of the volume of a PersistentVolumeClaim, which is empty if the claim is not
 // bound. Returns nullopt if the value is not readable protobuf.
-std::optional<std::string_view> VolumeOfClaim(std::string_view value);
+std::optional<std::string> VolumeOfClaim(std::string_view value);
 
 struct VolumeSpec {
   // The claim for which the volume is reserved. The UID is set once the volume has been bound.
-  std::string_view claim_namespace{}, claim_name{}, claim_uid{};
+  std::string claim_namespace{}, claim_name{}, claim_uid{};
   bool retained = false;  // True if Kubernetes keeps the disk when the claim is deleted.
 };
 // Returns the spec of a PersistentVolume, or nullopt if the value is not readable protobuf.

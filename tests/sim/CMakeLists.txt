@@ -29,6 +29,8 @@ mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc lineage_test
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
 
+mainstay_test(sim_undelete_test SRCS undelete_test.cc DEPS sim undelete)
+
 # Adds a test that runs the simulator on `seeds` seeds, which swarm.sh chooses.
 # Builds with a sanitizer or with coverage run only a few seeds, because they are much slower.
 function(swarm name seeds)

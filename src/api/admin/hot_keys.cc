@@ -8,6 +8,7 @@
 #include "absl/container/flat_hash_map.h"
 
 #include "api/admin/usage_report.h"
+#include "kube/encoding.h"
 #include "kube/objects.h"
 
 namespace mainstay::rpc::admin {
@@ -125,6 +126,7 @@ Status AddHotKeys(const KeySchema& schema,
       MS_ASSIGN_OR_RETURN(const Buffer encoded, view.Get(key, tally.last_put));
       value_bytes += encoded.size();
       if (mvcc::Record record; mvcc::DecodeRecord(encoded.view(), &record)) {
+        value_bytes += kube::FramedSize(record.value).value_or(0);
         count.set_writer(server::PrintablePrefix(kube::LastManagerOf(record.value)));
       }
     }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <chrono>
 #include <memory>
+#include <thread>
 #include <utility>
 
 #include "base/env/clock.h"
@@ -17,31 +18,29 @@ constexpr std::chrono::milliseconds kProgressPeriod{50};
 constexpr std::chrono::minutes kWatchSilenceMax{2};
 constexpr size_t kWatchResponsesMax = 64;
 
+Status WithClientErrorText(const Status& status) {
+  return status.ok() || Message(status).starts_with("mainstay: ")
+             ? status
+             : Status(status.code(), cli::ErrorText(status));
+}
+
 template <class T>
 StatusOr<T> WithClientErrorText(StatusOr<T> result) {
-  if (result.ok() || Message(result.status()).starts_with("mainstay: ")) {
-    return result;
-  }
-  return Status(result.status().code(), cli::ErrorText(result.status()));
+  MS_RETURN_IF_ERROR(WithClientErrorText(result.status()));
+  return result;
 }
 
 }  // namespace
 
 RangeReader Cluster::reader() const {
-  return [this](const pb::RangeRequest& request) {
-    return WithClientErrorText(to_.client->Range(request, to_.session.Timed()));
-  };
+  return [this](const pb::RangeRequest& request) { return Range(request); };
 }
 
 StatusOr<std::optional<mvccpb::KeyValue>> Cluster::Get(const std::string& key) const {
   pb::RangeRequest request;
   request.set_key(key);
-  MS_ASSIGN_OR_RETURN(const pb::RangeResponse response, reader()(request));
+  MS_ASSIGN_OR_RETURN(const pb::RangeResponse response, Range(request));
   return response.kvs().empty() ? std::nullopt : std::optional(response.kvs(0));
-}
-
-StatusOr<pb::TxnResponse> Cluster::Txn(const pb::TxnRequest& request) const {
-  return WithClientErrorText(to_.client->Txn(request, to_.session.Timed()));
 }
 
 StatusOr<KeyHistoryResponse> Cluster::LastWrite(const std::string& key, int64_t revision) const {
@@ -49,21 +48,39 @@ StatusOr<KeyHistoryResponse> Cluster::LastWrite(const std::string& key, int64_t 
   request.set_key(key);
   request.set_limit(1);
   request.set_max_revision(revision);
-  return WithClientErrorText(
-      client::AdminClient(*to_.client).Call<KeyHistoryResponse>(request, to_.session.Timed()));
+  return Ask<KeyHistoryResponse>(request);
 }
 
 StatusOr<int64_t> Cluster::RevisionAt(int64_t time_ms) const {
   RevisionAtTimeRequest request;
   request.set_time_ms(time_ms);
-  MS_ASSIGN_OR_RETURN(
-      const RevisionAtTimeResponse response,
-      WithClientErrorText(client::AdminClient(*to_.client)
-                              .Call<RevisionAtTimeResponse>(request, to_.session.Timed())));
+  MS_ASSIGN_OR_RETURN(const RevisionAtTimeResponse response, Ask<RevisionAtTimeResponse>(request));
   return response.revision();
 }
 
-StatusOr<bool> Cluster::HasLease(int64_t lease) {
+StatusOr<pb::RangeResponse> RemoteCluster::Range(const pb::RangeRequest& request) const {
+  return WithClientErrorText(to_.client->Range(request, to_.session.Timed()));
+}
+
+StatusOr<pb::TxnResponse> RemoteCluster::Txn(const pb::TxnRequest& request) const {
+  return WithClientErrorText(to_.client->Txn(request, to_.session.Timed()));
+}
+
+Status RemoteCluster::Admin(const google::protobuf::Message& request,
+                            google::protobuf::Message* response) const {
+  return WithClientErrorText(
+      client::AdminClient(*to_.client).Call(request, response, to_.session.Timed()));
+}
+
+MonoTime RemoteCluster::Now() const {
+  return SystemClock().Now();
+}
+
+void RemoteCluster::Sleep(std::chrono::nanoseconds span) const {
+  std::this_thread::sleep_for(span);
+}
+
+StatusOr<bool> RemoteCluster::HasLease(int64_t lease) {
   if (!leases_.contains(lease)) {
     MS_ASSIGN_OR_RETURN(
         const pb::LeaseTimeToLiveResponse response,
@@ -73,7 +90,7 @@ StatusOr<bool> Cluster::HasLease(int64_t lease) {
   return leases_[lease];
 }
 
-Status Cluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) const {
+Status RemoteCluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) const {
   if (after >= until) {
     return absl::OkStatus();
   }

@@ -1,14 +1,17 @@
 // undelete::Cluster reads the current keys and the retained history of the running cluster.
+// RemoteCluster implements it with the client library, and the simulator has its own implementation.
 //
 // Errors      Errors of the client keep their code, and get the text that mainstayctl prints for
 //             them.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
 
+#include "base/common/time_types.h"
 #include "cmd/session/session.h"
 #include "cmd/undelete/past.h"
 #include "proto/mainstay/history.pb.h"
@@ -17,15 +20,35 @@ namespace mainstay::undelete {
 
 class Cluster {
  public:
-  // `to` must be open and outlive this object.
-  explicit Cluster(const cli::ConnectedSession& to) : to_(to) {}
+  virtual ~Cluster() = default;
 
+  // Executes a linearizable range request.
+  virtual StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request) const = 0;
+  // Executes a transaction. After Unavailable or a timeout, it may have been applied.
+  virtual StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const = 0;
+  // Calls the Admin method that the type of `request` is named after.
+  virtual Status Admin(const google::protobuf::Message& request,
+                       google::protobuf::Message* response) const = 0;
+  // Returns true if the lease exists or `lease` is 0. The cluster is asked once for each lease.
+  virtual StatusOr<bool> HasLease(int64_t lease) = 0;
+  // Adds the changes after revision `after`, at least up to revision `until`, to `log`. Fails with
+  // OutOfRange if they have been compacted.
+  virtual Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const = 0;
+  // The clock by which the caller waits for the cluster.
+  virtual MonoTime Now() const = 0;
+  virtual void Sleep(std::chrono::nanoseconds span) const = 0;
+
+  // Like Admin(), but returns the response.
+  template <class Response>
+  StatusOr<Response> Ask(const google::protobuf::Message& request) const {
+    Response response;
+    MS_RETURN_IF_ERROR(Admin(request, &response));
+    return response;
+  }
   // Returns a reader for linearizable range requests. It must not outlive this object.
   RangeReader reader() const;
   // Returns the current version of `key`, or nullopt if the key does not exist.
   StatusOr<std::optional<mvccpb::KeyValue>> Get(const std::string& key) const;
-  // Executes a transaction. After Unavailable or a timeout, it may have been applied.
-  StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const;
   // Returns the last retained write of `key` up to `revision`, where 0 means the current revision.
   // The response also has the store's revisions, time and lineage ID. Fails with Unimplemented on
   // etcd.
@@ -35,11 +58,21 @@ class Cluster {
   // Returns the revision that was current at `time_ms`. Fails with OutOfRange or FailedPrecondition
   // if that cannot be determined from the retained history.
   StatusOr<int64_t> RevisionAt(int64_t time_ms) const;
-  // Returns true if the lease exists or `lease` is 0. The cluster is asked once for each lease.
-  StatusOr<bool> HasLease(int64_t lease);
-  // Adds the changes after revision `after`, at least up to revision `until`, to `log`. Fails with
-  // OutOfRange if they have been compacted.
-  Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const;
+};
+
+class RemoteCluster final : public Cluster {
+ public:
+  // `to` must be open and outlive this object.
+  explicit RemoteCluster(const cli::ConnectedSession& to) : to_(to) {}
+
+  StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request) const override;
+  StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const override;
+  Status Admin(const google::protobuf::Message& request,
+               google::protobuf::Message* response) const override;
+  StatusOr<bool> HasLease(int64_t lease) override;
+  Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const override;
+  MonoTime Now() const override;
+  void Sleep(std::chrono::nanoseconds span) const override;
 
  private:
   const cli::ConnectedSession& to_;

@@ -1,12 +1,11 @@
 #include "cmd/undelete/kubernetes.h"
 
 #include <algorithm>
-#include <thread>
 #include <utility>
 
 #include "fmt/format.h"
 
-#include "base/env/clock.h"
+#include "base/common/keys.h"
 #include "kube/objects.h"
 #include "kube/specs.h"
 
@@ -31,7 +30,37 @@ constexpr std::string_view kUsualDependents[] = {"configmaps", "persistentvolume
 constexpr std::string_view kTerminatingResources[] = {"namespaces", "persistentvolumeclaims",
                                                       "persistentvolumes", "pods"};
 
+// Returns true if `layout` has the API server's own Service or a Namespace. No user of another
+// Kubernetes can create either of them there.
+StatusOr<bool> IsInUse(const Cluster& cluster, const kube::Layout& layout) {
+  pb::RangeRequest first;
+  first.set_key(layout.PrefixOf("namespaces"));
+  first.set_range_end(RangeEndOfPrefix(first.key()));
+  first.set_limit(1);
+  MS_ASSIGN_OR_RETURN(const pb::RangeResponse found, cluster.Range(first));
+  if (found.kvs().empty()) {
+    return false;
+  }
+  MS_ASSIGN_OR_RETURN(const auto service,
+                      cluster.Get(layout.KeyOf("services", "default", "kubernetes")));
+  return service || kube::IsNamespaceObject(found.kvs(0).value());
+}
+
 }  // namespace
+
+StatusOr<std::string_view> RootFinder::RootOf(std::string_view key) {
+  for (size_t slash = key.rfind('/'); slash != std::string_view::npos;
+       slash = key.substr(0, slash).rfind('/')) {
+    const std::string_view directory = key.substr(0, slash + 1);
+    if (!is_root_.contains(directory)) {
+      MS_ASSIGN_OR_RETURN(is_root_[directory], IsInUse(cluster_, kube::Layout::At(directory)));
+    }
+    if (is_root_[directory]) {
+      return directory;
+    }
+  }
+  return std::string_view();
+}
 
 bool AlwaysTerminatesFirst(std::string_view resource) {
   return std::ranges::count(kTerminatingResources, resource) > 0;
@@ -58,7 +87,7 @@ StatusOr<NamespaceState> ReadNamespaceState(const Cluster& cluster,
   }
   const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(live->value());
   bool terminating = metadata.terminating;
-  if (metadata.encrypted && live->version() > 1) {
+  if (metadata.opaque && live->version() > 1) {
     MS_ASSIGN_OR_RETURN(const auto account, cluster.Get(selection.DefaultAccountKey(name)));
     terminating = !account;
   }
@@ -70,7 +99,7 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
                                          std::string_view key,
                                          std::string_view value) {
   const std::string_view claim = key.substr(key.rfind('/') + 1);
-  const std::optional<std::string_view> name = kube::VolumeOfClaim(value);
+  const std::optional<std::string> name = kube::VolumeOfClaim(value);
   if (!name) {
     return fmt::format(
         "The claim {} cannot be read. Check with `kubectl get pv` that its volume still exists.",
@@ -88,7 +117,7 @@ StatusOr<std::string> CheckVolumeOfClaim(const Cluster& cluster,
         "undelete {} afterward. Otherwise its data must come from a backup of the disk.",
         claim, volume_key);
   }
-  if (!kube::ReadObjectMetadata(volume->value()).encrypted &&
+  if (!kube::ReadObjectMetadata(volume->value()).opaque &&
       kube::ReadVolumeSpec(volume->value()).value_or(kube::VolumeSpec()).claim_uid !=
           kube::ReadObjectMetadata(value).uid) {
     return fmt::format(
@@ -128,9 +157,8 @@ StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
                                         std::chrono::nanoseconds wait) {
   Fence fence{selection.layout.KeyOf("leases", "kube-system", "kube-controller-manager"), 0,
               "kube-controller-manager has started again; stop it"};
-  const Clock& clock = SystemClock();
-  const MonoTime start = clock.Now();
-  for (MonoTime changed = start;; std::this_thread::sleep_for(kLeasePollPeriod)) {
+  const MonoTime start = cluster.Now();
+  for (MonoTime changed = start;; cluster.Sleep(kLeasePollPeriod)) {
     MS_ASSIGN_OR_RETURN(const auto lease, cluster.Get(fence.key));
     if (!lease) {
       return FailedPrecondition(
@@ -138,9 +166,9 @@ StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
           "and add --controllers-stopped");
     }
     if (std::exchange(fence.mod_revision, lease->mod_revision()) != lease->mod_revision()) {
-      changed = clock.Now();
+      changed = cluster.Now();
     }
-    std::chrono::nanoseconds age = clock.Now() - changed;
+    std::chrono::nanoseconds age = cluster.Now() - changed;
     MS_ASSIGN_OR_RETURN(const KeyHistoryResponse history, cluster.LastWrite(fence.key));
     if (!history.revisions().empty() && history.revisions(0).time_ms() != 0) {
       age = std::chrono::milliseconds(history.time_ms() - history.revisions(0).time_ms());
@@ -148,7 +176,7 @@ StatusOr<Fence> AwaitStoppedControllers(const Cluster& cluster,
     if (age / std::chrono::seconds(1) >= kube::LeaseSecondsOf(lease->value())) {
       return fence;
     }
-    if (clock.Now() - start >= wait) {
+    if (cluster.Now() - start >= wait) {
       return FailedPrecondition(
           "kube-controller-manager still holds its leader Lease, so nothing was restored; stop it "
           "on "

@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <string>
 #include <string_view>
 
@@ -12,6 +13,19 @@
 #include "cmd/undelete/past.h"
 
 namespace mainstay::undelete {
+
+// Finds out to which Kubernetes a key belongs. A store can hold several, even inside each other.
+class RootFinder {
+ public:
+  explicit RootFinder(const Cluster& cluster) : cluster_(cluster) {}
+  // Returns the longest directory of `key` that is the root of a Kubernetes now, or "" if none is.
+  // The result points into `key`, which must outlive this object.
+  StatusOr<std::string_view> RootOf(std::string_view key);
+
+ private:
+  const Cluster& cluster_;
+  std::map<std::string_view, bool> is_root_;
+};
 
 // Returns true if Kubernetes normally marks an object of `resource` as terminating before it
 // deletes the key, as it does for pods.

@@ -2,6 +2,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/crc32c.h"
 #include "base/common/keys.h"
 #include "kube/objects.h"
 
@@ -82,13 +83,17 @@ StatusOr<Version> ValueFile::Add(const mvccpb::KeyValue& kv) {
                  .lease = kv.lease(),
                  .offset = std::exchange(end_, end_ + kv.value().size()),
                  .size = kv.value().size(),
+                 .checksum = Crc32c(kv.value()),
                  .terminating = metadata.terminating,
-                 .encrypted = metadata.encrypted};
+                 .opaque = metadata.opaque};
 }
 
 StatusOr<std::string> ValueFile::Read(const Version& version) const {
   std::string value;
   MS_RETURN_IF_ERROR(file_->ReadAt(version.offset, version.size, &value));
+  if (Crc32c(value) != version.checksum) {
+    return DataLoss(file_->path() + " is damaged; delete its directory to search again");
+  }
   return value;
 }
 
@@ -100,12 +105,13 @@ Status ChangeLog::Add(const mvccpb::Event& event, int64_t time_ms) {
   }
   if (!deleted) {
     // MayBeTerminatingObject() is much cheaper than reading the metadata.
-    if (!kube::MayBeTerminatingObject(kv.value())) {
+    const bool is_namespace = selection.kind == Selection::Kind::kNamespace &&
+                              kv.key() == selection.NamespaceKey(selection.name);
+    if (!is_namespace && !kube::MayBeTerminatingObject(kv.value())) {
       return absl::OkStatus();
     }
     const kube::ObjectMetadata after = kube::ReadObjectMetadata(kv.value());
-    const bool may_begin =
-        after.encrypted ? kv.key() == selection.NamespaceKey(selection.name) : after.terminating;
+    const bool may_begin = after.opaque ? is_namespace : after.terminating;
     if (!may_begin || kube::ReadObjectMetadata(event.prev_kv().value()).terminating) {
       return absl::OkStatus();
     }

@@ -1,8 +1,9 @@
 // The types in which `mainstayctl undelete` collects deleted keys and their old values. The data
 // comes from the running cluster (cluster.h) or from its backups (backups.h).
 //
-// The command has three steps. search.h finds the deletion and the values from before it, plan.h
-// decides which of them to restore and in what order, and writer.h writes them.
+// search.h finds the deletion and the values from before it. plan.h decides which of them to restore
+// and in what order, and room.h checks that they fit. saved_plan.h makes them durable, and writer.h
+// writes them.
 //
 // Threads     Nothing in this library is thread-safe. All calls block.
 // Limits      Values are kept in a scratch file. The keys in memory are limited to
@@ -55,21 +56,24 @@ struct Version {
   int64_t lease = 0;
   uint64_t offset = 0;
   size_t size = 0;
+  uint32_t checksum = 0;
   bool terminating = false;  // True for a Kubernetes object with a deletionTimestamp.
-  bool encrypted = false;  // True if the API server has encrypted it, so `terminating` is unknown.
+  bool opaque = false;       // See kube::ObjectMetadata. If it is true, `terminating` is unknown.
 };
 
-// A scratch file with the values that may be restored. They are copied out of the store, because a
+// A file with the values that may be restored. They are copied out of the store, because a
 // compaction can remove them while the operator reads the plan.
 class ValueFile {
  public:
-  // `file` must be empty.
+  // Add() may be called only if `file` is empty now.
   explicit ValueFile(std::unique_ptr<File> file) : file_(std::move(file)) {}
   // Appends the value of `kv`. The caller is expected to keep the key in memory, so this returns
   // ResourceExhausted once the added keys exceed kKeyMemoryBytesMax.
   StatusOr<Version> Add(const mvccpb::KeyValue& kv);
-  // Returns the value of `version`, which Add() has returned. Fails if the file cannot be read.
+  // Returns the value of `version`, which Add() has returned. Returns DataLoss if it is damaged.
   StatusOr<std::string> Read(const Version& version) const;
+  // Makes the values durable.
+  Status Sync() { return file_->DataSync(); }
 
  private:
   std::unique_ptr<File> file_;
@@ -89,7 +93,7 @@ struct ChangeLog {
   using Position = std::pair<int64_t, std::string>;  // A revision and a key.
 
   // Records `event` if it deletes a selected key or marks it as terminating. The event must have
-  // its prev_kv. Every write to an encrypted namespace is recorded, because any of them may have
+  // its prev_kv. Every write to an opaque namespace is recorded, because any of them may have
   // begun its deletion. Adding an event again only sets its time. Returns the errors of
   // ValueFile::Add().
   Status Add(const mvccpb::Event& event, int64_t time_ms);
@@ -107,6 +111,7 @@ struct Item {
   bool exists = false;        // True if the key is skipped because it exists.
   bool blocked = false;       // True if the key is skipped although it should come back.
   int stage = 0;              // Keys of a lower stage are written first.
+  size_t number = 0;          // Its position in the SavedPlan.
 };
 
 // Executes a range request on the running cluster or on a backup.

@@ -133,18 +133,29 @@ class Planner {
   }
 
   Status ListObjects() {
+    RootFinder roots(cluster_);
     for (Item& item : plan_.items) {
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item.version));
       kube::ObjectMetadata metadata = kube::ReadObjectMetadata(value);
       std::string resource = selection_.layout.ResourceOf(item.key);
+      MS_ASSIGN_OR_RETURN(const std::string_view root,
+                          roots.RootOf(metadata.is_object ? item.key : std::string_view()));
+      if (!root.empty() && (!item.key.starts_with(selection_.layout.root()) ||
+                            root.size() > selection_.layout.root().size())) {
+        Skip(item, fmt::format("it belongs to the Kubernetes with --etcd-prefix {}", root));
+        if (selection_.kind == Selection::Kind::kPrefix && root.starts_with(selection_.name)) {
+          return TooBroad();
+        }
+        continue;
+      }
       if (metadata.is_object && resource.empty() && !value.starts_with('{') &&
           item.skip_reason.empty()) {
         return FailedPrecondition(fmt::format(
             "the keys hold Kubernetes objects outside {}; set --etcd-prefix as for the API server",
             selection_.layout.root()));
       }
-      if (!resource.empty() &&
-          (metadata.is_object || selection_.kind == Selection::Kind::kNamespace)) {
+      if (!resource.empty() && (metadata.is_object || metadata.opaque ||
+                                selection_.kind == Selection::Kind::kNamespace)) {
         objects_.push_back({&item, std::move(resource),
                             selection_.layout.Parse(item.key).namespace_name, std::move(metadata)});
       }
@@ -166,7 +177,7 @@ class Planner {
     if (!present_.contains(space)) {
       return CheckOtherNamespace(*space);
     }
-    if (!plan_.chosen) {
+    if (!plan_.chosen && !plan_.resumed) {
       SkipRestoredNamespace();
     }
     return absl::OkStatus();
@@ -176,7 +187,7 @@ class Planner {
   // was deleted. `space` is the deleted Namespace object.
   Status CheckOtherNamespace(const Item& space) {
     MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(space.key));
-    if (live && !kube::ReadObjectMetadata(live->value()).uid.empty() && !space.version.encrypted) {
+    if (live && !kube::ReadObjectMetadata(live->value()).uid.empty() && !space.version.opaque) {
       plan_.warnings.emplace_back(
           "The namespace was created again with another UID, and may belong to someone else. This "
           "plan puts the objects of the old one into it, including Secrets and RoleBindings.");
@@ -390,10 +401,10 @@ class Planner {
             "Some objects have an owner outside this plan. Kubernetes deletes them again if that "
             "owner is gone or has replaced them.");
       }
-      if (object.metadata.encrypted && selection_.kind != Selection::Kind::kNamespace &&
+      if (object.metadata.opaque && selection_.kind != Selection::Kind::kNamespace &&
           !plan_.chosen) {
         notes.emplace(
-            "An encrypted object gets its last value. If it had finalizers, that value is "
+            "An unreadable object gets its last value. If it had finalizers, that value is "
             "terminating. Choose an earlier one with --at in that case.");
       }
       if (object.resource == "namespaces" && selection_.kind != Selection::Kind::kNamespace) {

@@ -298,7 +298,7 @@ class Search {
     if (main == state.items.end() || main->version.terminating) {
       return false;
     }
-    return selection_.kind == Selection::Kind::kKey || !main->version.encrypted ||
+    return selection_.kind == Selection::Kind::kKey || !main->version.opaque ||
            std::ranges::count(state.items, selection_.DefaultAccountKey(selection_.name),
                               &Item::key) > 0;
   }
@@ -430,10 +430,10 @@ class Search {
       if (deletion.begin == nullptr) {
         finding.complete = false;
         item.skip_reason = "only its terminating state was found";
-      } else if (item.version.encrypted &&
+      } else if (item.version.opaque &&
                  AlwaysTerminatesFirst(selection_.layout.ResourceOf(item.key))) {
         item.skip_reason =
-            "its last value is encrypted and probably terminating; choose one with --at";
+            "its last value cannot be read and is probably terminating; choose one with --at";
       }
       finding.plan->items.push_back(std::move(item));
     }
@@ -481,12 +481,12 @@ class Search {
 
   // ---- A namespace
 
-  // Returns the write that began the deletion of an encrypted namespace, or null if it has not been
-  // read yet. Encryption hides the deletionTimestamp, so the order of the writes decides. The
+  // Returns the write that began the deletion of an opaque namespace, or null if it has not been
+  // read yet. Its deletionTimestamp cannot be read, so the order of the writes decides. The
   // namespace controller deletes the default ServiceAccount before it first updates the namespace.
   // The result is therefore the last write to the namespace before the last delete of that
   // ServiceAccount.
-  Entry* FindEncryptedBegin(Entry& end) {
+  Entry* FindOpaqueBegin(Entry& end) {
     const std::string account = selection_.DefaultAccountKey(selection_.name);
     const int64_t created = end.second.before.create_revision;
     bool before_account = false;
@@ -509,16 +509,17 @@ class Search {
     if (deletion == deletions.end()) {
       return Finding{};
     }
-    Entry* const begin = deletion->end->second.before.encrypted ? FindEncryptedBegin(*deletion->end)
-                                                                : deletion->begin;
+    Entry* const begin =
+        deletion->end->second.before.opaque ? FindOpaqueBegin(*deletion->end) : deletion->begin;
     if (begin == nullptr) {
       return Finding{};
     }
     MS_ASSIGN_OR_RETURN(Plan plan, ReadRevision(RevisionOf(*begin) - 1));
     MS_ASSIGN_OR_RETURN(plan.deleted_ms, TimeOf(*begin));
-    if (begin->second.before.encrypted) {
+    if (begin->second.before.opaque) {
       plan.notes.emplace_back(
-          "The namespace is encrypted, so the moment was inferred from the order of the writes. If "
+          "The namespace is unreadable, so the moment was inferred from the order of the writes. "
+          "If "
           "Kubernetes deletes the namespace again, choose an earlier moment with --at.");
     }
     MS_RETURN_IF_ERROR(AddRecentDeletions(deletions, begin->second.before.create_revision, plan));

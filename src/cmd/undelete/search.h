@@ -60,6 +60,10 @@ struct Plan {
   bool namespace_last = false;
   // True if kube-controller-manager must not run meanwhile.
   bool needs_stopped_controllers = false;
+  bool resumed = false;  // True if an earlier run has saved this plan.
+  // True if a compaction has deleted the old values, or may do so to make room for the keys.
+  bool costs_history = false;
+  std::string choice{};  // The flags --at, --from and --lineage with which the search ran.
 };
 
 // Finds the keys that may be restored, and copies their values to `values`. `flags` are those of

@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <iterator>
 #include <span>
-#include <thread>
+#include <type_traits>
 
+#include "base/common/backoff.h"
+#include "base/common/check.h"
 #include "base/common/error_table.h"
 #include "cmd/undelete/plan.h"
 #include "kube/objects.h"
@@ -14,6 +16,7 @@ namespace {
 
 constexpr size_t kTxnKeysMax = 100;
 constexpr size_t kTxnBytesMax = 1 << 20;
+constexpr std::chrono::milliseconds kRetryPauseMin{100}, kRetryPauseMax{1000};
 
 using Items = std::span<Item* const>;
 
@@ -24,10 +27,15 @@ bool IsTooLarge(const Status& refusal) {
          Message(refusal).find("message larger than max") != std::string_view::npos;
 }
 
+// Returns true if the request may have been applied despite the error.
+bool IsUncertain(const Status& error) {
+  return absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error);
+}
+
 class Writer {
  public:
-  Writer(Cluster& cluster, const ValueFile& values, const WriteOptions& options, bool has_objects)
-      : cluster_(cluster), values_(values), options_(options), has_objects_(has_objects) {}
+  Writer(Cluster& cluster, SavedPlan& saved, const WriteOptions& options, bool has_objects)
+      : cluster_(cluster), saved_(saved), options_(options), has_objects_(has_objects) {}
 
   // Writes `items` in their order, and lets the controllers settle after each stage.
   Status WriteStages(Items items) {
@@ -55,7 +63,7 @@ class Writer {
 
   void Settle() const {
     if (has_objects_) {
-      std::this_thread::sleep_for(options_.settle);
+      cluster_.Sleep(options_.settle);
     }
   }
 
@@ -65,7 +73,7 @@ class Writer {
     std::vector<Item*> deleted;
     for (Item* item : items) {
       if (item->skip_reason.empty() && item->version.lease == 0) {
-        MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(item->key));
+        MS_ASSIGN_OR_RETURN(const auto live, Retry([&] { return cluster_.Get(item->key); }));
         if (!live || kube::ReadObjectMetadata(live->value()).terminating) {
           deleted.push_back(item);
         }
@@ -94,27 +102,71 @@ class Writer {
       absent.set_create_revision(0);
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
       put.set_key(item->key);
-      MS_ASSIGN_OR_RETURN(*put.mutable_value(), values_.Read(item->version));
+      MS_ASSIGN_OR_RETURN(*put.mutable_value(), saved_.values().Read(item->version));
       MS_ASSIGN_OR_RETURN(const bool has_lease, cluster_.HasLease(item->version.lease));
       put.set_lease(has_lease ? item->version.lease : 0);
     }
     return outer;
   }
 
+  bool IsTemporary(const Status& error) const {
+    return IsUncertain(error) || EtcdErrorOf(error) == Error::kTooManyRequests ||
+           (EtcdErrorOf(error) == Error::kNoSpace && options_.emergency_retention);
+  }
+
+  // Returns the result of `call`, which is repeated after temporary errors.
+  template <class Call>
+  std::invoke_result_t<Call> Retry(const Call& call) const {
+    const MonoTime start = cluster_.Now();
+    const auto retention = options_.emergency_retention.value_or(std::chrono::seconds(0));
+    Backoff backoff(kRetryPauseMin, kRetryPauseMax);
+    auto result = call();
+    while (IsTemporary(result.status()) && cluster_.Now() - start - retention < options_.patience) {
+      cluster_.Sleep(backoff.NextPause());
+      const Status same = saved_.CheckCluster();  // The outage may have been a restore.
+      result = same.ok() ? call() : decltype(result)(same);
+    }
+    return result;
+  }
+
+  // Returns true if the key of `item` has the value that is being restored.
+  StatusOr<bool> IsRestored(const Item& item) const {
+    MS_ASSIGN_OR_RETURN(const auto live, Retry([&] { return cluster_.Get(item.key); }));
+    MS_ASSIGN_OR_RETURN(const std::string value, saved_.values().Read(item.version));
+    return live && live->value() == value;
+  }
+
   Status WriteBatch(Items items) {
     MS_ASSIGN_OR_RETURN(const pb::TxnRequest request, MakeTxn(items));
-    const StatusOr<pb::TxnResponse> response = cluster_.Txn(request);
+    bool uncertain = false;
+    const StatusOr<pb::TxnResponse> response = Retry([&] {
+      StatusOr<pb::TxnResponse> attempt = cluster_.Txn(request);
+      uncertain = uncertain || IsUncertain(attempt.status());
+      return attempt;
+    });
     if (!response.ok()) {
       return Recover(items, response.status());
     }
     if (options_.fence && !response->succeeded()) {
+      // An earlier attempt to write the Namespace object trips the fence on that object.
+      if (uncertain && items[0]->key == options_.fence->key) {
+        MS_ASSIGN_OR_RETURN(const bool restored, IsRestored(*items[0]));
+        if (restored) {
+          return saved_.MarkDone(*items[0]);
+        }
+      }
       return FailedPrecondition(options_.fence->violation);
     }
     if (static_cast<size_t>(response->responses_size()) != items.size()) {
       return Internal("the response to a transaction is incomplete");
     }
     for (size_t i = 0; i < items.size(); ++i) {
-      if (!response->responses(static_cast<int>(i)).response_txn().succeeded()) {
+      MS_RETURN_IF_ERROR(saved_.MarkDone(*items[i]));
+      bool restored = response->responses(static_cast<int>(i)).response_txn().succeeded();
+      if (!restored && uncertain) {
+        MS_ASSIGN_OR_RETURN(restored, IsRestored(*items[i]));
+      }
+      if (!restored) {
         items[i]->skip_reason = kExistsReason;
         items[i]->exists = true;
       }
@@ -126,8 +178,8 @@ class Writer {
   // ended.
   Status Recover(Items items, const Status& refusal) {
     const bool lease_ended = absl::IsNotFound(refusal);
-    if (items.size() > 1 &&
-        (lease_ended || absl::IsInvalidArgument(refusal) || absl::IsResourceExhausted(refusal))) {
+    if (items.size() > 1 && (lease_ended || absl::IsInvalidArgument(refusal) ||
+                             (absl::IsResourceExhausted(refusal) && !IsTemporary(refusal)))) {
       MS_RETURN_IF_ERROR(WriteBatch(items.first(items.size() / 2)));
       return WriteBatch(items.subspan(items.size() / 2));
     }
@@ -148,7 +200,7 @@ class Writer {
   }
 
   Cluster& cluster_;
-  const ValueFile& values_;
+  SavedPlan& saved_;
   const WriteOptions& options_;
   const bool has_objects_;
 };
@@ -156,16 +208,18 @@ class Writer {
 }  // namespace
 
 StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
-                                             const ValueFile& values,
+                                             SavedPlan& saved,
                                              const WriteOptions& options,
                                              Plan& plan) {
+  MS_CHECK(saved.saved());
+  MS_RETURN_IF_ERROR(saved.CheckCluster());
   std::vector<Item*> wanted;
   for (Item& item : plan.items) {
     if (item.skip_reason.empty()) {
       wanted.push_back(&item);
     }
   }
-  Writer writer(cluster, values, options, plan.has_objects);
+  Writer writer(cluster, saved, options, plan.has_objects);
   const Items contents(wanted.begin(), std::ranges::find(wanted, kNamespaceStage, &Item::stage));
   MS_RETURN_IF_ERROR(writer.WriteStages(contents));
   if (plan.namespace_last) {

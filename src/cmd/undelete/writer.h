@@ -2,6 +2,7 @@
 //
 // Invariants  I1 A key is written only if it does not exist. An interrupted run can be repeated.
 //             I2 Each Kubernetes object is written at a revision of its own.
+//             I3 Nothing is written before the plan is saved.
 // Limits      A transaction has at most 100 keys and 1 MiB, which servers accept by default. It is
 //             split if the server has lower limits. A larger key-value gets a transaction of its
 //             own, and is skipped if the server refuses that too.
@@ -14,6 +15,7 @@
 
 #include "cmd/undelete/cluster.h"
 #include "cmd/undelete/kubernetes.h"
+#include "cmd/undelete/saved_plan.h"
 #include "cmd/undelete/search.h"
 
 namespace mainstay::undelete {
@@ -23,13 +25,18 @@ struct WriteOptions {
   std::chrono::nanoseconds settle{};
   bool drop_leases = false;
   std::optional<Fence> fence{};  // If its key changes, nothing more is written.
+  // How long one transaction is repeated while the cluster is busy or unavailable.
+  std::chrono::nanoseconds patience{};
+  // See Room. If it is set, it adds to `patience`, and a full store counts as busy.
+  std::optional<std::chrono::seconds> emergency_retention{};
 };
 
 // Writes the items of `plan` that are not skipped. Sets the skip_reason of each item that can no
 // longer be written. Returns the keys of the Kubernetes objects that were deleted again right after
 // they were restored. After an error, any part of the plan may have been written.
+// REQUIRES: saved.saved().
 StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
-                                             const ValueFile& values,
+                                             SavedPlan& saved,
                                              const WriteOptions& options,
                                              Plan& plan);
 

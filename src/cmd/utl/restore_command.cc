@@ -14,6 +14,7 @@
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/stopped_member.h"
 #include "kube/layout.h"
+#include "kube/objects.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
@@ -77,7 +78,7 @@ bool NamesEtcdMemberWithWal(const Invocation& in) {
   return false;
 }
 
-// Returns true if the snapshot file has a key that a Kubernetes API server writes.
+// Returns true if the snapshot file has data of a Kubernetes API server, under any prefix.
 StatusOr<bool> HoldsKubernetesData(const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       PosixFileSystem().Open(path, OpenMode::kRead));
@@ -86,7 +87,8 @@ StatusOr<bool> HoldsKubernetesData(const std::string& path) {
   const auto check = [&found, layout = kube::Layout()](std::string_view bucket, std::string_view,
                                                        std::string_view value) {
     mvcc::Record record;
-    found = bucket == "key" && mvcc::DecodeRecord(value, &record) && layout.Owns(record.key);
+    found = bucket == "key" && mvcc::DecodeRecord(value, &record) &&
+            (layout.Owns(record.key) || kube::ReadObjectMetadata(record.value).is_object);
     return found ? absl::CancelledError("found") : absl::OkStatus();
   };
   const Status status = reader.Walk([](std::string_view) { return absl::OkStatus(); }, check);

@@ -18,11 +18,13 @@
 #include "cmd/ctl/inspect/value_diff.h"
 #include "cmd/ctl/inspect/value_lines.h"
 #include "cmd/undelete/kubernetes.h"
+#include "kube/encoding.h"
 #include "kube/layout.h"
 #include "kube/objects.h"
 #include "kube/specs.h"
 #include "member/space/prefix_usage.h"
 #include "tests/fuzz/input.h"
+#include "tests/support/kube_frames.h"
 
 namespace mainstay::fuzzing {
 namespace {
@@ -114,9 +116,9 @@ std::string StoredValue(Input& in) {
 
 void CheckValue(std::string_view value) {
   const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(value);
-  MS_CHECK(metadata.is_object || (!metadata.terminating && !metadata.encrypted));
+  MS_CHECK(metadata.is_object || !metadata.terminating);
   const bool may_terminate = kube::MayBeTerminatingObject(value);
-  if (value.starts_with("k8s\0"s)) {
+  if (value.starts_with("k8s\0"s) && !metadata.opaque) {
     MS_CHECK_EQ(metadata.terminating, may_terminate);
     MS_CHECK_EQ(metadata.uid, kube::ObjectFieldAt(value, {1, 5}));
   }
@@ -147,6 +149,28 @@ void CheckDiff(std::string_view before, std::string_view after) {
   MS_CHECK_EQ(diff.starts_with("@@"), old_lines.ok() && new_lines.ok() && *old_lines != *new_lines);
 }
 
+// A frame must mean the same as its content. A damaged frame with a correct checksum must be harmless.
+void CheckFrames(const std::string& plain, Input& in) {
+  const std::string frame =
+      in.OneIn(4) ? testing::KubeFrame(0, plain) : testing::KubeCompressed(plain);
+  const size_t limit = size_t{1} + in.Byte();
+  MS_CHECK(kube::PlainValue(frame).bytes() == plain);
+  MS_CHECK(plain.starts_with(kube::PlainValue(frame, limit).bytes()));
+  if (const auto metadata = kube::ReadObjectMetadata(plain);
+      metadata.is_object && !kube::FramedSize(plain)) {
+    MS_CHECK_EQ(kube::ReadObjectMetadata(frame).terminating, metadata.terminating);
+    MS_CHECK_EQ(kube::LastManagerOf(frame), kube::LastManagerOf(plain));
+    MS_CHECK(cli::ValueLines(frame) == cli::ValueLines(plain));
+  }
+  // The padding makes MayBeTerminatingObject() see only the beginning.
+  const std::string padded = plain + std::string(in.OneIn(4) ? 17'000 : 0, 'x');
+  const std::string body = in.Edited(testing::DeflatedBody(padded, padded.size()));
+  const std::string damaged = testing::KubeFrame(in.OneIn(8) ? '\2' : '\1', body);
+  MS_CHECK(kube::PlainValue(damaged).encoding() != kube::Encoding::kOther);
+  MS_CHECK_LE(kube::PlainValue(damaged, limit).bytes().size(), std::max(limit, damaged.size()));
+  CheckValue(damaged);
+}
+
 void FuzzValues(Input& in) {
   const std::string before = in.Edited(StoredValue(in));
   const std::string after = in.Edited(in.OneIn(4) ? StoredValue(in) : before);
@@ -156,6 +180,7 @@ void FuzzValues(Input& in) {
     CheckValue({exact.data(), exact.size()});
   }
   CheckDiff(before, after);
+  CheckFrames(before, in);
 }
 
 std::string Key(const kube::Layout& layout, Input& in) {

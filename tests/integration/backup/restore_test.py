@@ -289,6 +289,10 @@ class OneMemberTest(RestoreTestCase):
             return 'holds Kubernetes data' in done.stderr
         self.m.put({'/config': 'v'})
         self.assertFalse(warns('other'))
+        self.m.put({'/tenant/namespaces/default': 'k8s\0'})
+        self.assertTrue(warns('tenant'))
+        self.m.ctl('del', '/tenant/namespaces/default')
+        self.m.call('kv/compaction', {'revision': self.m.call('maintenance/status', {})['header']['revision'], 'physical': True})
         self.m.put({'/registry/namespaces/default': 'v'})
         self.assertTrue(warns('plain'))
         self.assertFalse(warns('bumped', '--bump-revision=1000', '--mark-compacted'))

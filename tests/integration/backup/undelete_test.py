@@ -8,7 +8,9 @@ import json
 import os
 import pty
 import re
+import shutil
 import subprocess
+import zlib
 
 from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until
 from harness.backups import BackupCluster, enable_auth, now, state
@@ -49,6 +51,15 @@ def custom(uid, **metadata):
 
 def encrypted(value):
     return b'k8s:enc:aescbc:v1:key:' + bytes(byte ^ 0x5a for byte in value)
+
+
+def compressed(value, algorithm=1):
+    head, body, crc = b'\0k8s' + bytes([algorithm]), varint(len(value)) + zlib.compress(value)[2:-4], 0xFFFFFFFF
+    for byte in head + body:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return head + (crc ^ 0xFFFFFFFF).to_bytes(4, 'little') + body
 
 
 class UndeleteTestCase(TestCase):
@@ -95,8 +106,13 @@ class UndeleteTestCase(TestCase):
 
     def attempt(self, *arguments, stdin=subprocess.DEVNULL, **variables):
         done = run('mainstayctl', *self.arguments(*arguments), stdin=stdin, env=ENVIRONMENT | variables)
-        self.assertFalse(list(self.c.scratch.iterdir()))
+        self.assertCountEqual(self.c.scratch.iterdir(), self.saved_plans())
+        if done.returncode == 0 and '--dry-run' not in arguments:
+            self.assertEqual(bool(self.saved_plans()), 'skipped keys stay' in done.stderr)
         return done
+
+    def saved_plans(self):
+        return list(self.c.scratch.glob('mainstay-undelete-*'))
 
     def undelete(self, *arguments, **variables):
         """Expects success, and returns the JSON result. Its `restored` and `skipped` are added for the tests."""
@@ -287,6 +303,59 @@ class KeysTest(UndeleteTestCase):
             self.delete('/a')
 
 
+class SpaceTest(UndeleteTestCase):
+    def test_a_plan_that_does_not_fit_is_saved_so_that_the_operator_can_compact(self):
+        self.start(f'--quota-backend-bytes={1 << 20}')
+        pairs = self.put({f'/p/{i}': b'%d' % i * 100000 for i in range(7)})
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        pairs |= self.put({'/p/leased': b'v'}, lease=7)
+        self.delete_prefix('/p/')
+        self.m.call('lease/revoke', {'ID': 7})
+        for flags, plans in ((('--dry-run',), 0), ((), 1)):
+            self.assertIn(f'compaction --physical {self.revision()}', self.refusal('/p/', '--prefix', *flags))
+            self.assertEqual(len(self.saved_plans()), plans)
+        self.m.ctl('compaction', '--physical', str(self.revision()))
+        self.assertEqual(len(self.undelete('/p/', '--prefix')['restored']), 7)
+        self.undelete('/p/', '--prefix', '--drop-leases')
+        self.assertEqual((self.values(), self.saved_plans()), (pairs, []))
+
+    def save_plan(self):
+        """Leaves a plan for four keys that a prefix quota has refused, and returns its directory."""
+        self.start()
+        self.put({f'/p/{name}': 'old' for name in 'abcd'})
+        self.delete_prefix('/p/')
+        self.put({'/p/a': 'newer'})
+        self.m.ctl('quota', 'set', '/*/', '--keys=3')
+        self.assertIn('/p/ would hold 4 keys', self.refusal('/p/', '--prefix'))
+        self.m.ctl('quota', 'set', '/p/', '--keys=4')
+        return self.saved_plans()[0]
+
+    def test_a_saved_plan_does_not_undo_newer_changes(self):
+        self.save_plan()
+        self.delete('/p/a')
+        self.compact()
+        self.put({'/p/b': 'newer', '/p/c': 'newer'})
+        self.delete('/p/b')
+        self.assertIn('another moment or source is unfinished', self.refusal('/p/', '--prefix', '--revision=2'))
+        self.undelete('/p/', '--prefix')
+        self.assertEqual(self.values(), {'/p/c': b'newer', '/p/d': b'old'})
+
+    def test_a_saved_plan_must_be_private_intact_and_of_this_lineage(self):
+        plan = self.save_plan()
+        self.assertEqual({path.stat().st_mode & 0o77 for path in (plan, *plan.iterdir())}, {0})
+        plan.chmod(0o777)
+        self.assertIn('not a private directory', self.refusal('/p/', '--prefix'))
+        plan.chmod(0o700)
+        for name in ('values', 'items', 'summary'):
+            intact = (plan / name).read_bytes()
+            (plan / name).write_bytes(intact[:-1] + b'!')
+            self.assertIn('is damaged', self.refusal('/p/', '--prefix'))
+            (plan / name).write_bytes(intact)
+        self.m.stop()
+        self.m.start('--data-dir', str(self.c.work / 'other'))  # The cluster ID stays the same.
+        self.assertIn('no deletion was found', self.refusal('/p/', '--prefix'))
+
+
 class KubernetesTest(UndeleteTestCase):
     def create_shop(self, seal=lambda value: value):
         """Creates a namespace whose pod is older than the ReplicaSet that has adopted it. Returns its objects."""
@@ -365,6 +434,29 @@ class KubernetesTest(UndeleteTestCase):
         revision = re.search(r'again with --revision (\d+)', notes)[1]
         self.assertEqual(self.undelete('-n', 'shop', '--revision', revision)['restored'], [early])
         self.assertEqual(self.values(), objects)
+
+    def test_a_namespace_comes_back_in_a_compressed_or_unknown_encoding(self):
+        for seal in (compressed, lambda value: compressed(value, algorithm=9), lambda value: b'\xff' + value):
+            self.start()
+            self.create_shop(seal)
+            self.delete_shop()
+            self.undelete('--namespace', 'shop')
+            self.assert_shop_is_back()
+
+    def test_each_kubernetes_of_a_shared_store_has_the_safeguards(self):
+        self.start()
+        space = json.dumps({'apiVersion': 'v1', 'kind': 'Namespace'})
+        for root in ('/tenants/a/', '/registry/b.example.com/', 'proxied/registry/'):
+            orphan, pod = root + 'example.com/widgets/gone/w', root + 'pods/shop/a'
+            self.put({root + 'namespaces/shop': space, orphan: custom('w'), pod: stored('a')})
+            self.delete(orphan)
+            self.assertIn('its namespace is deleted', self.refusal(orphan))
+            for prefix in (root, root[:3]):
+                self.assertIn('covers several Kubernetes resources', self.refusal(prefix, '--prefix', '--gap=0s'))
+            self.delete(pod)
+            self.assertEqual(self.undelete(pod)['restored'], [pod])
+        self.delete(*self.put({NAMESPACE: stored('shop')}), '/registry/b.example.com/pods/shop/a')
+        self.assertEqual(self.undelete('-n', 'shop')['restored'], [NAMESPACE])
 
     def test_the_plan_counts_events(self):
         self.start()
@@ -447,7 +539,8 @@ class KubernetesTest(UndeleteTestCase):
         self.assertEqual(list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w'])
         command.kill()
         self.assertIn(f'interrupted, run the command again with --revision {len(self.objects) + 1}.', command.log())
-        wait_until(lambda: not list(self.c.scratch.iterdir()))
+        wait_until(lambda: list(self.c.scratch.iterdir()) == self.saved_plans())
+        self.compact()
         self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
         self.assert_shop_is_back()
 
@@ -464,6 +557,8 @@ class KubernetesTest(UndeleteTestCase):
                 return command.process.wait(3 * TIMEOUT_S), command.log()
             command.kill()
             self.delete(*set(self.live()) - before)
+            for plan in self.saved_plans():
+                shutil.rmtree(plan)
         self.fail('the command does not pause between stages')
 
     def test_an_object_that_a_controller_deletes_meanwhile_is_written_again_or_reported(self):

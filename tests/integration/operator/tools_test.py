@@ -127,6 +127,14 @@ class CommandLineTest(FastTestCase):
         expected = {'d' + key[1:]: value for key, value in source.contents().items() if key != 'other'}
         wait_until(lambda: copy.contents() == expected, copy.log)
 
+    def test_make_mirror_does_not_overwrite_its_own_source(self):
+        source = self.member()
+        source.put({'a/x': 'outer', 'a/b/x': 'inner'})
+        wait_until(lambda: 'history_id' in source.ctl('history', 'a/x', '-w', 'json'))
+        failed = run('mainstayctl', '--endpoints', source.address, 'make-mirror', '--prefix=a/', '--dest-prefix=a/b/', source.address)
+        self.assertIn('would overwrite its own source', failed.stderr)
+        self.assertEqual(source.contents(), {'a/x': 'outer', 'a/b/x': 'inner'})
+
     def test_make_mirror_from_a_revision_with_a_login(self):
         source, copy = self.member(), self.member()
         source.put({'o_2': 'v', 'o_3': 'v', 'o_4': 'v'})

@@ -41,7 +41,8 @@ TEST(LayoutTest, EverythingButTheCompactionKeyFollowsThePrefix) {
 TEST(LayoutTest, LeasesAreProtectedUnderEveryPrefix) {
   using enum Protection;
   const Layout layout;
-  for (const std::string root : {"", "/registry", "/kubernetes.io", "/tenants/a/registry"}) {
+  for (const std::string root :
+       {"", "/registry", "/kubernetes.io", "/tenants/a/registry", "proxied/registry"}) {
     EXPECT_EQ(layout.ProtectionOf(root + "/leases/kube-node-lease/a", ""), kCritical) << root;
     EXPECT_EQ(layout.ProtectionOf(root + "/masterleases/10.0.0.1", ""), kCritical) << root;
     EXPECT_EQ(layout.ProtectionOf(root + "/leases/team/a", ""), kProtected) << root;
@@ -49,6 +50,7 @@ TEST(LayoutTest, LeasesAreProtectedUnderEveryPrefix) {
     EXPECT_EQ(layout.ProtectionOf(root + "/", ""), kNone) << root;
   }
   EXPECT_EQ(layout.ProtectionOf("compact_rev_key", ""), kCritical);
+  EXPECT_EQ(layout.ProtectionOf("proxied/compact_rev_key", "1234"), kCritical);
   const std::string secret = std::string("k8s\0", 4) + "\x0a\x08\x12\x06Secret";
   EXPECT_EQ(layout.ProtectionOf("/registry/secrets/masterleases/a", secret), kNone);
 }

@@ -10,6 +10,7 @@
 #include "base/common/json.h"
 #include "base/common/text.h"
 #include "base/common/utf8.h"
+#include "kube/encoding.h"
 #include "kube/objects.h"
 
 namespace mainstay::cli {
@@ -165,7 +166,12 @@ bool AddKubernetesObject(const kube::Envelope& envelope, LimitedLines* out) {
 }  // namespace
 
 StatusOr<std::vector<std::string>> ValueLines(std::string_view value) {
-  if (kube::IsEncrypted(value)) {
+  const kube::PlainValue plain(value);
+  value = plain.bytes();
+  if (plain.encoding() == kube::Encoding::kUnknown && !LooksLikeText(value)) {
+    return FailedPrecondition("the value is a Kubernetes object in an unknown encoding");
+  }
+  if (plain.encoding() == kube::Encoding::kEncrypted) {
     return FailedPrecondition("the Kubernetes API server has encrypted the value");
   }
   LimitedLines out;

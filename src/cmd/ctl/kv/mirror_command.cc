@@ -9,14 +9,17 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "client/admin_client.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
+#include "proto/mainstay/history.pb.h"
 
 namespace mainstay::cli {
 namespace {
 
 constexpr int64_t kMirrorPageKeys = 1000;
 constexpr std::chrono::seconds kMirrorReportInterval(30);
+constexpr int64_t kMirrorProbeSeconds = 60;
 
 class PrefixMirror {
  public:
@@ -28,6 +31,30 @@ class PrefixMirror {
                         ? flags.String("dest-prefix")
                         : prefix_),
         txn_ops_max_(flags.Uint("max-txn-ops")) {}
+
+  // Returns true if the copies are certain to land among the source's own keys. They would
+  // overwrite those keys, and be copied again without end.
+  bool FeedsItself(const Session& session) const {
+    // This fails for etcd, without the root role, and through a proxy that renames the keys.
+    const auto lineage = [&session](const client::Client& of) {
+      KeyHistoryRequest request;
+      request.set_key("/");
+      request.set_limit(1);
+      const auto response =
+          client::AdminClient(of).Call<KeyHistoryResponse>(request, session.Timed());
+      return response.ok() ? response->history_id() : 0;
+    };
+    const uint64_t own = new_prefix_.starts_with(prefix_) ? lineage(source_) : 0;
+    if (own == 0 || own != lineage(destination_)) {
+      return false;
+    }
+    // A copy of a cluster has the same lineage, but does not see a new lease.
+    const auto lease = destination_.LeaseGrant(kMirrorProbeSeconds, 0, session.Timed());
+    if (!lease.ok()) {
+      return false;
+    }
+    return source_.LeaseRevoke(lease->id(), session.Timed()).ok();
+  }
 
   // Copies the existing keys and then follows their changes. It returns only on an error. As in
   // etcdctl, a `revision` greater than 1 skips the initial copy and starts watching at that
@@ -137,6 +164,11 @@ int RunMakeMirror(Invocation& in) {
   std::unique_ptr<client::Client> destination;
   MS_RETURN_IF_FAILED(source.session.ConnectDestination(in.flags, in.args[0], destination));
   PrefixMirror mirror(in.flags, *source.client, *destination);
+  if (mirror.FeedsItself(source.session)) {
+    return Fail(kExitBadArguments,
+                "the destination is the source cluster, so the mirror would overwrite its own "
+                "source; choose a --dest-prefix outside --prefix");
+  }
   return Fail(kExitError, ErrorText(mirror.Run(in.flags.Int("rev"))));
 }
 

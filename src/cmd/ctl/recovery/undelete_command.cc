@@ -15,6 +15,8 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/undelete/plan.h"
+#include "cmd/undelete/room.h"
+#include "cmd/undelete/saved_plan.h"
 #include "cmd/undelete/writer.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/snapshot_source.h"
@@ -25,6 +27,7 @@ namespace {
 
 using undelete::Item;
 using undelete::Plan;
+using undelete::SavedPlan;
 using undelete::Selection;
 using TextSink = void (*)(std::string_view);
 
@@ -208,17 +211,21 @@ Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
              : absl::CancelledError("canceled; nothing was restored");
 }
 
-// Asks the operator, checks that the plan is still safe, and writes it. Returns as WritePlan()
-// does.
-StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
-                                                   undelete::Cluster& cluster,
-                                                   const Selection& selection,
-                                                   const undelete::ValueFile& values,
-                                                   Plan& plan) {
-  MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
+// Checks that the saved plan is still safe, and writes it. Returns as WritePlan() does.
+StatusOr<std::vector<std::string>> WriteSavedPlan(const FlagSet& flags,
+                                                  undelete::Cluster& cluster,
+                                                  const Selection& selection,
+                                                  const undelete::Room& room,
+                                                  SavedPlan& saved,
+                                                  Plan& plan) {
+  if (!room.shortage.empty()) {
+    return ResourceExhausted("nothing was restored, because " + room.shortage);
+  }
   MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
   undelete::WriteOptions options{.settle = flags.Duration("settle"),
-                                 .drop_leases = flags.Bool("drop-leases")};
+                                 .drop_leases = flags.Bool("drop-leases"),
+                                 .patience = flags.Duration("wait"),
+                                 .emergency_retention = room.emergency_retention};
   if (plan.needs_stopped_controllers && !flags.Bool("controllers-stopped")) {
     Err("Waiting for the leader Lease of kube-controller-manager to expire.\n");
     MS_ASSIGN_OR_RETURN(options.fence, undelete::AwaitStoppedControllers(cluster, selection,
@@ -227,19 +234,99 @@ StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
     options.fence = {selection.NamespaceKey(selection.name), 0,
                      "the namespace was created meanwhile"};
   }
-  // A new search could find a newer deletion, or take the namespace for restored.
+  return undelete::WritePlan(cluster, saved, options, plan);
+}
+
+// Asks the operator, saves the plan, and writes it. Returns as WritePlan() does.
+StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
+                                                   undelete::Cluster& cluster,
+                                                   const Selection& selection,
+                                                   const undelete::Room& room,
+                                                   SavedPlan& saved,
+                                                   Plan& plan) {
+  MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
+  MS_RETURN_IF_ERROR(saved.Save(plan));
+  // On a machine without the saved plan, a new search could find a newer deletion.
   const std::string finish =
       fmt::format("run the command again with --revision {}{}.", plan.revision,
                   flags.Changed("at") ? " instead of --at" : "");
-  Err(fmt::format("\nIf this run is interrupted, {}\n", finish));
-  StatusOr<std::vector<std::string>> deleted_again =
-      undelete::WritePlan(cluster, values, options, plan);
+  Err(fmt::format("\nThe values are saved in {}.\nIf this run is interrupted, {}\n", saved.path(),
+                  finish));
+  auto deleted_again = WriteSavedPlan(flags, cluster, selection, room, saved, plan);
   if (!deleted_again.ok()) {
     return Status(deleted_again.status().code(),
-                  fmt::format("{}\nSome keys may have been restored.\nTo finish, {}",
+                  fmt::format("{}\nThe undelete is unfinished, and its values stay saved on this "
+                              "machine.\nTo finish, {}",
                               Message(deleted_again.status()), finish));
   }
   return deleted_again;
+}
+
+// Returns the plan that an earlier run has saved, or else searches for the deletion.
+StatusOr<Plan> ResumeOrSearch(const FlagSet& flags,
+                              undelete::Cluster& cluster,
+                              const Selection& selection,
+                              const undelete::SearchOptions& options,
+                              SavedPlan& saved) {
+  std::string choice;
+  for (const char* const name : {"at", "from", "lineage"}) {
+    choice += flags.Changed(name) ? fmt::format("--{}={} ", name, flags.String(name)) : "";
+  }
+  if (!saved.saved()) {
+    MS_ASSIGN_OR_RETURN(Plan found,
+                        undelete::FindDeletion(cluster, selection, options, flags, saved.values()));
+    found.choice = choice;
+    MS_RETURN_IF_ERROR(saved.Draft(found));
+    return found;
+  }
+  StatusOr<Plan> plan = saved.Load();
+  if (absl::IsDataLoss(plan.status())) {
+    return DataLoss(
+        fmt::format("the saved plan cannot be used, because {}; delete {} to search again",
+                    Message(plan.status()), saved.path()));
+  }
+  MS_RETURN_IF_ERROR(plan.status());
+  if ((options.revision != 0 && options.revision != plan->revision) ||
+      plan->choice.find(choice) == std::string::npos) {
+    return FailedPrecondition(fmt::format(
+        "an undelete of these keys from another moment or source is unfinished; finish it with "
+        "--revision {} and without --at, --from and --lineage, or delete {} to give it up",
+        plan->revision, saved.path()));
+  }
+  plan->chosen = options.revision != 0 || (plan->chosen && !choice.empty());
+  plan->notes.push_back(fmt::format(
+      "This continues an unfinished undelete. To search for a newer deletion instead, delete {}.",
+      saved.path()));
+  return plan;
+}
+
+// Discards the saved plan, unless it may have the last copy of a key that can still be restored.
+Status FinishSavedPlan(const Plan& plan, SavedPlan& saved) {
+  const auto is_left = [](const Item& item) {
+    return item.blocked ||
+           (!item.skip_reason.empty() && !item.exists && !item.version.terminating &&
+            item.skip_reason != undelete::kDeletedAgainReason);
+  };
+  if (!plan.costs_history || std::ranges::none_of(plan.items, is_left)) {
+    return saved.Discard();
+  }
+  Err(
+      fmt::format("\nThe skipped keys stay in {} for another run.\nDelete that directory if you do "
+                  "not need them.\n",
+                  saved.path()));
+  return absl::OkStatus();
+}
+
+// Adjusts the layout of `selection` to the Kubernetes that the cluster has there, if it has one.
+Status FindLayout(const FlagSet& flags, const undelete::Cluster& cluster, Selection& selection) {
+  const bool given = flags.Changed("etcd-prefix") || selection.kind == Selection::Kind::kNamespace;
+  const std::string prefix = flags.String("etcd-prefix");
+  const std::string key = given ? prefix + (prefix.ends_with('/') ? "" : "/") : selection.name;
+  MS_ASSIGN_OR_RETURN(const std::string_view root, undelete::RootFinder(cluster).RootOf(key));
+  if (given ? root == key : !root.empty()) {
+    selection.layout = kube::Layout::At(root);
+  }
+  return absl::OkStatus();
 }
 
 void PrintUndeleteResult(const Plan& plan,
@@ -268,6 +355,12 @@ Status CheckUndeleteOutcome(const Plan& plan) {
                     KeyCountText(std::ranges::count(plan.items, true, &Item::blocked)),
                     EscapedText(item->key), item->skip_reason));
   }
+  if (CountRestored(plan) == 0 &&
+      std::ranges::count(plan.items, undelete::kDeletedAgainReason, &Item::skip_reason) > 0) {
+    return FailedPrecondition(
+        "the saved plan does not cover the newer deletion; run the command again once that plan is "
+        "gone");
+  }
   if (CountRestored(plan) == 0 && plan.never_deleted == 0 &&
       std::ranges::none_of(plan.items, &Item::exists)) {
     return FailedPrecondition("no key can be restored; the plan gives the reasons");
@@ -277,17 +370,22 @@ Status CheckUndeleteOutcome(const Plan& plan) {
 
 Status Undelete(const FlagSet& flags,
                 const ConnectedSession& to,
-                const Selection& selection,
+                Selection selection,
                 const undelete::SearchOptions& options) {
   const bool json = to.session.printer().format() == Format::kJson;
-  undelete::Cluster cluster(to);
-  MS_ASSIGN_OR_RETURN(auto file,
-                      PosixFileSystem().Open(options.scratch + "/values", OpenMode::kCreate));
-  undelete::ValueFile values(std::move(file));
+  undelete::RemoteCluster cluster(to);
+  MS_RETURN_IF_ERROR(FindLayout(flags, cluster, selection));
   MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
-  MS_ASSIGN_OR_RETURN(Plan plan,
-                      undelete::FindDeletion(cluster, selection, options, flags, values));
-  MS_RETURN_IF_ERROR(undelete::MakePlan(cluster, selection, values, options.drop_leases, plan));
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<SavedPlan> saved,
+                      SavedPlan::Open(PosixFileSystem(), cluster, selection, options.scratch));
+  MS_ASSIGN_OR_RETURN(Plan plan, ResumeOrSearch(flags, cluster, selection, options, *saved));
+  MS_RETURN_IF_ERROR(
+      undelete::MakePlan(cluster, selection, saved->values(), options.drop_leases, plan));
+  MS_ASSIGN_OR_RETURN(const undelete::Room room, undelete::CheckRoom(cluster, plan));
+  if (!room.shortage.empty()) {
+    plan.notes.emplace_back(
+        "The keys do not fit yet. Accepting this plan only saves their values for a later run.");
+  }
   if (plan.needs_stopped_controllers) {
     plan.notes.emplace_back(kStopControllersNote);
   }
@@ -302,12 +400,19 @@ Status Undelete(const FlagSet& flags,
   }
   std::vector<std::string> deleted_again;
   if (writes) {
-    MS_ASSIGN_OR_RETURN(deleted_again, ExecuteUndelete(flags, cluster, selection, values, plan));
+    MS_ASSIGN_OR_RETURN(deleted_again,
+                        ExecuteUndelete(flags, cluster, selection, room, *saved, plan));
   }
   if (json) {
     PrintUndeleteJson(plan, writes, deleted_again);
   } else if (writes) {
     PrintUndeleteResult(plan, planned, deleted_again);
+  }
+  if (!room.shortage.empty()) {
+    return ResourceExhausted(room.shortage + "\nA dry run saves no values.");
+  }
+  if (saved->saved() && !flags.Bool("dry-run")) {
+    MS_RETURN_IF_ERROR(FinishSavedPlan(plan, *saved));
   }
   return CheckUndeleteOutcome(plan);
 }
@@ -369,8 +474,8 @@ Command UndeleteCommand() {
        .description =
            "Finds the last deletion in the store's history, or else in the backups, and restores\n"
            "the keys as they were before it began. It shows its plan and asks before it writes.\n"
-           "It never overwrites a key, and prints the --revision that finishes an interrupted "
-           "run.\n\n"
+           "It never overwrites a key. It first checks the space and saves the values in\n"
+           "--scratch-dir, so that another run can finish the work even after a compaction.\n\n"
            "  undelete /app/config                 one key\n"
            "  undelete /app/ --prefix              the keys of the last deletion under a prefix\n"
            "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
@@ -389,7 +494,8 @@ Command UndeleteCommand() {
              "restore keys whose lease has ended, without a lease"},
             {"gap", 0, kDuration, "1s", "longest pause within one deletion of a prefix"},
             {"settle", 0, kDuration, "2s", "time for Kubernetes to see each stage"},
-            {"wait", 0, kDuration, "1m", "time for kube-controller-manager to stop"},
+            {"wait", 0, kDuration, "1m",
+             "time for kube-controller-manager to stop, and for a busy cluster to accept a write"},
             {"controllers-stopped", 0, kBool, "false",
              "do not check that kube-controller-manager is stopped"},
             kSourceWalDirFlag}),

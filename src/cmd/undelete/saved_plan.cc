@@ -1,0 +1,258 @@
+#include "cmd/undelete/saved_plan.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <set>
+#include <type_traits>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/coding.h"
+#include "base/common/crc32c.h"
+#include "base/common/sha256.h"
+
+namespace mainstay::undelete {
+namespace {
+
+constexpr int kSavedFormat = 1;
+constexpr char kPendingMark = '-', kDoneMark = '+';
+// A record starts with the size and the checksum of its fields.
+constexpr size_t kRecordHeadBytes = 8;
+constexpr size_t kRecordBytesMax = 64 << 20;
+
+Status DamagedPlan() {
+  return DataLoss("it is damaged, or another version has written it");
+}
+
+// Returns a record with the given strings and integers.
+constexpr auto kEncodeRecord = [](const auto&... fields) {
+  std::string out(kRecordHeadBytes, '\0');
+  const auto add = [&out]<class T>(const T& value) {
+    if constexpr (std::is_integral_v<T>) {
+      AppendVarint(&out, VarintTag(1));
+      AppendVarint(&out, static_cast<uint64_t>(value));
+    } else {
+      AppendBytesField(&out, 1, value);
+    }
+  };
+  (add(fields), ...);
+  StoreLE(out.data(), static_cast<uint32_t>(out.size() - kRecordHeadBytes));
+  StoreLE(out.data() + 4, Crc32c(std::string_view(out).substr(kRecordHeadBytes)));
+  return out;
+};
+
+// Reads the records of a file, one for each call.
+struct RecordReader {
+  Status operator()(auto&... fields) {
+    std::string head, body;
+    MS_RETURN_IF_ERROR(file.ReadAt(offset, kRecordHeadBytes, &head));
+    if (head.size() < kRecordHeadBytes || LoadLE<uint32_t>(head.data()) > kRecordBytesMax) {
+      return DamagedPlan();
+    }
+    MS_RETURN_IF_ERROR(file.ReadAt(offset + head.size(), LoadLE<uint32_t>(head.data()), &body));
+    offset += head.size() + body.size();
+    WireReader reader(body);
+    const bool intact = Crc32c(body) == LoadLE<uint32_t>(head.data() + 4);
+    return intact && (Take(reader, fields) && ...) ? absl::OkStatus() : DamagedPlan();
+  }
+  template <class T>
+  static bool Take(WireReader& reader, T& value) {
+    const bool found = reader.Next();
+    if constexpr (std::is_integral_v<T>) {
+      value = static_cast<T>(reader.varint());
+    } else {
+      value = reader.bytes();
+    }
+    return found;
+  }
+
+  const File& file;
+  uint64_t offset = 0;
+};
+
+auto VisitItem(Item& item, auto& visit) {
+  Version& v = item.version;
+  return visit(item.key, item.skip_reason, v.create_revision, v.mod_revision, v.lease, v.offset,
+               v.size, v.checksum, v.terminating, v.opaque);
+}
+
+auto VisitSummary(auto& plan, auto&& visit, auto&... first) {
+  return visit(first..., plan.revision, plan.deleted_ms, plan.chosen, plan.choice,
+               plan.costs_history);
+}
+
+StatusOr<std::string> IdentityOf(const Cluster& cluster) {
+  pb::RangeRequest request;
+  request.set_key("/");
+  request.set_count_only(true);
+  MS_ASSIGN_OR_RETURN(const pb::RangeResponse response, cluster.Range(request));
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
+  return kEncodeRecord(response.header().cluster_id(), now.history_id());
+}
+
+// The name of a saved plan is predictable, and its parent is often writable for everybody. Another
+// user must not be able to choose what is written to the cluster.
+Status CheckPrivate(const std::string& path) {
+  struct stat info{};
+  if (::lstat(path.c_str(), &info) != 0 || !S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() ||
+      (info.st_mode & (S_IWGRP | S_IWOTH)) != 0) {
+    return FailedPrecondition(
+        path +
+        " is not a private directory of this user; delete it, or choose another --scratch-dir");
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+StatusOr<std::unique_ptr<SavedPlan>> SavedPlan::Open(FileSystem& files,
+                                                     const Cluster& cluster,
+                                                     const Selection& selection,
+                                                     const std::string& scratch) {
+  std::unique_ptr<SavedPlan> plan(new SavedPlan(files, cluster, selection));
+  MS_ASSIGN_OR_RETURN(plan->identity_, IdentityOf(cluster));
+  const std::string name =
+      kEncodeRecord(::geteuid(), plan->identity_, static_cast<int>(selection.kind), selection.name,
+                    selection.Range().first);
+  plan->scratch_ = scratch;
+  plan->parent_ = scratch.substr(0, scratch.rfind('/'));
+  plan->draft_ = scratch + "/plan";
+  plan->path_ = plan->parent_ + "/mainstay-undelete-" + Hex(Sha256Of(name)).substr(0, 16);
+  plan->saved_ = files.Exists(plan->path_);
+  if (plan->saved_) {
+    MS_RETURN_IF_ERROR(&files == &PosixFileSystem() ? CheckPrivate(plan->path_) : absl::OkStatus());
+    if (const Status status = plan->OpenFiles(plan->path_, OpenMode::kReadWrite); !status.ok()) {
+      return Annotate(status.code(), status, "",
+                      "; unless another undelete is running, delete " + plan->path_);
+    }
+  } else {
+    MS_RETURN_IF_ERROR(files.MakeDirs(plan->draft_));
+    MS_RETURN_IF_ERROR(plan->OpenFiles(plan->draft_, OpenMode::kCreate));
+  }
+  return plan;
+}
+
+Status SavedPlan::OpenFiles(const std::string& dir, OpenMode mode) {
+  MS_ASSIGN_OR_RETURN(lock_, files_.Lock(dir + "/lock"));
+  MS_ASSIGN_OR_RETURN(items_, files_.Open(dir + "/items", mode));
+  MS_ASSIGN_OR_RETURN(progress_, files_.Open(dir + "/progress", mode));
+  MS_ASSIGN_OR_RETURN(auto file, files_.Open(dir + "/values", mode));
+  values_ = std::make_unique<ValueFile>(std::move(file));
+  return absl::OkStatus();
+}
+
+Status SavedPlan::Draft(Plan& found) {
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster_.Describe());
+  begun_at_ = now.revision();
+  uint64_t end = 0;
+  for (Item& item : found.items) {
+    item.number = count_++;
+    const std::string record = VisitItem(item, kEncodeRecord);
+    MS_RETURN_IF_ERROR(items_->WriteAt(std::exchange(end, end + record.size()), record));
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<Plan> SavedPlan::Load() {
+  Plan plan{.source = "the saved plan", .resumed = true};
+  int format = 0;
+  MS_ASSIGN_OR_RETURN(const auto summary, files_.Open(path_ + "/summary", OpenMode::kRead));
+  MS_RETURN_IF_ERROR(VisitSummary(plan, RecordReader{*summary}, format, count_, begun_at_));
+  if (format != kSavedFormat) {
+    return DamagedPlan();
+  }
+  RecordReader reader{*items_};
+  for (size_t number = 0; number < count_; ++number) {
+    MS_RETURN_IF_ERROR(VisitItem(plan.items.emplace_back(Item{.number = number}), reader));
+  }
+  MS_RETURN_IF_ERROR(SkipDeletedAgain(plan));
+  return plan;
+}
+
+// MakePlan() replaces the reason of each key that exists.
+Status SavedPlan::SkipDeletedAgain(Plan& plan) {
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster_.Describe());
+  if (now.revision() < begun_at_) {
+    return DataLoss("the cluster has gone back to an earlier revision since the plan was saved");
+  }
+  plan.costs_history = plan.costs_history || now.compact_revision() > plan.revision;
+  std::string marks;
+  MS_RETURN_IF_ERROR(progress_->ReadAt(0, count_, &marks));
+  if (marks.size() != count_) {
+    return DamagedPlan();
+  }
+  MS_ASSIGN_OR_RETURN(auto file, files_.Open(scratch_ + "/later", OpenMode::kCreate));
+  ValueFile later(std::move(file));
+  ChangeLog log{selection_, later};
+  MS_RETURN_IF_ERROR(
+      cluster_.ReadChanges(std::max(begun_at_, now.compact_revision()), now.revision(), log));
+  std::set<std::string_view> deleted;
+  for (const auto& [position, change] : log.changes) {
+    // The end of an older object that was still terminating belongs to the original deletion.
+    if (change.deleted && change.before.create_revision > begun_at_) {
+      deleted.insert(position.second);
+    }
+  }
+  // The garbage collector may delete from a namespace that is not restored yet. Such objects are
+  // written again.
+  const std::string space = selection_.NamespaceKey(selection_.name);
+  bool lacks_namespace = false;
+  if (selection_.kind == Selection::Kind::kNamespace) {
+    MS_ASSIGN_OR_RETURN(const auto live, cluster_.Get(space));
+    lacks_namespace = !live;
+  }
+  for (Item& item : plan.items) {
+    const bool has_existed = marks[item.number] == kDoneMark || deleted.contains(item.key);
+    if (has_existed && !lacks_namespace) {
+      item.skip_reason = kDeletedAgainReason;
+    } else if (has_existed && item.key == space) {
+      plan.warnings.emplace_back(
+          "The namespace was deleted again after this plan was saved, so its values may be "
+          "outdated.");
+    }
+  }
+  return absl::OkStatus();
+}
+
+Status SavedPlan::Save(const Plan& plan) {
+  std::string marks(count_, kDoneMark);
+  for (const Item& item : plan.items) {
+    if ((!item.exists || item.blocked) && item.skip_reason != kDeletedAgainReason) {
+      marks[item.number] = kPendingMark;
+    }
+  }
+  MS_RETURN_IF_ERROR(progress_->WriteAt(0, marks));
+  MS_RETURN_IF_ERROR(progress_->DataSync());
+  MS_RETURN_IF_ERROR(items_->DataSync());
+  MS_RETURN_IF_ERROR(values_->Sync());
+  MS_RETURN_IF_ERROR(
+      WriteFileAtomically(files_, (saved_ ? path_ : draft_) + "/summary",
+                          VisitSummary(plan, kEncodeRecord, kSavedFormat, count_, begun_at_)));
+  if (!saved_) {
+    MS_RETURN_IF_ERROR(files_.Rename(draft_, path_));
+    saved_ = true;
+  }
+  return files_.SyncDir(parent_);
+}
+
+Status SavedPlan::MarkDone(const Item& item) {
+  return progress_->WriteAt(item.number, {&kDoneMark, 1});
+}
+
+Status SavedPlan::CheckCluster() const {
+  MS_ASSIGN_OR_RETURN(const std::string identity, IdentityOf(cluster_));
+  return identity == identity_
+             ? absl::OkStatus()
+             : FailedPrecondition("the endpoints now lead to another cluster or lineage");
+}
+
+Status SavedPlan::Discard() {
+  MS_RETURN_IF_ERROR(files_.Rename(path_, draft_));
+  saved_ = false;
+  return files_.SyncDir(parent_);
+}
+
+}  // namespace mainstay::undelete
