@@ -9,7 +9,7 @@
 
 namespace mainstay::backup {
 
-Environment SystemEnvironment(Clock& clock) {
+Environment SystemEnvironment(Clock& clock, const std::vector<std::string>& spared_dirs) {
   return {.clock = clock,
           .random = SystemRandom(),
           .files = PosixFileSystem(),
@@ -18,7 +18,11 @@ Environment SystemEnvironment(Clock& clock) {
               [&clock](std::string name, int nice, Task& task) {
                 return StartBackgroundTask(std::move(name), nice, task, clock);
               },
-          .open_target = objstore::OpenTarget,
+          .open_target =
+              [spared_dirs](const std::string& url, const std::string& credentials_file,
+                            WorkControl control) {
+                return objstore::OpenTarget(url, credentials_file, std::move(control), spared_dirs);
+              },
           .open_store = [](const std::string& dir) { return backend::OpenRocks(dir, {}); }};
 }
 

@@ -8,6 +8,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "base/env/clock.h"
 #include "base/env/executor.h"
@@ -36,7 +37,9 @@ struct Environment {
   std::function<StatusOr<std::unique_ptr<backend::Backend>>(const std::string& dir)> open_store;
 };
 
-// Returns the environment of a real process. `clock` must outlive the result.
-Environment SystemEnvironment(Clock& clock = SystemClock());
+// Returns the environment of a real process. `clock` must outlive the result. Backups do not fill
+// the disks of the `spared_dirs`.
+Environment SystemEnvironment(Clock& clock = SystemClock(),
+                              const std::vector<std::string>& spared_dirs = {});
 
 }  // namespace mainstay::backup

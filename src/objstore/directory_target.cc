@@ -60,8 +60,15 @@ Status MakeDirectories(const std::string& root, const std::string& path) {
 Status WritePart(const std::string& root,
                  const std::string& part,
                  uint64_t offset,
-                 std::string_view bytes) {
+                 std::string_view bytes,
+                 const std::vector<std::string>& spared_dirs) {
   MS_RETURN_IF_ERROR(MakeDirectories(root, part));
+  for (const std::string& dir : spared_dirs) {
+    if (!dir.empty() && PosixFileSystem().ShareSpace(root, dir)) {
+      // A larger backup comes from a larger store, which needs more space to work.
+      MS_RETURN_IF_ERROR(CheckFreeSpace(PosixFileSystem(), dir, bytes.size() + offset / 4));
+    }
+  }
   const int fd = ::open(
       part.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | (offset == 0 ? O_CREAT | O_EXCL : 0), 0600);
   if (fd < 0) {
@@ -118,15 +125,16 @@ Status RemoveIfPresent(const std::string& path) {
 
 class DirectoryTarget : public Target {
  public:
-  DirectoryTarget(std::string directory, WorkControl control)
+  DirectoryTarget(std::string directory, WorkControl control, std::vector<std::string> spared_dirs)
       : root_(std::make_shared<std::string>(std::move(directory) + "/")),
-        control_(std::move(control)) {}
+        control_(std::move(control)),
+        spared_dirs_(std::move(spared_dirs)) {}
 
   Status Put(const std::string& name, std::string bytes) override {
     MS_RETURN_IF_ERROR(CheckObjectName(name));
-    return Run([root = *root_, part = NewPart(name, "put"), path = *root_ + name,
-                bytes = std::move(bytes)] {
-      Status status = WritePart(root, part, 0, bytes);
+    return Run([root = *root_, part = NewPart(name, "put"), spared = spared_dirs_,
+                path = *root_ + name, bytes = std::move(bytes)] {
+      Status status = WritePart(root, part, 0, bytes, spared);
       if (status.ok()) {
         status = PublishPart(root, part, bytes.size(), path);
       }
@@ -212,9 +220,9 @@ class DirectoryTarget : public Target {
         : target_(target), part_(target.NewPart(name, "upload")), path_(*target.root_ + name) {}
     Status Append(std::string bytes) override {
       const uint64_t offset = std::exchange(size_, size_ + bytes.size());
-      return target_.Run([root = *target_.root_, part = part_, offset, bytes = std::move(bytes)] {
-        return WritePart(root, part, offset, bytes);
-      });
+      return target_.Run(
+          [root = *target_.root_, part = part_, offset, spared = target_.spared_dirs_,
+           bytes = std::move(bytes)] { return WritePart(root, part, offset, bytes, spared); });
     }
     Status Finish() override {
       return target_.Run([root = *target_.root_, part = part_, size = size_, path = path_] {
@@ -267,12 +275,16 @@ class DirectoryTarget : public Target {
   // use_count() shows how many earlier calls still hang.
   const std::shared_ptr<const std::string> root_;
   const WorkControl control_;
+  const std::vector<std::string> spared_dirs_;
 };
 
 }  // namespace
 
-std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control) {
-  return std::make_unique<DirectoryTarget>(std::move(directory), std::move(control));
+std::unique_ptr<Target> OpenDirectoryTarget(std::string directory,
+                                            WorkControl control,
+                                            std::vector<std::string> spared_dirs) {
+  return std::make_unique<DirectoryTarget>(std::move(directory), std::move(control),
+                                           std::move(spared_dirs));
 }
 
 }  // namespace mainstay::objstore

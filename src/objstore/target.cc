@@ -114,10 +114,11 @@ StatusOr<TargetUrl> ParseTargetUrl(std::string_view url) {
 
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
-                                             WorkControl control) {
+                                             WorkControl control,
+                                             std::vector<std::string> spared_dirs) {
   MS_ASSIGN_OR_RETURN(TargetUrl parsed, ParseTargetUrl(url));
   if (!parsed.directory.empty()) {
-    return OpenDirectoryTarget(parsed.directory, std::move(control));
+    return OpenDirectoryTarget(parsed.directory, std::move(control), std::move(spared_dirs));
   }
   return OpenS3Target(std::move(parsed), credentials_file, std::move(control));
 }

@@ -114,10 +114,14 @@ class Target {
 // cancel the Target's calls. Fails with the errors of ParseTargetUrl() and OpenS3Target().
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
-                                             WorkControl control);
+                                             WorkControl control,
+                                             std::vector<std::string> spared_dirs = {});
 // Creates a Target that stores objects as files below `directory`. Its calls fail with Unavailable
-// while that directory does not exist.
-std::unique_ptr<Target> OpenDirectoryTarget(std::string directory, WorkControl control);
+// while that directory does not exist. A write fails with ResourceExhausted if it would nearly fill
+// the disk of one of the `spared_dirs`.
+std::unique_ptr<Target> OpenDirectoryTarget(std::string directory,
+                                            WorkControl control,
+                                            std::vector<std::string> spared_dirs = {});
 // Creates a Target for an S3 bucket, without contacting the server or any credential service. Each
 // request takes its credentials from `credentials_file`, or else from the standard sources (see
 // aws_credentials.h). Fails if the region or endpoint is invalid, or if the CA file or a shared AWS

@@ -568,6 +568,18 @@ std::optional<uint64_t> Disk::FreeBytes(const std::string&) {
   return capacity_ - std::min(capacity_, Used());
 }
 
+StatusOr<std::vector<FileSize>> Disk::ListSizes(const std::string& dir) {
+  MutexLock lock(mu_);
+  std::vector<FileSize> out;
+  const std::string prefix = dir + "/";
+  for (const auto& [path, inode] : names_) {
+    if (path.starts_with(prefix) && path.find('/', prefix.size()) == std::string::npos) {
+      out.push_back({path.substr(prefix.size()), static_cast<int64_t>(inode->current.size())});
+    }
+  }
+  return out;
+}
+
 void Disk::SetCapacity(uint64_t bytes) {
   MutexLock lock(mu_);
   capacity_ = bytes;

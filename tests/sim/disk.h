@@ -74,6 +74,7 @@ class Disk : public FileSystem {
   Status MakeDirs(const std::string& path) override;
   StatusOr<std::vector<std::string>> List(const std::string& dir) override;
   bool Exists(const std::string& path) override;
+  StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override;
   std::optional<uint64_t> FreeBytes(const std::string& path) override;
   Status SyncDir(const std::string& dir) override;
   StatusOr<std::unique_ptr<FileLock>> Lock(const std::string& path) override;

@@ -48,6 +48,7 @@ std::string_view ProblemOf(const server::HealthInfo& health) {
          : health.store_faulty   ? "has a faulty store"
          : health.log_incomplete ? "is recovering its WAL"
          : health.disk_stalled   ? "has a stalled disk"
+         : health.disk_full      ? "has a full disk"
          : !health.has_leader    ? "has no leader"
          : !health.ready         ? "is starting"
                                  : "";

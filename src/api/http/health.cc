@@ -55,6 +55,7 @@ std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
   return health.store_faulty   ? ErrorText(Error::kStoreFault)
          : health.migrating    ? kAwaitsHandOver
          : health.disk_stalled ? "the WAL disk is not responding"
+         : health.disk_full    ? "the disk is full"
          : !health.serving     ? ErrorText(Error::kNoLeader)
                                : std::string_view();
 }

@@ -23,12 +23,29 @@ constexpr std::array kUnsupportedCallErrors = {ENOSYS, EOPNOTSUPP, EINVAL, EPERM
 
 constexpr char kBeforeSyncPayload[] = "before-sync";
 
+bool IsWorthRetrying(const Status& status) {
+  return IsTransientDiskError(status) || (!status.ok() && CauseOf(status) == Cause::kDiskFull &&
+                                          status.GetPayload(kBeforeSyncPayload));
+}
+
+// Like DiskRetry::Run(), but retries only the errors that FailedBeforeSync() has marked.
+Status RetryIfNothingIsLost(DiskRetry& retry, absl::FunctionRef<Status()> call) {
+  Status result;
+  retry
+      .Run([&] {
+        result = call();
+        return result.GetPayload(kBeforeSyncPayload) ? result : Status();
+      })
+      .IgnoreError();  // `result` already holds any error.
+  return result;
+}
+
 // Like DiskRetry::Run(), but for a call that returns a StatusOr.
 template <class Call>
 auto RetryForValue(DiskRetry& retry, const Call& call) {
   decltype(call()) result;
   // The status of Run() can be ignored, because `result` holds the same error.
-  retry.Run([&] { return (result = call()).status(); }).IgnoreError();
+  retry.Run([&] { return FailedBeforeSync((result = call()).status()); }).IgnoreError();
   return result;
 }
 
@@ -48,7 +65,7 @@ class RetryingFile : public File {
   }
   void Prefetch(uint64_t offset, size_t length) const override { file_->Prefetch(offset, length); }
   Status WriteAt(uint64_t offset, std::string_view bytes) override {
-    return file_->WriteAt(offset, bytes);
+    return RetryIfNothingIsLost(retry_, [&] { return file_->WriteAt(offset, bytes); });
   }
   Status DataSync() override { return file_->DataSync(); }
   Status Truncate(uint64_t size) override { return file_->Truncate(size); }
@@ -79,14 +96,7 @@ class RetryingFileSystem : public FileSystem {
   // Retries only if opening the directory fails, for example because no file descriptor is free. A
   // failed fsync() is never retried, because a second attempt can succeed although data was lost.
   Status SyncDir(const std::string& dir) override {
-    Status synced;
-    retry_
-        .Run([&] {
-          synced = files_.SyncDir(dir);
-          return synced.GetPayload(kBeforeSyncPayload) ? synced : Status();
-        })
-        .IgnoreError();  // `synced` already holds any error.
-    return synced;
+    return RetryIfNothingIsLost(retry_, [&] { return files_.SyncDir(dir); });
   }
   Status Rename(const std::string& from, const std::string& to) override {
     return files_.Rename(from, to);
@@ -98,6 +108,12 @@ class RetryingFileSystem : public FileSystem {
   uint32_t Permissions(const std::string& path) override { return files_.Permissions(path); }
   std::optional<uint64_t> FreeBytes(const std::string& path) override {
     return files_.FreeBytes(path);
+  }
+  StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override {
+    return files_.ListSizes(dir);
+  }
+  bool ShareSpace(const std::string& a, const std::string& b) override {
+    return files_.ShareSpace(a, b);
   }
   void Evict(const std::string& path) override { files_.Evict(path); }
   std::string Fingerprint(const std::string& path) override { return files_.Fingerprint(path); }
@@ -128,7 +144,7 @@ bool IsRestartNeeded(const Status& status) {
 
 Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   Status status = call();
-  if (!IsTransientDiskError(status)) [[likely]] {
+  if (!IsWorthRetrying(status)) [[likely]] {
     return status;
   }
   const MonoTime began = clock_.Now();
@@ -141,7 +157,7 @@ Status DiskRetry::Run(absl::FunctionRef<Status()> call) {
   // during this loop.
   std::chrono::nanoseconds slept{0};
   Backoff backoff(kRetryPauseMin, kRetryPauseMax);
-  while (IsTransientDiskError(status)) {
+  while (IsWorthRetrying(status)) {
     const MonoTime now = clock_.Now();
     if (now < fail_fast_until_.load() || std::max(slept, now - began) >= kRetryTimeout) {
       fail_fast_until_.store(now + kRetryTimeout);

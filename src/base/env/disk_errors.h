@@ -26,7 +26,7 @@ namespace mainstay {
 // includes a permanently bad sector, because the kernel reports EIO for it too.
 bool IsTransientDiskError(const Status& status);
 
-// Marks an error of FileSystem::SyncDir() that occurred before the sync began, and returns it. Only
+// Marks an error of SyncDir() or WriteAt() that occurred before any sync began, and returns it. Only
 // after such an error may the call be repeated.
 Status FailedBeforeSync(Status status);
 
@@ -48,6 +48,7 @@ class DiskRetry {
       : clock_(clock), sleep_(std::move(sleep)) {}
 
   // Runs `call` and returns its status. A transient disk error is retried for up to kRetryTimeout.
+  // So is a full disk if FailedBeforeSync() has marked the error, because the member frees space.
   //
   // If the retries time out, the disk is presumed dead. Later calls then fail without retries, so
   // that threads do not pile up waiting for the disk. Retrying is enabled again once no transient
@@ -63,7 +64,7 @@ class DiskRetry {
 };
 
 // Returns a wrapper around `files` that retries opens, reads and directory listings after a
-// transient error. The wrapper never retries a write or a sync. After a failed sync, the kernel may
+// transient error. A write is retried only if it found no space, and a sync never. After a failed sync, the kernel may
 // have dropped the data, so a retry could falsely report success. Both arguments must outlive the
 // wrapper and the files that it opens.
 std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry);

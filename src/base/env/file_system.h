@@ -69,6 +69,12 @@ class FileLock {
   virtual ~FileLock() = default;
 };
 
+// A file's name in its directory, and its size.
+struct FileSize {
+  std::string name;
+  int64_t bytes = 0;
+};
+
 // The interface for opening, renaming and removing files and directories. A creation, rename or
 // removal is durable only after SyncDir().
 class FileSystem {
@@ -101,6 +107,11 @@ class FileSystem {
   // Returns the free space in bytes on the file system that holds `path`, or nullopt if it is
   // unknown.
   virtual std::optional<uint64_t> FreeBytes(const std::string& path) = 0;
+  // Returns the files directly in `dir` with their sizes, without opening them. Returns NotFound if
+  // `dir` does not exist.
+  virtual StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) = 0;
+  // Returns false if the two paths are known to take their space from different disks.
+  virtual bool ShareSpace(const std::string& /*a*/, const std::string& /*b*/) { return true; }
   // Hints that the kernel should drop the file's already synced pages from the page cache.
   virtual void Evict(const std::string& /*path*/) {}
   // Makes creations, renames and removals in `dir` durable.
@@ -116,10 +127,13 @@ class FileSystem {
 // Returns the process-wide FileSystem that accesses the real disk.
 FileSystem& PosixFileSystem();
 
-// Returns ResourceExhausted unless the disk that holds `path` has `bytes` of free space, plus a
-// reserve of 96 MiB. The reserve is for the member's next WAL segment and RocksDB flush. Call this
+// Returns ResourceExhausted unless the disk that holds `path` has `bytes` of free space, plus
+// `reserve`. The default is for the member's next WAL segment and RocksDB flush. Call this
 // function before optional work that could fill the disk.
-Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes = 0);
+Status CheckFreeSpace(FileSystem& fs,
+                      const std::string& path,
+                      uint64_t bytes = 0,
+                      uint64_t reserve = 96 << 20);
 // Returns the content of a file. Returns NotFound if the file does not exist, and ResourceExhausted
 // if it is larger than `size_max`. The size limit is not enforced for files smaller than 64 KiB.
 StatusOr<std::string> ReadWholeFile(FileSystem& fs, const std::string& path, uint64_t size_max);

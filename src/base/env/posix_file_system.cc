@@ -1,13 +1,16 @@
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <chrono>
 #include <csignal>
@@ -68,6 +71,8 @@ class Closer {
     int fd;
     off_t bytes;
   };
+  // With less free space than this, writes may be waiting for the space of the deleted files.
+  static constexpr uint64_t kAmpleBytes = 512 << 20;
   static constexpr size_t kWaitingMax = 200;
   static constexpr off_t kTruncateChunkBytes = 1 << 20;
   static constexpr std::chrono::milliseconds kPause{20};
@@ -123,7 +128,7 @@ class Closer {
   static void Pause(int file, off_t waiting) {
     struct statvfs disk{};
     if (::fstatvfs(file, &disk) == 0 &&
-        disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting)) {
+        disk.f_bavail * disk.f_frsize < 4 * static_cast<uint64_t>(waiting) + kAmpleBytes) {
       return;  // The disk is nearly full, so skip the pause and free the deleted files quickly.
     }
     const off_t chunks = std::max<off_t>(1, waiting / kTruncateChunkBytes);
@@ -146,6 +151,16 @@ class Closer {
   off_t waiting_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   bool runs_ ABSL_GUARDED_BY(mu_) = false;
 };
+
+// Returns true if `fd` is on a file system that reserves space during the write. On others, such as
+// NFS, a write can report that an earlier write was lost.
+bool IsLocal(int fd) {
+  constexpr std::array<uint32_t, 5> kTypes = {EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
+                                              TMPFS_MAGIC, OVERLAYFS_SUPER_MAGIC};
+  struct statfs disk{};
+  return ::fstatfs(fd, &disk) == 0 &&
+         std::ranges::count(kTypes, static_cast<uint32_t>(disk.f_type)) > 0;
+}
 
 // Closes `fd`. If `fd` refers to a large deleted file, closing it would free all of the file's
 // blocks at once and could stall WAL syncs. Such a descriptor is passed to Closer, which frees the
@@ -218,7 +233,9 @@ class PosixFile : public File {
         if (errno == EINTR) {
           continue;
         }
-        return Fail("write");
+        const Status failed = Fail("write");
+        return CauseOf(failed) == Cause::kDiskFull && IsLocal(fd_) ? FailedBeforeSync(failed)
+                                                                   : failed;
       }
       bytes.remove_prefix(static_cast<size_t>(n));
       offset += static_cast<uint64_t>(n);
@@ -386,6 +403,26 @@ class Posix : public FileSystem {
     }
     return disk.f_bavail * disk.f_frsize;
   }
+  StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override {
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(dir));
+    std::vector<FileSize> out;
+    for (const std::string& name : names) {
+      const std::string path = fmt::format("{}/{}", dir, name);
+      struct stat info{};
+      if (::stat(path.c_str(), &info) != 0 && errno != ENOENT) {
+        return ErrnoStatus("stat " + path, errno);
+      }
+      if (S_ISREG(info.st_mode)) {
+        out.push_back({name, info.st_size});
+      }
+    }
+    return out;
+  }
+  bool ShareSpace(const std::string& a, const std::string& b) override {
+    struct stat first{}, second{};
+    return ::stat(a.c_str(), &first) != 0 || ::stat(b.c_str(), &second) != 0 ||
+           first.st_dev == second.st_dev;
+  }
   void Evict(const std::string& path) override {
     if (const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC); fd >= 0) {
       ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
@@ -437,8 +474,8 @@ FileSystem& PosixFileSystem() {
   return fs;
 }
 
-Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes) {
-  const uint64_t needed = bytes + (96 << 20);
+Status CheckFreeSpace(FileSystem& fs, const std::string& path, uint64_t bytes, uint64_t reserve) {
+  const uint64_t needed = bytes + reserve;
   const uint64_t free = fs.FreeBytes(path).value_or(needed);
   if (free >= needed) {
     return absl::OkStatus();

@@ -580,7 +580,8 @@ class Process {
 
   Status OpenBackups() {
     const ResponseHeader ids = server_->Header();
-    const backup::Environment env = backup::SystemEnvironment();
+    const backup::Environment env =
+        backup::SystemEnvironment(SystemClock(), {config_.member.data_dir, config_.member.wal_dir});
     MS_ASSIGN_OR_RETURN(
         backups_, backup::Scheduler::Open(
                       {config_.backups, backup::NewServerSource(*server_, env.sleep), env,

@@ -11,6 +11,7 @@
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/env/disk_errors.h"
+#include "member/datadir/ballast.h"
 #include "member/datadir/etcd_guard.h"
 #include "store/backend/value_log_segment.h"
 #include "store/membership/member.h"
@@ -428,6 +429,11 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   }
   MS_RETURN_IF_ERROR(LockLog(files, &dir));
   MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
+  for (const std::string& path : {dir.member, dir.wal}) {
+    if (FreeBytesOf(files, path) < options.disk_unit()) {
+      MS_RETURN_IF_ERROR(ShrinkBallast(files, options, path, /*at_startup=*/true));
+    }
+  }
   MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
   MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
   WarnOfUnknownFiles(files, options.data_dir);

@@ -38,6 +38,7 @@ class WalLog : public DurableLog {
     return writer_->Restart(meta, state);
   }
   Status Release(Index index) override { return writer_->Release(index); }
+  Status SaveSpace(bool saves) override { return writer_->SaveSpace(saves); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
     StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
     // Retry once, because a disk read can transiently return wrong bytes. Wrong bytes usually cause
@@ -90,6 +91,7 @@ class LazyLog : public DurableLog {
     return log_ ? log_->MarkSnapshot(meta) : Status();
   }
   Status Release(Index index) override { return log_ ? log_->Release(index) : Status(); }
+  Status SaveSpace(bool saves) override { return log_ ? log_->SaveSpace(saves) : Status(); }
   StatusOr<std::vector<raft::Entry>> Read(Index from, Index to, size_t bytes_max) const override {
     // `log_` must be open by now. Callers read only entries that they have appended, and the first
     // Append() opens `log_`.

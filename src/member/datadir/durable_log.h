@@ -40,6 +40,8 @@ class DurableLog {
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
   // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
+  // Sets whether the log takes as little disk space as possible. See wal::Writer::SaveSpace().
+  virtual Status SaveSpace(bool /*saves*/) { return absl::OkStatus(); }
   // Returns entries from the index range [from, to), which must have been synced. The result is
   // limited to `bytes_max` bytes of payload, but always has at least one entry. Unlike the other
   // methods, Read() is thread-safe.

@@ -26,6 +26,8 @@ std::string_view Describe(LeaderChangeCause cause) {
       return "the leader's store was faulty";
     case LeaderChangeCause::kSlowDisk:
       return "the leader's disk was slow";
+    case LeaderChangeCause::kFullDisk:
+      return "the leader's disk was full";
   }
   return "unknown, because no responding member saw the cause";
 }

@@ -29,6 +29,7 @@ enum class LeaderChangeCause : uint8_t {
   kDiskStalled,
   kStoreFaulty,
   kSlowDisk,
+  kFullDisk,
 };
 // Returns a clause for operators, such as "the leader's disk was slow".
 std::string_view Describe(LeaderChangeCause cause);

@@ -137,6 +137,11 @@ bool RaftDriver::RunOnce() {
   any |= snapshots_.RunOutgoing(Index(last_applied_));
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
   HandOverIfDiskIsSlow();
+  if (disk_guard_.MustHandOver()) {
+    c_.leader_log.Note(LeaderChangeCause::kFullDisk, c_.clock.Now());
+    MS_LOG(kWarn, "handing over leadership because this member's disk is full");
+    transfers_.Submit(raft::kNoMember, 2 * c_.options.election_timeout, {});
+  }
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
     proposals_.Retry();
@@ -147,6 +152,7 @@ bool RaftDriver::RunOnce() {
   any |= HandleAllOutput();
   FlushToApply();
   snapshots_.EndRound();
+  disk_guard_.EndRound();
   if (const std::optional<Term> term = transfers_.PollHandedOver()) {
     host_.OnHandedOver(*term);
     any = true;
@@ -190,6 +196,7 @@ bool RaftDriver::Tick(MonoTime now) {
   proposals_.Tick(now, leaderless);
   reads_.Tick(now, leaderless);
   snapshots_.Tick(now);
+  disk_guard_.Tick(now);
   return true;
 }
 
@@ -272,6 +279,7 @@ bool RaftDriver::PollApplied() {
     last_applied_ = applied;
     const bool was_recovering = c_.core.recovering();
     c_.core.AppliedTo(Index(applied));
+    disk_guard_.OnApplied(Index(applied));
     proposals_.OnApplied(Index(applied));
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
@@ -298,7 +306,11 @@ bool RaftDriver::PollApplied() {
 // and its client would wait until it times out. PendingProposals keeps it for later instead.
 void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
-    message_bytes_ -= EntryBytesOf(message);
+    const size_t bytes = EntryBytesOf(message);
+    message_bytes_ -= bytes;
+    if (!disk_guard_.Admit(message, bytes)) {
+      return;
+    }
   }
   if (message.type == raft::MessageType::kTimeoutNow) {
     c_.leader_log.Note(LeaderChangeCause::kHandedOver, c_.clock.Now());
@@ -470,6 +482,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     metrics_.SetLastEntry(output.entries.back().id());
   } else if (output.snapshot) {
     metrics_.SetLastEntry(c_.core.GetStatus().last);
+  }
+  if (!output.entries.empty() || output.snapshot) {
+    disk_guard_.OnLogged(output.entries);
   }
   WalItem item;
   item.seq = output.persist_seq;

@@ -25,6 +25,7 @@
 #include "base/env/executor.h"
 #include "member/context/context.h"
 #include "member/datadir/durable_log.h"
+#include "member/replication/disk_guard.h"
 #include "member/replication/driver_context.h"
 #include "member/replication/host.h"
 #include "member/replication/leader_transfers.h"
@@ -161,6 +162,7 @@ class RaftDriver : public Task {
   // ---- Used only on the raft thread
   MonoTime next_tick_;
   SlowDiskDetector slow_disk_;
+  DiskGuard disk_guard_{c_};
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;

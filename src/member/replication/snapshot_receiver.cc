@@ -9,7 +9,9 @@
 namespace mainstay::server {
 namespace {
 
-constexpr uint64_t kSpaceCheckBytes = 16 << 20;
+constexpr uint64_t kSpaceCheckBytes = 4 << 20;
+// The space for what the new store has buffered, and for the data up to the next check.
+constexpr uint64_t kSnapshotReserveBytesMax = 32 << 20;
 // A damaged or diverged store is kept for analysis, but is truncated to make space for the incoming
 // snapshot. At least this many bytes of it are kept, unless the disk is full.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
@@ -161,11 +163,17 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
-  // Skip the free-space check while the new store is still small. The check keeps the new store
-  // from taking disk space that the WAL needs, and a small store takes very little. Also, replacing
-  // a large store with a small one may be the only way to recover from a full disk.
-  return received_bytes_ < kSpaceCheckBytes ? absl::OkStatus()
-                                            : CheckFreeSpace(prepare_.files, member_dir, bytes);
+  // The reserve starts small, because replacing a large store with a small one may be the only way
+  // to recover from a full disk.
+  const uint64_t reserve =
+      std::min(received_bytes_ + 4 * static_cast<uint64_t>(c_.options.disk_unit()),
+               kSnapshotReserveBytesMax);
+  const Status space = CheckFreeSpace(prepare_.files, member_dir, bytes, reserve);
+  if (!space.ok()) {
+    c_.shared.disk.wanted.store(static_cast<int64_t>(bytes + reserve));
+    c_.shared.disk.needs_ballast.store(true);
+  }
+  return space;
 }
 
 // Completes and returns the new store, or returns null if the snapshot is not needed.

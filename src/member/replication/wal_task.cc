@@ -9,6 +9,7 @@
 namespace mainstay::server {
 
 Status WalTask::Write(const WalItem& item, bool* must_sync) {
+  MS_RETURN_IF_ERROR(log_.SaveSpace(c_.shared.disk.short_of_space()));
   *must_sync = *must_sync || item.must_sync;
   if (item.install) {
     // The old store is deleted after the installation, so the new store must not be behind it.

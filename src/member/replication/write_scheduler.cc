@@ -128,7 +128,7 @@ SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime no
   if (gate_ == nullptr) {
     return {};
   }
-  return gate_->Decide(write.claim, window_.next_sequence(), now);
+  return gate_->Decide(write.claim, write.data.size(), window_.next_sequence(), now);
 }
 
 void WriteScheduler::Dispatch(PendingProposal write,

@@ -28,6 +28,8 @@ struct SpaceClaim {
   int64_t store_bytes = 0;    // The size of the store when the write was examined.
   std::string_view key = {};  // The key of the largest put. It points into the write's Raft entry.
   std::optional<VitalKind> vital = {};
+  // An estimate of the tombstones that the deletes add. It is known only while disk space is short.
+  int64_t tombstone_bytes = 0;
   bool goes_first = false;  // True if the write may overtake others under overload.
 };
 

@@ -1,5 +1,5 @@
 mainstay_library(server
-  SRCS auto_compactor.cc components.cc downgrade.cc emergency_compactor.cc housekeeper.cc
+  SRCS auto_compactor.cc components.cc disk_monitor.cc downgrade.cc emergency_compactor.cc housekeeper.cc
        leader_calls.cc lease_handover.cc lease_router.cc member_metrics.cc
        membership_changes.cc peer_calls.cc peer_host.cc peer_messages.cc server.cc space_monitor.cc
        store_jobs.cc flush_scheduler.cc version_monitor.cc

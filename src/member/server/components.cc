@@ -90,7 +90,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
            .revision = boot.store->revision()}),
       space(options, shared),
       examiner(options, env.metrics, space, *boot.store, *boot.users),
-      space_gate(options, env.metrics, space, *boot.store),
+      space_gate(options, env.metrics, space, *boot.store, shared.disk),
       driver(context, *this, *boot.log, CoreOptionsOf(context), boot.initial, &space_gate),
       proposer(context, driver, authorizer, *boot.alarms, space, examiner),
       leader_calls(context),
@@ -120,6 +120,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
           driver,
           stores,
           {options, env.files, env.metrics, env.open_backend, boot.dir.member, boot.dir.spool}),
+      disk_monitor(context, boot.dir.wal, stores, *boot.store, space, snapshot_receiver),
       log_repair(context, boot.log_fault, boot.initial),
       corruption(context, *this, boot.was_initialized),
       store_repair(context, *this, stores, StoreFaultOf(boot)),
@@ -204,6 +205,12 @@ void Components::Maintain() {
 void Components::FreeSpace() {
   const MonoTime now = env.clock.Now();
   jobs.Tick(now);
+  if (const bool is_short = shared.disk.short_of_space();
+      !std::exchange(was_short_of_space_, is_short) && is_short && IsReady()) {
+    // The WAL can delete its current segment only after one more entry. Listing the alarms adds an
+    // entry without an effect. If the proposal is lost, any later entry serves as well.
+    proposer.ProposeOwn(RequestKind::kAlarm, Buffer(), Term(0), {});
+  }
   // Skip the flush scheduler while the store is faulty, because the scheduler deletes old WAL
   // entries. This member is about to get a copy of a peer's store, and may need those entries to
   // bring the copy up to date.
@@ -287,11 +294,13 @@ HealthInfo Components::Health() const {
   health.fatal = shared.fatal.raised();
   health.stopping = shared.stopping.load();
   health.disk_stalled = driver.disk_stalled();
+  health.disk_full = shared.disk.full.load();
   health.migrating = boot.cluster->migrating();
   health.store_faulty = !shared.repair.store_ok();
   health.log_incomplete = shared.repair.log() != LogPhase::kComplete;
   const std::chrono::nanoseconds leaderless = shared.leadership.LeaderlessFor(env.clock.Now());
-  health.serving = !health.fatal && !health.disk_stalled && !health.store_faulty &&
+  health.serving = !health.fatal && !health.disk_stalled && !health.disk_full &&
+                   !health.store_faulty &&
                    leaderless < kLeaderlessTimeouts * options.election_timeout;
   health.alarms = ActiveAlarms();
   return health;

@@ -26,6 +26,7 @@
 #include "member/replication/snapshot_sender.h"
 #include "member/replication/wal_task.h"
 #include "member/request/authorize.h"
+#include "member/server/disk_monitor.h"
 #include "member/server/emergency_compactor.h"
 #include "member/server/flush_scheduler.h"
 #include "member/server/housekeeper.h"
@@ -160,6 +161,7 @@ class Components final : public watch::HeaderSource,
   MembershipChanges changes;
   SnapshotSender snapshot_sender;
   SnapshotReceiver snapshot_receiver;
+  DiskMonitor disk_monitor;
   LogRepair log_repair;
   CorruptionMonitor corruption;
   StoreRepair store_repair;
@@ -172,6 +174,7 @@ class Components final : public watch::HeaderSource,
 
   const ClusterId cluster_id_;
   MemberMetrics metrics_;
+  bool was_short_of_space_ = false;  // Used only on the timer thread.
 };
 
 }  // namespace mainstay::server

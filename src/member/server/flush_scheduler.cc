@@ -20,7 +20,7 @@ constexpr uint64_t kReplayedUnflushedMax = 1000;
 // its snapshot can be sent in seconds.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
-constexpr uint64_t kSamplesPerSegment = 8;
+constexpr uint64_t kSamplesPerSegment = 8, kSamplesPerSegmentInShortage = 64;
 // Upper limit on the value of --max-wals in CatchUpBytesMax(). Also used if the flag is 0
 // (unlimited).
 constexpr uint64_t kSegmentsMax = 1024;
@@ -59,13 +59,17 @@ FlushScheduler::FlushScheduler(const Context& context,
 void FlushScheduler::Tick(MonoTime now) {
   const Index last = Index(c_.shared.wal_last_index.load());
   Sample({last, recovered_bytes_ + c_.shared.wal_bytes.load()});
-  MaybeFlush(now);
-  MaybeReleaseLog();
+  const bool forced = c_.shared.disk.short_of_space() && now >= next_cleanup_;
+  next_cleanup_ = forced ? now + std::chrono::seconds(1) : next_cleanup_;
+  MaybeFlush(now, forced && CatchUpBytesMax() == 0);
+  MaybeReleaseLog(forced);
 }
 
 void FlushScheduler::Sample(LogPosition end) {
   bytes_ = end.bytes;
-  if (bytes_ - samples_.back().bytes > c_.options.wal_segment_bytes / kSamplesPerSegment) {
+  const uint64_t samples =
+      c_.shared.disk.short_of_space() ? kSamplesPerSegmentInShortage : kSamplesPerSegment;
+  if (bytes_ - samples_.back().bytes > c_.options.wal_segment_bytes / samples) {
     samples_.push_back(end);
   }
   while (samples_.size() > 1 && bytes_ - samples_[1].bytes >= CatchUpBytesMax()) {
@@ -95,10 +99,11 @@ uint64_t FlushScheduler::CatchUpBytesMin() const {
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       c_.options.max_wals == 0 ? kSegmentsMax : std::min(c_.options.max_wals, kSegmentsMax);
-  return std::max(CatchUpBytesMin(), segments * c_.options.wal_segment_bytes / 2);
+  return std::min(std::max(CatchUpBytesMin(), segments * c_.options.wal_segment_bytes / 2),
+                  static_cast<uint64_t>(c_.shared.disk.catch_up_bytes_max.load()));
 }
 
-void FlushScheduler::MaybeFlush(MonoTime now) {
+void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
   const Index applied(c_.shared.applied_index.load());
   const std::shared_ptr<backend::Backend> backend = stores_.backend();
   const Index flushed = backend->flushed_applied_index();
@@ -113,7 +118,7 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
   // Flush if the store has many unflushed bytes, or if the WAL has grown by a whole segment since
   // the last flush. The second test is needed because rejected and no-op requests fill the WAL
   // without writing to the store, and the WAL cannot shrink without a flush.
-  const bool much = backend->unflushed_bytes() >= kUnflushedBytesMax ||
+  const bool much = forced || backend->unflushed_bytes() >= kUnflushedBytesMax ||
                     IndexBefore(c_.options.wal_segment_bytes) > flushed;
   if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
     flush_at_ = now;
@@ -126,15 +131,20 @@ void FlushScheduler::MaybeFlush(MonoTime now) {
 // recent entries are kept, so that slow followers can catch up. Before any deletion, a snapshot
 // record is written to the WAL. As in etcd, the record holds no data, and only says up to which
 // index the store is durable.
-void FlushScheduler::MaybeReleaseLog() {
+void FlushScheduler::MaybeReleaseLog(bool forced) {
   const Options& options = c_.options;
   const Index flushed = stores_.backend()->flushed_applied_index();
   // Keep the entries whose effects the store has not flushed to disk, because a restart must replay
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
   // because the follower will need them next.
-  const Index releasable = std::min(flushed, host_.HoldFrom().value_or(flushed));
-  const Index by_bytes = std::min(releasable, IndexBefore(CatchUpBytesMax()));
-  const bool due = flushed >= snapshot_record_index_ + options.snapshot_count ||
+  const DiskState& disk = c_.shared.disk;
+  const Index releasable = disk.critical.load()
+                               ? flushed
+                               : std::min({flushed, host_.HoldFrom().value_or(flushed),
+                                           Index(disk.followers_index.load())});
+  const Index by_bytes =
+      CatchUpBytesMax() == 0 ? releasable : std::min(releasable, IndexBefore(CatchUpBytesMax()));
+  const bool due = forced || flushed >= snapshot_record_index_ + options.snapshot_count ||
                    by_bytes > released_ ||
                    bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
   if (!due) {

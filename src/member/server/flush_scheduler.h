@@ -4,7 +4,8 @@
 // released only after a flush has covered it.
 //
 // Invariants  I1 WAL entries are released only below the store's flushed index. While a follower
-//                installs a snapshot, the entries after that snapshot are not released.
+//                installs a snapshot, the entries after that snapshot are not released, unless the
+//                disk is full.
 // Threads     Tick() runs on the timer thread, about once per second and whenever the WAL has
 //             grown. It is not called while the store is faulty.
 // Limits      Clients control the size of entries, so every limit on the number of entries is
@@ -54,15 +55,17 @@ class FlushScheduler {
   Index IndexBefore(uint64_t bytes) const;
   uint64_t CatchUpBytesMin() const;
   uint64_t CatchUpBytesMax() const;
-  void MaybeFlush(MonoTime now);
-  void MaybeReleaseLog();
+  void MaybeFlush(MonoTime now, bool forced);
+  void MaybeReleaseLog(bool forced);
 
   const Context& c_;
   Host& host_;
   StoreRegistry& stores_;
   Index snapshot_record_index_;  // Index of the newest snapshot record in the WAL.
   Index released_;               // The WAL may delete the entries below this index.
-  Index flush_requested_;        // The applied index at the time of the last flush request.
+  // While disk space is short, the time of the next flush and release.
+  MonoTime next_cleanup_{0};
+  Index flush_requested_;  // The applied index at the time of the last flush request.
   // The time of the last flush request, or the last time that the store had nothing to flush. The
   // next flush is due at most kUnflushedTimeMax later.
   MonoTime flush_at_;

@@ -158,6 +158,7 @@ void Housekeeper::Maintain() {
     MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
         .Bool("has-leader", health.has_leader)
         .Bool("disk-stalled", health.disk_stalled)
+        .Bool("disk-full", health.disk_full)
         .Bool("store-faulty", health.store_faulty);
     if (not_serving_) {
       not_serving_();

@@ -41,6 +41,7 @@ void Server::Start() {
       .Str("local-server-version", kServerVersion)
       .Hex("cluster-id", Header().cluster_id.value());
   parts_->boot.users->OnChange([this] { parts_->hub.OnAccessChanged(); });
+  parts_->disk_monitor.RunOnce();  // No entry may be taken before the first measurement.
   parts_->shared.accepting.store(true, std::memory_order_release);
   parts_->hub.Start(parts_->env.executor);
   parts_->env.peers.Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
@@ -53,6 +54,8 @@ void Server::Start() {
       *tasks_.emplace_back(parts_->env.executor.Start("raft", parts_->driver)));
   parts_->shared.timer.Open(
       *tasks_.emplace_back(parts_->env.executor.Start("timer", parts_->housekeeper)));
+  parts_->shared.disk_monitor.Open(
+      *tasks_.emplace_back(parts_->env.executor.Start("disk", parts_->disk_monitor)));
   if (parts_->env.get_from_peer) {
     parts_->split_guard.waker().Open(
         *tasks_.emplace_back(parts_->env.executor.Start("split", parts_->split_guard)));
@@ -62,6 +65,7 @@ void Server::Start() {
   parts_->shared.wal.Wake();
   parts_->shared.raft.Wake();
   parts_->shared.timer.Wake();
+  parts_->shared.disk_monitor.Wake();
   parts_->split_guard.waker().Wake();
 }
 
@@ -89,8 +93,9 @@ void Server::Stop() {
   if (started) {
     parts_->env.peers.Stop();
   }
-  for (Waker* waker : {&parts_->split_guard.waker(), &parts_->shared.timer, &parts_->shared.raft,
-                       &parts_->shared.wal, &parts_->shared.apply}) {
+  for (Waker* waker :
+       {&parts_->split_guard.waker(), &parts_->shared.disk_monitor, &parts_->shared.timer,
+        &parts_->shared.raft, &parts_->shared.wal, &parts_->shared.apply}) {
     waker->Close();
   }
   while (!tasks_.empty()) {

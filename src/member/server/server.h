@@ -103,6 +103,7 @@ struct HealthInfo {
   bool defragmenting = false;
   bool fatal = false;
   bool stopping = false;      // True once Server::HandOver() has been called.
+  bool disk_full = false;     // The member takes no entries for lack of disk space.
   bool disk_stalled = false;  // A WAL write has been pending for an election timeout.
   // True while the store is damaged or has diverged from the other members. See Server::store_ok().
   bool store_faulty = false;

@@ -23,6 +23,7 @@ constexpr int64_t kIndexPartAtStop = 64;
 // ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
+constexpr std::chrono::seconds kBackgroundJobRetryInShortage(5);
 // Limits the backlog of hashes that are computed at compactions for the corruption check. The
 // backlog is measured in entries of the in-memory key index that remain to be read. At this limit,
 // HashCompaction() skips new hashes. Otherwise jobs would pile up on a follower that applies
@@ -130,7 +131,9 @@ void StoreJobs::StartBackgroundJob(std::atomic<MonoTime>& next,
     if (failed) {
       MS_LOG(kWarn, failure).Error(Message(status));
     }
-    next = failed ? c_.clock.Now() + kBackgroundJobRetry : MonoTime(0);
+    const auto pause =
+        c_.shared.disk.short_of_space() ? kBackgroundJobRetryInShortage : kBackgroundJobRetry;
+    next = failed ? c_.clock.Now() + pause : MonoTime(0);
   });
   if (!taken) {
     next = now;
@@ -141,13 +144,22 @@ void StoreJobs::Tick(MonoTime now) {
   if (FollowStore()->load()) {
     return;
   }
+  // RocksDB keeps the compacted keys until the next checkpoint, so a checkpoint also frees space.
+  const int64_t changes_min =
+      c_.options.index_changes_min / (c_.shared.disk.short_of_space() ? 16 : 1);
   if (const mvcc::Store::IndexLag lag = store_.index_lag();
-      lag.changes >= std::max(c_.options.index_changes_min, lag.size / kIndexPart)) {
+      lag.changes > 0 && lag.changes >= std::max(changes_min, lag.size / kIndexPart)) {
     StartBackgroundJob(next_index_checkpoint_, now,
                        "failed to write the index checkpoint; startup will be slower",
                        [this](Canceled& canceled) {
                          return store_.WriteIndexCheckpoint(WorkControl(canceled), c_.random);
                        });
+  }
+  if (c_.shared.disk.collecting.load()) {
+    return StartBackgroundJob(
+        next_garbage_collection_, now,
+        "failed to free disk space; delete keys and compact, or enlarge the disk",
+        [this](Canceled& canceled) { return CollectForSpace(canceled); });
   }
   // Garbage collect the value log when its garbage reaches half the size of the live data. During a
   // compaction, raise the threshold to three quarters. Collecting earlier would needlessly copy
@@ -162,6 +174,17 @@ void StoreJobs::Tick(MonoTime now) {
                                                      WorkControl(canceled));
                        });
   }
+}
+
+Status StoreJobs::CollectForSpace(Canceled& canceled) {
+  Status status =
+      mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
+  if (absl::IsResourceExhausted(status)) {
+    c_.shared.disk.needs_ballast.store(true);
+  }
+  c_.shared.disk.collecting.store(false);
+  c_.shared.disk_monitor.Wake();
+  return status;
 }
 
 void StoreJobs::CheckpointIndexAtShutdown() {

@@ -67,6 +67,8 @@ class StoreJobs {
                           MonoTime now,
                           std::string_view failure,
                           absl::AnyInvocable<Status(Canceled&)> work);
+  // Frees all garbage of the store, as DiskState::collecting requests.
+  Status CollectForSpace(Canceled& canceled);
   Reply HashFailed(const Status& status) const;
   void Run(Responder responder, ClientJob work);
   Reply RunOnHealthyStore(ClientJob& work);

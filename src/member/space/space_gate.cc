@@ -18,34 +18,77 @@ constexpr int64_t kLimitToMarginRatio = 64;
 // this fraction of the free space.
 constexpr int64_t kFreeToInFlightRatio = 5;
 constexpr int64_t kWaitQueues = 256;
+// The queues of the writes that wait for disk space.
+constexpr int kSmallWriteQueue = 256, kLargeWriteQueue = 257, kPutQueue = 258;
 
 }  // namespace
 
 SpaceGate::SpaceGate(const Options& options,
                      MetricRegistry& metrics,
                      SpaceState& space,
-                     const mvcc::Store& store)
+                     const mvcc::Store& store,
+                     DiskState& disk)
     : options_(options),
       space_(space),
       store_(store),
+      disk_(disk),
       reserve_writes_(
           metrics.AddCounter("mainstay_reserve_writes_total",
                              "Vital writes that this member accepted while the store was full.")) {}
 
-SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim, uint64_t sequence, MonoTime now) {
-  if (claim.bytes == 0) {
-    return {};
+SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
+                                     size_t entry_bytes,
+                                     uint64_t sequence,
+                                     MonoTime now) {
+  const int64_t unit = options_.disk_unit();
+  const int64_t cost =
+      DiskCostOf(std::max(entry_bytes, static_cast<size_t>(claim.bytes))) + claim.tombstone_bytes;
+  // Large requests that store nothing must leave the last space to the small ones.
+  const bool small = cost <= unit / 16;
+  if ((claim.bytes == 0 || claim.vital) &&
+      !FitsDisk(cost, disk_.budget.load() - (small ? unit + unit / 4 : 2 * unit))) {
+    disk_.needs_ballast.store(true);
+    return {.action = Action::kWait, .queue = small ? kSmallWriteQueue : kLargeWriteQueue};
   }
+  if (claim.bytes > 0) {
+    if (Verdict verdict = DecidePut(claim, cost, now); verdict.action != Action::kPass) {
+      return verdict;
+    }
+  }
+  in_flight_.push_back({sequence, claim.bytes + claim.uncertain_bytes, cost});
+  bytes_in_flight_ += in_flight_.back().bytes;
+  disk_cost_in_flight_ += cost;
+  return {};
+}
+
+bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
+  // The writes in flight may or may not be in the log yet, and other members have some too.
+  if (cost + std::max(disk_.logged.load(), disk_.applied.load() + 2 * disk_cost_in_flight_) <=
+      budget) {
+    return true;
+  }
+  disk_.wanted.store(std::max(disk_.wanted.load(), cost));
+  return false;
+}
+
+SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now) {
   const Fill fill = space_.fill();
   Verdict verdict = DecideOrdinary(claim, fill, now);
+  const bool renews =
+      claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
+  if (verdict.action == Action::kPass && !renews && !FitsDisk(disk_cost, disk_.put_budget.load())) {
+    verdict = disk_cost <= disk_.put_cost_max.load()
+                  ? Verdict{.action = Action::kWait, .queue = kPutQueue}
+                  : Verdict{.action = Action::kRefuse,
+                            .error = Error::kNoSpace,
+                            .detail = "the disk is full; free some space or enlarge the disk"};
+  }
   // Other vital writes wait until the store is full. A flood of them would use up the margins.
   const bool may_use_reserve =
       claim.vital && (fill.full() || claim.vital == VitalKind::kCriticalRenewal);
   if (verdict.action != Action::kPass && !(may_use_reserve && TakeReserve(claim))) {
     return verdict;
   }
-  in_flight_.emplace_back(sequence, claim.bytes + claim.uncertain_bytes);
-  bytes_in_flight_ += in_flight_.back().second;
   return {};
 }
 
@@ -141,8 +184,9 @@ void SpaceGate::Tick() {
 }
 
 void SpaceGate::OnFinished(uint64_t sequence) {
-  for (; !in_flight_.empty() && in_flight_.front().first <= sequence; in_flight_.pop_front()) {
-    bytes_in_flight_ -= in_flight_.front().second;
+  for (; !in_flight_.empty() && in_flight_.front().sequence <= sequence; in_flight_.pop_front()) {
+    bytes_in_flight_ -= in_flight_.front().bytes;
+    disk_cost_in_flight_ -= in_flight_.front().disk_cost;
   }
 }
 

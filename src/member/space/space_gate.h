@@ -5,10 +5,11 @@
 //   - While an emergency compaction can free history, a put must leave a margin below the limit, and
 //     waits otherwise. The margin grows with the history at each level of its key (key_levels.h). So
 //     a flood waits for the compaction, and its neighbors write into the flood's margin.
+//   - A write waits while the disk has no space for it until old WAL entries or garbage are freed.
 //
 // Role        WriteScheduler calls Decide() for each write. A write that passes is an ordinary Raft
 //             entry, which every member applies in the same way, whatever its flags or its version.
-// Invariants  I1 A write without a put always passes.
+// Invariants  I1 A write without a put passes if the disk has space for it.
 //             I2 A write is refused only because of applied data or a used-up reserve. If it would
 //                fit but for this member's writes in flight, it waits for their outcome.
 // Threads     The class is not thread-safe. It runs on the raft thread, and never reads the disk. A
@@ -39,12 +40,13 @@ class SpaceGate {
   SpaceGate(const Options& options,
             MetricRegistry& metrics,
             SpaceState& space,
-            const mvcc::Store& store);
+            const mvcc::Store& store,
+            DiskState& disk);
 
   struct Verdict {
     enum class Action : uint8_t { kPass, kWait, kRefuse };
     Action action = Action::kPass;
-    // For kWait, the queue in which to wait, from 0 to 255. The writes in one queue need about the
+    // For kWait, the queue in which to wait, from 0 to 258. The writes in one queue need about the
     // same free space, so only the first of them needs to be tried again.
     int queue = 0;
     Error error = Error::kOk;  // For kRefuse.
@@ -53,13 +55,22 @@ class SpaceGate {
 
   // Returns whether a write may be proposed now. If it may, the caller must propose it, and report
   // its end to OnFinished() under the number `sequence`.
-  Verdict Decide(const SpaceClaim& claim, uint64_t sequence, MonoTime now);
+  Verdict Decide(const SpaceClaim& claim, size_t entry_bytes, uint64_t sequence, MonoTime now);
   // Reports that the writes up to `sequence` have been applied or lost.
   void OnFinished(uint64_t sequence);
   // Gives back the reserve that compactions and deletes have freed. Call this method regularly.
   void Tick();
 
  private:
+  struct InFlight {
+    uint64_t sequence;
+    int64_t bytes;      // The most that the write can add to the store.
+    int64_t disk_cost;  // See DiskState.
+  };
+
+  // Returns true if a write with `cost` stays within `budget`. Otherwise asks for more disk space.
+  bool FitsDisk(int64_t cost, int64_t budget);
+  Verdict DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now);
   Verdict DecideOrdinary(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns the free space that a write must leave to others, and asks for a compaction if that
   // space is running out.
@@ -70,9 +81,11 @@ class SpaceGate {
   const Options& options_;
   SpaceState& space_;
   const mvcc::Store& store_;
+  DiskState& disk_;
   Counter& reserve_writes_;
-  // The most that each unfinished write can add to the store, by sequence number, and the total.
-  std::deque<std::pair<uint64_t, int64_t>> in_flight_;
+  // The unfinished writes, and their totals.
+  std::deque<InFlight> in_flight_;
+  int64_t disk_cost_in_flight_ = 0;
   int64_t bytes_in_flight_ = 0;
   std::array<ReservePart, kVitalKinds> reserve_;
   // The lowest live size of the store since the reserve came into use, or nullopt if it is unused.

@@ -76,6 +76,7 @@ class SpaceState {
   // considers only the disks.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
   Fill fill() const;
+  const DiskState& disk() const { return shared_.disk; }
   // Returns how much this member accepts in vital writes while the store is full.
   int64_t reserve_bytes() const;
   // Returns how much the leases may take. Users and roles together have the same budget.
@@ -85,6 +86,7 @@ class SpaceState {
   void SetSideBytes(size_t leases, int64_t auth_bytes);
   // Records the largest store for which enough other voters have the disk space to form a quorum.
   void SetQuorumDiskLimit(int64_t bytes) { quorum_disk_limit_.store(bytes); }
+  int64_t quorum_disk_limit() const { return quorum_disk_limit_.load(); }
 
   // ---- Emergency compaction
   CompactionPolicy compaction_policy() const;

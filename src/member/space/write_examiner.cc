@@ -43,6 +43,30 @@ PutList PutsOf(RequestKind kind, std::string_view request) {
   return puts;
 }
 
+// Estimates the disk space for the tombstones of a range. Those of all keys take `all_bytes`.
+int64_t TombstoneBytes(const mvcc::ReadView& view,
+                       const mvcc::DeleteRangeRequest& range,
+                       int64_t all_bytes) {
+  constexpr int64_t kOverheadBytes = 64;
+  const int64_t key_bytes = std::ssize(view.FirstKeyFrom(range.key).value_or(""));
+  return view.UsageOf({range.key, range.range_end}).keys *
+         std::min(kOverheadBytes + 2 * key_bytes, all_bytes / (view.UsageOfPrefix("").keys + 1));
+}
+
+int64_t TombstoneBytes(const mvcc::ReadView& view, const mvcc::TxnRequest& txn, int64_t all_bytes) {
+  int64_t bytes = 0;
+  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
+    for (const mvcc::Op& op : *branch) {
+      if (const auto* range = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
+        bytes += TombstoneBytes(view, *range, all_bytes);
+      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
+        bytes += TombstoneBytes(view, **nested, all_bytes);
+      }
+    }
+  }
+  return std::min(bytes, all_bytes);
+}
+
 // Returns the effect of `put` on a key whose current version is `old`. An update keeps the old
 // version's numbers, so that only a longer value counts as growth.
 PutEffect EffectOf(const mvcc::PutRequest& put,
@@ -67,6 +91,15 @@ Admission WriteExaminer::Examine(RequestKind kind,
                                  std::string_view user,
                                  MonoTime now,
                                  SpaceClaim* claim) {
+  if (space_.disk().short_of_space()) {
+    const int64_t all_bytes = space_.disk().tombstone_bytes.load();
+    if (mvcc::DeleteRangeRequest range;
+        kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
+      claim->tombstone_bytes = TombstoneBytes(store_.View(), range, all_bytes);
+    } else if (mvcc::TxnRequest txn; kind == RequestKind::kTxn && mvcc::DecodeTxn(request, &txn)) {
+      claim->tombstone_bytes = TombstoneBytes(store_.View(), txn, all_bytes);
+    }
+  }
   switch (kind) {
     case RequestKind::kPut:
     case RequestKind::kTxn:

@@ -179,6 +179,10 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
+  // Returns the unit of the thresholds for disk space, which is 1 MB by default.
+  int64_t disk_unit() const {
+    return std::max<int64_t>(static_cast<int64_t>(wal_segment_bytes / 64), 16 << 10);
+  }
   // Returns true if the quota is large enough for the protections against a full store.
   bool manages_space() const { return quota_bytes() >= managed_quota_bytes_min; }
   // Returns how many bytes the store may grow while a compaction waits for slow readers that still

@@ -13,6 +13,7 @@
 #include "base/common/status.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
+#include "member/state/disk_state.h"
 #include "member/state/leadership.h"
 #include "member/state/queues.h"
 #include "member/state/repair_state.h"
@@ -114,6 +115,7 @@ struct SharedState {
   std::atomic<uint64_t> wal_last_index{0};  // The last entry written since startup, or 0.
   // Set whenever the WAL has grown by a quarter of a segment. The timer thread then frees disk space.
   // Doing so once per second is not enough, because large requests write hundreds of megabytes.
+  // DiskMonitor also sets it while disk space is short.
   std::atomic<bool> wal_grew{false};
   // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
@@ -124,7 +126,7 @@ struct SharedState {
   // See MemberActivity in member/server/server.h.
   std::atomic<int64_t> compactions{0}, emergency_compactions{0};
   std::atomic<MonoTime> last_compaction{MonoTime(0)};
-  // ---- Written by the timer thread
+  // ---- Written by the disk thread
   // The largest store that this member's disk can hold once old WAL entries and garbage are freed.
   std::atomic<int64_t> disk_limit_bytes{INT64_MAX};
   // ---- Written by the threads that admit or complete a linearizable read
@@ -142,6 +144,8 @@ struct SharedState {
   Waker wal;
   Waker apply;
   Waker timer;
+  Waker disk_monitor;
+  DiskState disk;
   RepairState repair;
   Fatal fatal;
 };

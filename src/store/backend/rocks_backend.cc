@@ -256,9 +256,9 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // read-ahead. Most reads are sequential scans.
     o.advise_random_on_open = false;
     o.info_log = NewRocksDbLogger();
-    // Do not compress the table files that a flush writes (level 0), because a RocksDB compaction
-    // soon rewrites them. All other levels use LZ4.
-    o.compression_per_level = {rocksdb::kNoCompression, rocksdb::kLZ4Compression};
+    // Compress all levels alike, so that the size of the tables tells how much space the tombstones
+    // of their keys would take.
+    o.compression = rocksdb::kLZ4Compression;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(TableOptions()));
     o.statistics = nullptr;
     // Register this object as RocksDB's event listener. RocksDB requires a shared_ptr, so pass one
@@ -486,6 +486,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return files + memory + value_log_->stored_bytes();
   }
   uint64_t ValueLogBytes() const override { return value_log_->bytes(); }
+  uint64_t PinnedBytes() const override { return value_log_->pinned_bytes(); }
   Status CollectGarbage(const GarbageCollectionJob& job) override {
     const Status collected = CollectValueLogGarbage(job);
     if (absl::IsDataLoss(collected) || absl::IsInternal(collected)) {
@@ -513,14 +514,15 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
   }
   void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
-    if (reason != rocksdb::BackgroundErrorReason::kCompaction || error->IsNoSpace()) {
+    if (reason != rocksdb::BackgroundErrorReason::kCompaction) {
       return faults_.Record(ConvertWrite(*error, "background work"));
     }
     // A failed RocksDB compaction has not changed the database, so the error is not fatal. Clear
     // it, so that RocksDB keeps accepting writes and retries the compaction a second later. Also
     // start a background check of the files, in case one is damaged.
-    *error = rocksdb::Status::OK();
-    CheckInBackground();
+    if (!std::exchange(*error, rocksdb::Status::OK()).IsNoSpace()) {
+      CheckInBackground();
+    }
   }
 
  private:

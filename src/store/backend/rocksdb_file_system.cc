@@ -42,10 +42,15 @@ IOStatus RetryIo(DiskRetry& retry, const Call& call) {
 // of the WAL never waits for a whole table.
 class WrittenFile : public rocksdb::FSWritableFile {
  public:
-  WrittenFile(std::unique_ptr<File> file, Histogram* sync_seconds)
-      : file_(std::move(file)), sync_seconds_(sync_seconds) {}
+  WrittenFile(FileSystem& files, std::unique_ptr<File> file, Histogram* sync_seconds)
+      : files_(files), file_(std::move(file)), sync_seconds_(sync_seconds) {}
   using FSWritableFile::Append;
   IOStatus Append(const rocksdb::Slice& data, const IOOptions&, IODebugContext*) override {
+    // A compaction can be repeated later, so it must leave the last space to flushes and the WAL.
+    if (GetIOPriority() == rocksdb::Env::IO_LOW &&
+        !CheckFreeSpace(files_, file_->path(), data.size(), /*reserve=*/2 << 20).ok()) {
+      return IOStatus::NoSpace("postponed a compaction");
+    }
     const Status written = file_->WriteAt(size_, FromSlice(data));
     size_ += written.ok() ? data.size() : 0;
     return ToIoStatus(written);
@@ -63,6 +68,7 @@ class WrittenFile : public rocksdb::FSWritableFile {
   uint64_t GetFileSize(const IOOptions&, IODebugContext*) override { return size_; }
 
  private:
+  FileSystem& files_;
   const std::unique_ptr<File> file_;
   Histogram* const sync_seconds_;
   uint64_t size_ = 0;
@@ -230,7 +236,7 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       if (old_size > 0) {
         MS_RETURN_IF_ERROR(file->Truncate(0));
       }
-      *out = std::make_unique<WrittenFile>(std::move(file), sync_seconds_);
+      *out = std::make_unique<WrittenFile>(files_, std::move(file), sync_seconds_);
       return absl::OkStatus();
     }());
   }

@@ -555,6 +555,15 @@ uint64_t ValueLog::stored_bytes() const {
   return bytes;
 }
 
+uint64_t ValueLog::pinned_bytes() const {
+  MutexLock lock(mu_);
+  uint64_t bytes = 0;
+  for (const auto& [segment, size] : deleted_) {
+    bytes += segment.expired() ? 0 : size;
+  }
+  return bytes;
+}
+
 // ---- Garbage collection
 
 void ValueLog::Seal(uint64_t bytes_min) {
@@ -597,6 +606,14 @@ Status ValueLog::Replace(Extent addresses,
       MS_RETURN_IF_ERROR(RemoveObsoleteSegment(segment->path()));
     }
   }
+  MutexLock lock(mu_);
+  std::erase_if(deleted_, [](const auto& segment) { return segment.first.expired(); });
+  for (size_t i = 0; i < old.size(); ++i) {
+    if (old[i].use_count() > 1) {
+      deleted_.emplace_back(old[i], old[i]->StoredBytesUpTo(i + 1 < old.size() ? old[i + 1]->begin()
+                                                                               : addresses.end));
+    }
+  }
   return absl::OkStatus();
 }
 
@@ -625,17 +642,24 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
   }
 
   // Step 3: Rewrite the segments that hold too much garbage, and merge them with small neighbors.
-  const uint64_t bytes_max = SegmentBytesFor(bytes(), segment_bytes_min_);
+  const uint64_t bytes_max = std::min(SegmentBytesFor(bytes(), segment_bytes_min_),
+                                      dir_.files.FreeBytes(dir_.path).value_or(UINT64_MAX) / 2);
+  Status result;
   for (std::span<const SegmentUsage> remaining = segments; !remaining.empty();) {
     const std::span<const SegmentUsage> group = NextMergeGroup(job, remaining, bytes_max);
     remaining = remaining.subspan(group.size());
     if (group.size() > 1 || NeedsRewrite(job, group.front())) {
       MS_ASSIGN_OR_RETURN(const std::vector<Extent> live, FindLiveExtents(job, entries, group));
       const Extent addresses{group.front().addresses.begin, group.back().addresses.end};
-      MS_RETURN_IF_ERROR(Replace(addresses, live, flushed, control));
+      const Status replaced = Replace(addresses, live, flushed, control);
+      // If this copy was stopped for lack of space, a smaller one may still fit and free some.
+      if (!absl::IsResourceExhausted(replaced) || CauseOf(replaced) != Cause::kNone) {
+        MS_RETURN_IF_ERROR(replaced);
+      }
+      result.Update(replaced);
     }
   }
-  return absl::OkStatus();
+  return result;
 }
 
 }  // namespace mainstay::backend

@@ -24,6 +24,7 @@
 #include <memory>
 #include <span>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/common/mutex.h"
@@ -69,6 +70,8 @@ class ValueLog {
   uint64_t bytes() const;
   // Returns the disk space of the same records. Those that are still buffered count in full.
   uint64_t stored_bytes() const;
+  // Implements Backend::PinnedBytes().
+  uint64_t pinned_bytes() const;
   const ValueLogDir& dir() const { return dir_; }
   uint64_t segment_bytes_min() const { return segment_bytes_min_; }
 
@@ -121,6 +124,8 @@ class ValueLog {
 
   mutable Mutex mu_;
   std::shared_ptr<const Segments> segments_ ABSL_GUARDED_BY(mu_);
+  // The segments that garbage collection has deleted, with their disk space.
+  std::vector<std::pair<std::weak_ptr<ValueLogSegment>, uint64_t>> deleted_ ABSL_GUARDED_BY(mu_);
   std::deque<NewRecord> pending_ ABSL_GUARDED_BY(mu_);
   uint64_t written_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t end_ ABSL_GUARDED_BY(mu_) = 0;

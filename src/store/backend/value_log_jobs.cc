@@ -28,7 +28,8 @@ Status ValueLogJobs::CollectGarbage(const GarbageCollectionJob& job) {
   MS_RETURN_IF_ERROR(backend_.Flush());
   const WorkControl while_space_lasts([&](size_t written) -> Status {
     if (written > 0) {
-      MS_RETURN_IF_ERROR(CheckFreeSpace(value_log_.dir().files, value_log_.dir().path));
+      MS_RETURN_IF_ERROR(CheckFreeSpace(value_log_.dir().files, value_log_.dir().path, written,
+                                        value_log_.segment_bytes_min() / 64));
     }
     return job.control.Check(written);
   });

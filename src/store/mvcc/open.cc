@@ -89,7 +89,7 @@ Status ReplaceIndexFile(const Shared& shared, Random& random, const StateSource&
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
-      const Status room = CheckFreeSpace(files, unfinished);
+      const Status room = CheckFreeSpace(files, unfinished, 0, /*reserve=*/8 << 20);
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());

@@ -53,8 +53,7 @@ struct LogOptions {
   uint64_t segment_bytes = 64'000'000;
   bool unsafe_no_fsync = false;
   // The number of newest segment files that Writer::Release() never deletes, even if their entries
-  // are no longer needed. On a nearly full disk, only one is kept. If 0, segments are never
-  // deleted.
+  // are no longer needed. If 0, all are kept. See also Writer::SaveSpace().
   uint64_t segments_kept = 1;
   // The directory of the sync marks, two small files that record how far the WAL has been synced
   // (sync_mark.h). Empty for a WAL without such files, such as one written by etcd.
@@ -148,6 +147,10 @@ class Writer {
   // Deletes the segments that hold only entries below `index`. The newest LogOptions::segments_kept
   // segments are kept regardless. Returns the file system's error if a segment cannot be deleted.
   Status Release(Index index);
+  // Sets whether the WAL takes as little space as possible. Its segments then have a sixteenth of
+  // their size and are not preallocated, and Release() ignores LogOptions::segments_kept. Returns
+  // the errors of Sync().
+  Status SaveSpace(bool saves);
   // Returns the entries with indexes in [from, to). Stops at the end of the WAL, or before the
   // total size exceeds `bytes_max`, but always returns at least one entry. Returns NotFound if
   // `from` is not in the WAL, and DataLoss if a WAL record is corrupt. The cost is linear in the
@@ -167,7 +170,8 @@ class Writer {
   void FrameState();
   SyncMark Mark() const;
   Status OpenMarks();
-  uint64_t SegmentsKept() const;
+  uint64_t SegmentsKept() const { return saves_space_ ? 1 : options_.segments_kept; }
+  uint64_t SegmentBytes() const { return options_.segment_bytes / (saves_space_ ? 16 : 1); }
   Status RemoveOldest(size_t count, uint64_t kept);
   // Begins a segment with `pending_`. Its temporary file already holds `written` bytes.
   Status Start(uint64_t sequence, Index first, uint64_t written = 0);
@@ -192,6 +196,7 @@ class Writer {
   std::string pending_;      // Encoded frames that are not written yet.
   std::string scratch_;
   std::string cold_segment_;
+  bool saves_space_ = false;
   uint32_t crc_ = 0;
   Index last_;
   raft::HardState state_;

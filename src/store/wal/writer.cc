@@ -162,7 +162,9 @@ Status Writer::Start(uint64_t sequence, Index first, uint64_t written) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       fs_.Open(TempName(dir_, sequence), OpenMode::kCreateOrOpen));
   MS_RETURN_IF_ERROR(file->Truncate(written));
-  MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
+  if (!saves_space_) {
+    MS_RETURN_IF_ERROR(PreallocateIfSpace(fs_, *file, options_.segment_bytes));
+  }
   MS_RETURN_IF_ERROR(file->WriteAt(written, pending_));
   MS_RETURN_IF_ERROR(file->DataSync());
   const std::string name = SegmentName(sequence, first);
@@ -194,7 +196,7 @@ Status Writer::Append(std::span<const raft::Entry> entries,
     // If the segment is full, call Sync(), which starts a new segment. Do this even in the middle
     // of a batch, because a batch can be several segments long. Oversized segments would defeat
     // segments_kept as a limit on disk usage.
-    if (file_ != nullptr && offset_ + pending_.size() >= options_.segment_bytes) {
+    if (file_ != nullptr && offset_ + pending_.size() >= SegmentBytes()) {
       MS_RETURN_IF_ERROR(Sync());
     }
     entry_offsets_->Record(entry.index, offset_ + pending_.size(), crc_);
@@ -304,7 +306,7 @@ Status Writer::Sync() {
           file->path())));
     }
   }
-  if (offset_ >= options_.segment_bytes) {
+  if (offset_ >= SegmentBytes()) {
     return Cut();
   }
   const Status zeroed = ZeroAhead();
@@ -361,9 +363,17 @@ Status Writer::Release(Index index) {
   return RemoveOldest(count, kept);
 }
 
-uint64_t Writer::SegmentsKept() const {
-  const bool has_space = CheckFreeSpace(fs_, dir_, options_.segment_bytes).ok();
-  return has_space ? options_.segments_kept : std::min<uint64_t>(options_.segments_kept, 1);
+Status Writer::SaveSpace(bool saves) {
+  if (std::exchange(saves_space_, saves) || !saves) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(Write());
+  // Only zeros follow offset_, so it does not matter whether a crash undoes the truncation.
+  if (Status s = file_->Truncate(offset_); !s.ok()) {
+    return Fail(std::move(s));
+  }
+  MS_RETURN_IF_ERROR(Sync());
+  return offset_ >= SegmentBytes() ? Cut() : absl::OkStatus();
 }
 
 Status Writer::RemoveOldest(size_t count, uint64_t kept) {

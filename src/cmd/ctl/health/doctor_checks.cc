@@ -504,8 +504,8 @@ void CheckDiskSpace(const ClusterFacts& facts, Findings& out) {
               "Check that the directory exists and that the member may read it.");
     } else if (disk.free_bytes() < needed) {
       out.Add(Verdict::kWarning, fmt::format("{}, but may need {}", summary, SizeText(needed)),
-              "Free space, or lower --quota-backend-bytes. A member stops when its disk is full. "
-              "See docs/operations/capacity.md.");
+              "Free space, or lower --quota-backend-bytes. A full disk refuses writes. "
+              "See docs/operations/disk-space.md.");
     } else if (disk.free_bytes() < least_bytes) {
       least_bytes = disk.free_bytes();
       least = summary;

@@ -379,8 +379,8 @@ TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   }
 }
 
-// The follower must reject a snapshot that would fit on its disk but leave no space for the next
-// WAL segment.
+// The follower must reject a snapshot that would fit on its disk but leave no space for the
+// WAL.
 TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
   StartAll();
   const size_t lagging = Follower();
@@ -389,7 +389,7 @@ TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
     Put(*Leader(), "large" + std::to_string(i), std::string(1 << 20, 'v'));
   }
   LeaveBehind(lagging);
-  nodes_[lagging]->disk.SetCapacity(90 << 20);
+  nodes_[lagging]->disk.SetCapacity(12 << 20);
   int transfers = 0;
   net_.on_snapshot = [&](MemberId) { ++transfers; };
   net_.Heal();

@@ -393,7 +393,7 @@ TEST_F(RocksBackendTest, GarbageCollectionStopsBeforeItFillsTheDisk) {
   ASSERT_EQ(Put(), absl::OkStatus());
   ASSERT_EQ(Delete(last), absl::OkStatus());
   ASSERT_EQ(Put(600 << 10), absl::OkStatus());
-  disk.SetCapacity(10 << 20);
+  disk.SetCapacity(1 << 20);
   EXPECT_TRUE(absl::IsResourceExhausted(CollectAll()));
   EXPECT_THAT(Files("packing.tmp"), IsEmpty());
   EXPECT_EQ(ReadLast(), absl::OkStatus());

@@ -1,0 +1,49 @@
+#include "member/datadir/ballast.h"
+
+#include <algorithm>
+#include <memory>
+
+#include "base/common/log.h"
+#include "member/state/disk_state.h"
+
+namespace mainstay::server {
+
+int64_t FreeBytesOf(FileSystem& files, const std::string& dir) {
+  return static_cast<int64_t>(
+      std::min<uint64_t>(files.FreeBytes(dir).value_or(kUnlimitedDisk), kUnlimitedDisk));
+}
+
+Status FillBallast(FileSystem& files, const Options& options, const std::string& dir) {
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
+                      files.Open(dir + "/" + kBallastName, OpenMode::kCreateOrOpen));
+  MS_RETURN_IF_ERROR(file->Preallocate(static_cast<uint64_t>(kBallastUnits * options.disk_unit())));
+  MS_RETURN_IF_ERROR(file->DataSync());
+  return files.SyncDir(dir);
+}
+
+Status ShrinkBallast(FileSystem& files,
+                     const Options& options,
+                     const std::string& dir,
+                     bool at_startup) {
+  const std::string path = dir + "/" + kBallastName;
+  if (!files.Exists(path)) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kReadWrite));
+  MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  const auto unit = static_cast<uint64_t>(options.disk_unit());
+  // Another process may take the freed space too, so leave some for the next startup.
+  const uint64_t kept =
+      std::max(size - std::min(size, 2 * unit), at_startup ? size / 2 : kBallastUnits / 4 * unit);
+  if (kept >= size) {
+    return absl::OkStatus();
+  }
+  MS_LOG(kWarn,
+         "the disk is full; using space that was held back; free some space or enlarge the disk")
+      .Str("path", path)
+      .Unsigned("bytes-left", kept);
+  MS_RETURN_IF_ERROR(file->Truncate(kept));
+  return file->DataSync();  // Some file systems free the blocks only after a sync.
+}
+
+}  // namespace mainstay::server

@@ -1,0 +1,30 @@
+// The ballast is a file without content that holds back disk space. When something else has filled
+// the disk, the member shrinks the file, so that it can still start, delete keys and compact.
+//
+// Threads     The functions block on the disk. Only one thread may use a directory's ballast.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "base/env/file_system.h"
+#include "member/state/options.h"
+
+namespace mainstay::server {
+
+inline constexpr char kBallastName[] = "ballast";
+// The full size of the ballast, in multiples of Options::disk_unit().
+inline constexpr int64_t kBallastUnits = 16;
+
+// Returns the free space of the disk that holds `dir`, or kUnlimitedDisk if it is unknown.
+int64_t FreeBytesOf(FileSystem& files, const std::string& dir);
+// Brings the ballast in `dir` to its full size. Returns the file system's error.
+Status FillBallast(FileSystem& files, const Options& options, const std::string& dir);
+// Frees a part of the ballast in `dir`, if there is one. The last quarter is used only `at_startup`.
+// Returns the file system's error.
+Status ShrinkBallast(FileSystem& files,
+                     const Options& options,
+                     const std::string& dir,
+                     bool at_startup);
+
+}  // namespace mainstay::server

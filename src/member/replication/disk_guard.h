@@ -1,0 +1,51 @@
+// DiskGuard keeps the entries of other members from filling this member's disk. It charges every
+// entry against the budgets in DiskState, and rejects the messages that exceed them. To Raft, such a
+// message is lost. The leader sends it again, so the member catches up once there is space.
+//
+// Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <span>
+#include <utility>
+
+#include "base/common/log_limit.h"
+#include "member/replication/driver_context.h"
+
+namespace mainstay::server {
+
+class DiskGuard {
+ public:
+  explicit DiskGuard(DriverContext& context) : c_(context), disk_(context.shared.disk) {}
+
+  // Returns true if there is space for `message`, whose entries have `bytes`.
+  bool Admit(const raft::Message& message, size_t bytes);
+  // Reports that all admitted messages have either reached OnLogged() or had no effect.
+  void EndRound() { admitted_ = 0; }
+  // Reports that `entries` are being added to the log. They are empty for a snapshot.
+  void OnLogged(std::span<const raft::Entry> entries);
+  // Reports that this member has applied all entries up to `index`.
+  void OnApplied(Index index);
+  // Returns true if this member should hand over leadership now.
+  bool MustHandOver();
+  // Updates DiskState. Call it on every Raft tick.
+  void Tick(MonoTime now);
+
+ private:
+  void TrackFollowers(MonoTime now);
+
+  DriverContext& c_;
+  DiskState& disk_;
+  int64_t admitted_ = 0;  // The cost of the messages of this round.
+  // The last index of each batch that is not applied yet, and DiskState::logged after that batch.
+  std::deque<std::pair<Index, int64_t>> unapplied_;
+  // The log index of each follower, and when it last made progress or was up to date.
+  std::map<MemberId, std::pair<Index, MonoTime>> followers_;
+  MonoTime rejecting_since_ = kNever;
+  MonoTime next_handover_{0};
+  LogLimit warnings_{std::chrono::seconds(30)};
+};
+
+}  // namespace mainstay::server

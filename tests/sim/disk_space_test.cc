@@ -1,0 +1,147 @@
+// Tests a simulated cluster on small disks, and on disks that something else has filled.
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/common/coding.h"
+#include "tests/sim/cluster.h"
+
+namespace mainstay::sim {
+namespace {
+
+using server::RequestKind;
+
+class DiskSpaceTest : public ::testing::Test {
+ protected:
+  static constexpr uint64_t kSmall = 2 << 20, kLarge = 1 << 30;
+
+  // Starts one member for each disk size.
+  void Start(const std::vector<uint64_t>& disks, bool compacts = false) {
+    ClusterOptions options;
+    options.members = static_cast<int>(disks.size());
+    options.server.max_wals = 100;
+    options.server.emergency_compaction = compacts;
+    options.server.emergency_retention = {};
+    options.server.garbage_bytes_min = 128 << 10;
+    options.server.managed_quota_bytes_min = 64 << 10;
+    options.store.segment_bytes_min = 128 << 10;
+    options.store.write_out_bytes = 4 << 10;
+    cluster_.emplace(1, options);
+    for (size_t i = 0; i < disks.size(); ++i) {
+      cluster_->nodes[i]->disk().SetCapacity(disks[i]);
+    }
+    cluster_->StartAll();
+    Pass(5);
+  }
+  void TearDown() override {
+    EXPECT_EQ(cluster_->world.violations(), std::vector<std::string>());
+    for (const auto& node : cluster_->nodes) {
+      EXPECT_TRUE(node->running());
+      EXPECT_EQ(node->disk().refusals(), 0U);
+    }
+  }
+
+  Node& At(int node) { return *cluster_->nodes.at(static_cast<size_t>(node)); }
+  void Pass(int span) { cluster_->world.RunFor(std::chrono::seconds(span)); }
+  std::string Noise() {
+    std::string out;
+    while (out.size() < (32 << 10)) {
+      AppendBE64(&out, random_.Next64());
+    }
+    return out;
+  }
+  Error Send(int node, RequestKind kind, const std::string& request) {
+    std::optional<Error> error;
+    cluster_->client_network.Write(
+        node, kind, request, std::chrono::seconds(10), [&](const Response& response) {
+          error =
+              response.outcome == Response::Outcome::kResponded ? response.error : Error::kStopped;
+        });
+    while (!error && !cluster_->world.failed()) {
+      cluster_->world.RunFor(std::chrono::milliseconds(5));
+    }
+    return error.value_or(Error::kStopped);
+  }
+  Error Send(int node, RequestKind kind, const std::string& first, const std::string& second) {
+    std::string request;
+    AppendBytesField(&request, 1, first);
+    AppendBytesField(&request, 2, second);
+    return Send(node, kind, request);
+  }
+  Error Put(int node, int key) {
+    return Send(node, RequestKind::kPut, "k" + std::to_string(key), Noise());
+  }
+  void DeleteAllAndCompact() {
+    ASSERT_EQ(Send(0, RequestKind::kDeleteRange, "k", "l"), Error::kOk);
+    std::string request;
+    AppendVarintField(&request, 1, static_cast<uint64_t>(cluster_->history.revision()));
+    ASSERT_EQ(Send(0, RequestKind::kCompaction, request), Error::kOk);
+    Pass(3);
+  }
+
+  SeededRandom random_{1};
+  std::optional<Cluster> cluster_;
+};
+
+TEST_F(DiskSpaceTest, ASmallStoreTakesMoreWritesThanItsDisksHold) {
+  Start({kSmall, kSmall, kSmall}, /*compacts=*/true);
+  for (int i = 0; i < 100; ++i) {
+    ASSERT_EQ(Put(i % 3, i % 4), Error::kOk) << i;
+  }
+}
+
+TEST_F(DiskSpaceTest, RequestsThatStoreNothingCostNoHistory) {
+  Start({kSmall}, /*compacts=*/true);
+  for (int i = 0; i < 120; ++i) {
+    ASSERT_EQ(i % 10 == 0 ? Put(0, 0) : Send(0, RequestKind::kDeleteRange, "x" + Noise(), "y"),
+              Error::kOk)
+        << i;
+  }
+  EXPECT_EQ(At(0).server().GetActivity().compactions, 0);
+}
+
+TEST_F(DiskSpaceTest, AFullStoreStartsWithNoFreeByteAndRecovers) {
+  Start({kSmall});
+  int keys = 0;
+  while (keys < 100 && Put(0, keys) == Error::kOk) {
+    ++keys;
+  }
+  EXPECT_GE(keys, 25);
+  ASSERT_EQ(Put(0, keys), Error::kNoSpace);
+  EXPECT_EQ(At(0).server().GetHealth().alarms.size(), 1U);
+  uint64_t capacity = kSmall;
+  for (int round = 0; round < 2; ++round) {
+    At(0).Stop();
+    capacity -= At(0).disk().FreeBytes("/").value();
+    At(0).disk().SetCapacity(capacity);
+    cluster_->StartAll();
+    Pass(3);
+    ASSERT_TRUE(At(0).ready());
+  }
+  DeleteAllAndCompact();
+  EXPECT_EQ(Put(0, 0), Error::kOk);
+}
+
+TEST_F(DiskSpaceTest, AMemberThatOthersFillStaysUpAndCatchesUp) {
+  Start({kLarge, kLarge, kLarge});
+  const int small = cluster_->Leader();
+  At(small).disk().SetCapacity(kSmall);
+  Pass(3);
+  for (int i = 0; i < 80; ++i) {
+    ASSERT_EQ(Put((small + 1) % 3, i), Error::kOk) << i;
+  }
+  Pass(5);
+  ASSERT_TRUE(At(small).running());
+  EXPECT_NE(cluster_->Leader(), small);
+  EXPECT_TRUE(At(small).server().GetHealth().disk_full);
+  At(small).disk().SetCapacity(kLarge);
+  Pass(5);
+  EXPECT_TRUE(At(small).server().GetHealth().serving);
+  EXPECT_EQ(At(small).server().GetStatus().revision, cluster_->history.revision());
+}
+
+}  // namespace
+}  // namespace mainstay::sim
