@@ -56,6 +56,7 @@ nav:
       - operations/capacity.md
       - operations/overload.md
       - operations/full-store.md
+      - operations/prefix-quotas.md
       - operations/snapshots.md
       - operations/quorum-loss.md
       - operations/damaged-store.md

@@ -121,9 +121,9 @@ class OverloadTest : public ::testing::Test {
     return Do(node, RequestKind::kPut, PutBytes(key, value));
   }
   void SetQuota(const server::PrefixQuota& quota) {
-    ASSERT_EQ(
-        Put(leader_, std::string(server::kQuotaKeyPrefix) + quota.pattern, EncodeQuota(quota)),
-        Error::kOk);
+    ASSERT_EQ(Do(leader_, server::kQuotaRequestKind,
+                 SetQuotaBytes(*At(leader_).server().space().quota_table(), quota)),
+              Error::kOk);
     Pass(milliseconds(200));
   }
   void FillWithHistory(int64_t percent) {

@@ -123,15 +123,15 @@ class DataTest(TestCase):
         first, *_ = cluster.start()
         check_output(OLD / 'mainstayctl', '--endpoints', first.address, 'quota', 'set', '/limited/', '--keys=1')
         first.put({'/limited/1': 'v'})
-        for binaries in new(), OLD:
-            for switched in cluster.members:
-                switch(switched, binaries)
-                for member in cluster.members:
-                    def refuses():
-                        key = {'key': encode('/limited/2')}
-                        member.call('kv/deleterange', key)
-                        return 'quota' in member.post('kv/put', key)[1]
-                    wait_until(refuses, cluster.logs)
+        # The way back ends once all members are upgraded, because the quota's key is then deleted.
+        for index, binaries in (0, new()), (1, new()), (0, OLD), (2, new()), (0, new()):
+            switch(cluster.members[index], binaries)
+            for member in cluster.members:
+                def refuses():
+                    key = {'key': encode('/limited/2')}
+                    member.call('kv/deleterange', key)
+                    return 'quota' in member.post('kv/put', key)[1]
+                wait_until(refuses, cluster.logs)
 
     def test_the_client_of_each_version_inspects_a_mixed_cluster(self):
         cluster = self.cluster(3)

@@ -14,8 +14,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 CRASH = golang.TOOLS / 'crash'
 
 
-def define_steps(old, new, seed):
-    """Returns the steps by name. `old` and `new` are directories of binaries."""
+def define_steps(old, new, seed, etcds=()):
+    """Returns the steps by name. `old`, `new` and `etcds` are directories of binaries."""
     def change(before, after):
         return [CRASH, '-other', before / 'mainstay', '-server', after / 'mainstay', '-members', 3, '-seed', seed]
     # A long election timeout keeps the leader in place on a loaded machine.
@@ -26,6 +26,8 @@ def define_steps(old, new, seed):
         'replace_back': Step([*change(new, old), *replace]),
         'rolling': Step([*change(old, new), *restart]),
         'data': Step([sys.executable, HERE / 'data_test.py', new, '-v'], env={'MAINSTAY_OLD_BIN': old}),
+        'full_store': Step([sys.executable, HERE / 'full_store_test.py', new, '-v'],
+                           env={'MAINSTAY_OLD_BIN': old, 'MAINSTAY_ETCDS': ':'.join(str(path / 'etcd') for path in etcds)}),
     }
 
 
@@ -40,11 +42,14 @@ def main():
     names = select_steps(define_steps(ROOT, ROOT, seed), args.steps, parser)
     new = args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay', 'mainstayctl', 'mainstayutl'))
     prepare('building the load', lambda: golang.build(golang.CONFORMANCE, './crash', CRASH))
+    etcds = []
+    if 'full_store' in names:
+        etcds = prepare('building etcd', lambda: [*map(golang.build_old_etcd, ['3.5', '3.6']), golang.build_etcd()])
     failed = 0
     for version in releases.RELEASES:
         old = prepare(f'building release {version}', lambda: releases.build_release(version))
         print(f'== testing with release {version} and --seed {seed}')
-        steps = select_steps(define_steps(old, new.resolve(), seed), names, parser)
+        steps = select_steps(define_steps(old, new.resolve(), seed, etcds), names, parser)
         failed += run_steps(steps, ROOT / 'build/upgrade_tests' / version, limit_s=1800, parallel=2)
     print(f'{len(names) * len(releases.RELEASES) - failed} passed, {failed} failed')
     sys.exit(1 if failed else 0)

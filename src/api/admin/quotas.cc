@@ -1,6 +1,7 @@
 // Implements the Admin methods QuotaSet, QuotaDelete, QuotaList and SpaceStatus.
 #include <algorithm>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -10,6 +11,7 @@
 #include "api/rpc/protobuf.h"
 #include "base/common/coding.h"
 #include "member/space/prefix_usage.h"
+#include "member/space/quota_table.h"
 #include "proto/mainstay/quota.pb.h"
 
 namespace mainstay::rpc::admin {
@@ -17,10 +19,8 @@ namespace {
 
 constexpr int kRequestedPrefixesMax = 100;
 constexpr size_t kLargestPrefixes = 10;
-
-std::string QuotaKey(const std::string& pattern) {
-  return std::string(server::kQuotaKeyPrefix) + pattern;
-}
+// How often a change of the quotas is tried if other changes keep coming first.
+constexpr int kQuotaChangeAttemptsMax = 64;
 
 void FillSpace(PrefixSpace* to, std::string_view prefix, const mvcc::Usage& usage) {
   to->set_prefix(server::PrintablePrefix(prefix));
@@ -59,43 +59,79 @@ QuotaListResponse ListQuotas(const server::Server& server) {
   return response;
 }
 
+struct QuotaEdit {
+  std::string pattern;
+  std::optional<server::PrefixQuota> quota;  // Unset to delete the quota.
+  int attempt = 1;
+};
+
+// Returns this member's quota table after `edit`. Ends the call, and returns nullopt, if the edit is
+// not possible.
+std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEdit& edit) {
+  const auto refuse = [&call](Code code, const std::string& why) {
+    call->Finish({code, "mainstay: " + why});
+    return std::nullopt;
+  };
+  const server::SpaceState& space = ServerOf(*call).space();
+  const std::shared_ptr<const server::QuotaTable> current = space.quota_table();
+  if (current == nullptr) {
+    return refuse(Code::kUnavailable, "this member cannot read its quotas; use another member");
+  }
+  if (space.quotas_await_upgrade()) {
+    return refuse(Code::kFailedPrecondition,
+                  "some members still run release 0.2.0; change the quota through one of them, or "
+                  "finish the upgrade");
+  }
+  if (edit.attempt > kQuotaChangeAttemptsMax) {
+    return refuse(Code::kUnavailable, "other clients keep changing the quotas; try again");
+  }
+  server::QuotaTable table = *current;
+  const auto is_edited = [&edit](const auto& quota) { return quota.pattern == edit.pattern; };
+  if (std::erase_if(table.quotas, is_edited) == 0 && !edit.quota) {
+    return refuse(Code::kNotFound, "no quota has this pattern; see `mainstayctl quota list`");
+  }
+  if (table.quotas.size() >= server::kQuotasMax) {
+    return refuse(Code::kResourceExhausted,
+                  fmt::format("there are already {} quotas; delete one, or use a pattern with *",
+                              server::kQuotasMax));
+  }
+  if (edit.quota) {
+    table.quotas.push_back(*edit.quota);
+  }
+  return table;
+}
+
+void ChangeQuota(const CallPtr& call, const QuotaEdit& edit) {
+  const auto respond = [sets = edit.quota.has_value()](const CallPtr& c, server::Reply&&) {
+    QuotaSetResponse response;
+    sets ? ReplyWithUnsupported(c, response) : ReplyWith(c, QuotaDeleteResponse());
+  };
+  const auto on_reply = [call, edit, respond](server::Reply&& reply) {
+    if (reply.error == Error::kCanceled && !call->ended()) {
+      return ChangeQuota(call, {edit.pattern, edit.quota, edit.attempt + 1});
+    }
+    OnSuccess(call, respond)(std::move(reply));
+  };
+  AfterBarrier(call, [call, edit, on_reply] {
+    if (std::optional<server::QuotaTable> table = EditedTable(call, edit)) {
+      call->loop().Propose({.kind = server::kQuotaRequestKind,
+                            .request = server::EncodeQuotaChange(*std::move(table))},
+                           on_reply, ConnectionOf(*call));
+    }
+  });
+}
+
 void QuotaSet(const CallPtr& call, const QuotaSetRequest& set) {
   const QuotaSpec& spec = set.quota();
   const server::PrefixQuota quota{spec.pattern(), spec.bytes(), spec.keys(), spec.warn_only()};
   if (const mainstay::Status status = server::CheckQuota(quota); !status.ok()) {
     return call->Finish({Code::kInvalidArgument, "mainstay: " + std::string(Message(status))});
   }
-  etcdserverpb::PutRequest put;
-  put.set_key(QuotaKey(quota.pattern));
-  put.set_value(server::EncodeQuota(quota));
-  const mvcc::ReadView view = ServerOf(*call).View();
-  if (view.Count({put.key(), {}}) == 0 &&
-      std::cmp_greater_equal(view.UsageOfPrefix(server::kQuotaKeyPrefix).keys,
-                             server::kQuotasMax)) {
-    return call->Finish(
-        {Code::kResourceExhausted,
-         fmt::format("mainstay: there are already {} quotas; delete one, or use a pattern with *",
-                     server::kQuotasMax)});
-  }
-  ProposeFor(call, server::RequestKind::kPut, wire::Serialize(put),
-             [](const CallPtr& c, server::Reply&&) {
-               QuotaSetResponse response;
-               ReplyWithUnsupported(c, response);
-             });
+  ChangeQuota(call, {quota.pattern, quota});
 }
 
 void QuotaDelete(const CallPtr& call, const QuotaDeleteRequest& which) {
-  etcdserverpb::DeleteRangeRequest del;
-  del.set_key(QuotaKey(which.pattern()));
-  ProposeFor(
-      call, server::RequestKind::kDeleteRange, wire::Serialize(del),
-      [](const CallPtr& c, server::Reply&& reply) {
-        if (std::get<mvcc::DeleteResult>(reply.body).deleted == 0) {
-          return c->Finish({Code::kNotFound,
-                            "mainstay: no quota has this pattern; see `mainstayctl quota list`"});
-        }
-        ReplyWith(c, QuotaDeleteResponse());
-      });
+  ChangeQuota(call, {which.pattern(), std::nullopt});
 }
 
 void QuotaList(const CallPtr& call, const QuotaListRequest&) {

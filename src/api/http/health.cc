@@ -24,7 +24,6 @@ constexpr std::string_view kAwaitsHandOver = "the cluster waits for mainstayctl 
 std::string_view HealthAlarmName(server::AlarmType type) {
   switch (type) {
     case server::AlarmType::kNoSpace:
-    case server::AlarmType::kNoSpaceWithReserve:
       return "NOSPACE";
     case server::AlarmType::kCorrupt:
       return "CORRUPT";

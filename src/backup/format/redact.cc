@@ -10,6 +10,7 @@
 #include "member/datadir/etcd_v2.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
+#include "member/space/quota_table.h"
 
 namespace mainstay::backup {
 namespace {
@@ -73,7 +74,8 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
   // Archive only a placeholder for a request that cannot affect the restored data, because its
   // content may be sensitive. This applies to logins (snapshots hold no tokens), requests that
   // change no state, and anonymous requests that the cluster rejected.
-  if (info.kind == RequestKind::kAuthenticate || info.scope == server::RequestScope::kNothing ||
+  if (info.kind == RequestKind::kAuthenticate ||
+      (info.scope == server::RequestScope::kNothing && !server::IsQuotaRequest(decoded)) ||
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {
     return PlaceholderFor(header);
   }

@@ -22,6 +22,8 @@
 #include "base/common/log.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/request/entry_codec.h"
+#include "store/snapshot/bolt_reader.h"
+#include "store/snapshot/buckets.h"
 
 namespace mainstay::backup {
 namespace {
@@ -197,6 +199,11 @@ class Rebuilder {
     }
     if (!arrived_) {
       MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
+    }
+    if (replay_ == nullptr) {
+      // A backup of release 0.2.0 may hold the private alarm, which an export leaves out.
+      MS_ASSIGN_OR_RETURN(const bool has_alarm, HasPrivateAlarm());
+      MS_RETURN_IF_ERROR(has_alarm ? OpenReplay() : absl::OkStatus());
     }
     if (replay_ != nullptr) {
       if (inspector_ == nullptr) {
@@ -392,6 +399,20 @@ class Rebuilder {
     }
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
     return inspector_->on_revision(view, time);
+  }
+
+  StatusOr<bool> HasPrivateAlarm() const {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, env_.files.Open(path_, OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+    bool found = false;
+    const auto on_entry = [&found](std::string_view bucket, std::string_view key,
+                                   std::string_view) {
+      found = found || snapshot::IsPrivateAlarm(bucket, key);
+      return absl::OkStatus();
+    };
+    MS_RETURN_IF_ERROR(
+        reader.Walk([](std::string_view) { return absl::OkStatus(); }, on_entry, "key"));
+    return found;
   }
 
   Status OpenReplay() {

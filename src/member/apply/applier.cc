@@ -49,7 +49,6 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
   OnClusterChanged();
-  p_.space.LoadQuotas(p_.state.store.View());
   term_starts_[last_.index.value()] = last_.term;
   conf_history_[last_.index.value()] = pinned_conf_;
 }
@@ -498,6 +497,7 @@ void Applier::OnClusterChanged() {
   const membership::Member* self = view->Find(p_.state.self);
   saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
   is_learner_.store(self != nullptr && self->is_learner);
+  p_.space.LoadQuotas(view->quota_table, p_.state.store.View());
   metrics_.ShowCluster(view, p_.state.self);
   metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
 }

@@ -151,7 +151,6 @@ void Applier::Install(PreparedStore& prepared) {
   compacting_ = p_.state.store.compacting();
   OnClusterChanged();
   listener_.OnMembersChanged();
-  p_.space.LoadQuotas(p_.state.store.View());
   PublishProgress();
   if (was_faulty) {
     listener_.OnFaultyStoreReplaced();

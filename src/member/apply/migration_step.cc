@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <utility>
 
@@ -13,6 +14,7 @@
 #include "member/state/version.h"
 #include "proto/migrationpb/migration.pb.h"
 #include "store/auth/password.h"
+#include "store/membership/buckets.h"
 
 namespace mainstay::server {
 namespace {
@@ -177,6 +179,13 @@ class MigrationStep {
     state_.set_source_cluster_version(std::max(version.value_or(kEtcd35), kEtcd35).Full());
     s_.users.Replace(std::move(next), context_.batch);
     s_.logins.Clear();
+    std::string quotas;
+    for (const migrationpb::AuthRow& row : step_.auth_rows()) {
+      if (row.bucket() == membership::kClusterBucket && row.name() == membership::kQuotaTableKey) {
+        quotas = row.value();
+      }
+    }
+    s_.cluster.SetQuotaTable(std::move(quotas), context_.batch);
     return {};
   }
 

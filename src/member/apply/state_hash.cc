@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/common/coding.h"
+#include "store/membership/buckets.h"
 #include "store/mvcc/entries.h"
 
 namespace mainstay::server {
@@ -50,6 +51,12 @@ uint64_t Finish(uint64_t hash) {
   return hash ^ (hash >> 33);
 }
 
+bool IsQuotaTable(std::string_view entry_key) {
+  static const std::string key =
+      backend::StateKey(membership::kClusterBucket, membership::kQuotaTableKey);
+  return entry_key == key;
+}
+
 bool IsLease(std::string_view entry_key) {
   static const std::string prefix = backend::StateKey("lease", "");
   return entry_key.starts_with(prefix);
@@ -83,6 +90,9 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
   for (size_t i = from; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
     const char space = change.key.front();
+    if (space != kRevisionSpace && IsQuotaTable(change.key)) {
+      continue;
+    }
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
     if (space == kRevisionSpace) {
       digest =

@@ -12,8 +12,8 @@
 // Invariants  I1 If members apply the same entries to the same state, their sums grow by the same
 //                amount. Batch boundaries, restarts and installed snapshots do not affect this.
 //             I2 The digest omits what may legitimately differ between members: when compacted
-//                revisions are removed, and lease TTLs, which each member raises to its own
-//                minimum.
+//                revisions are removed, the quota table, and lease TTLs, which each member raises
+//                to its own minimum.
 // Threads     StateHash is not thread-safe. The apply thread owns it and gives copies to other
 //             threads.
 // Limits      It holds at most kLevels x kSlots samples.

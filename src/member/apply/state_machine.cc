@@ -1,5 +1,6 @@
 #include "member/apply/state_machine.h"
 
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,6 +14,7 @@
 #include "member/datadir/conf_state_json.h"
 #include "member/request/quota.h"
 #include "member/request/request_kinds.h"
+#include "member/space/quota_table.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 
 namespace mainstay::server {
@@ -139,6 +141,7 @@ class Execution : private mvcc::LeaseLookup {
       case RequestKind::kAuthRoleRevokePermission:
         return ChangeUsers();
       case RequestKind::kRange:
+        return IsQuotaRequest(entry_) ? ReplaceQuotas() : Reply();
       case RequestKind::kAuthStatus:
       case RequestKind::kAuthUserGet:
       case RequestKind::kAuthUserList:
@@ -243,10 +246,24 @@ class Execution : private mvcc::LeaseLookup {
     return {};
   }
 
+  // The permission was checked before the request was proposed.
+  Reply ReplaceQuotas() {
+    std::optional<std::string> table = QuotaTableAfter(entry_, s_.cluster.view()->quota_table);
+    if (!table) {
+      return {.error = Error::kCanceled};
+    }
+    s_.cluster.SetQuotaTable(*std::move(table), batch_);
+    effects_.cluster_changed = true;
+    return {};
+  }
+
   Reply ChangeAlarm(const etcdserverpb::AlarmRequest& request) {
     AlarmResult result;
     const AlarmMember alarm{MemberId(request.memberid()), static_cast<AlarmType>(request.alarm())};
-    switch (request.action()) {
+    // See DisguisePrivateAlarm().
+    const bool disguised = request.action() == etcdserverpb::AlarmRequest::GET &&
+                           alarm.type == kPrivateAlarm && entry_.header.proposer != 0;
+    switch (disguised ? etcdserverpb::AlarmRequest::ACTIVATE : request.action()) {
       case etcdserverpb::AlarmRequest::GET:
         result.alarms = s_.alarms.Get(alarm.type);
         break;
@@ -266,7 +283,7 @@ class Execution : private mvcc::LeaseLookup {
           MS_LOG(kWarn, "alarm disarmed")
               .Str("alarm", AlarmName(alarm.type))
               .Hex("from", alarm.member.value());
-          result.alarms.push_back(PublicForm(alarm));
+          result.alarms.push_back(alarm);
           effects_.corruption_cleared = alarm.type == AlarmType::kCorrupt;
         }
         break;

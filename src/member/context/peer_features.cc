@@ -16,6 +16,7 @@ constexpr std::chrono::seconds kFeaturePollTimeout{3};
 
 constexpr std::pair<Feature, const char*> kFeatureNames[] = {
     {Feature::kSpaceRules, "space-rules"},
+    {Feature::kQuotaTable, "quota-table"},
 };
 
 std::set<Feature> FeaturesIn(const MemberResponse& response) {

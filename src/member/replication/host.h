@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <vector>
 
 #include "base/common/status.h"
 #include "base/common/types.h"
@@ -24,6 +25,8 @@ class ReplicationHost {
   virtual Status OnConflict(raft::Conflict conflict) = 0;
   // Reports that this member has transferred the leadership that it had in `term`. Must not block.
   virtual void OnHandedOver(Term term) = 0;
+  // May change or remove messages that their receivers could not handle. Must not block.
+  virtual void BeforeSend(std::vector<raft::Message>& messages) = 0;
 
   // ---- Called on the maintenance pool
   //

@@ -1,5 +1,6 @@
 #include "member/replication/proposer.h"
 
+#include <memory>
 #include <utility>
 
 #include "absl/container/inlined_vector.h"
@@ -80,24 +81,28 @@ Error Proposer::Admit(const Proposal& proposal) {
   return CheckQuota(proposal.kind, proposal.request.view());
 }
 
-void Proposer::TranslateDisarm(Proposal& proposal) {
-  etcdserverpb::AlarmRequest request;
-  if (!wire::Parse(proposal.request.view(), &request) ||
-      request.action() != etcdserverpb::AlarmRequest::DEACTIVATE ||
-      request.alarm() != etcdserverpb::NOSPACE) {
-    return;
-  }
-  const AlarmMember with_reserve{MemberId(request.memberid()), AlarmType::kNoSpaceWithReserve};
-  if (!alarms_.Has(with_reserve)) {
-    return;
-  }
-  Buffer disarm = EncodeAlarmRequest(with_reserve, /*active=*/false);
-  if (alarms_.Has(PublicForm(with_reserve))) {
-    // If this proposal is lost, the alarm stays in the list, and the operator can disarm it again.
-    ProposeOwn(RequestKind::kAlarm, std::move(disarm), Term(0), {});
-  } else {
-    proposal.request = std::move(disarm);
-  }
+void Proposer::CreateQuotaTable(Responder responder) {
+  ReadBarrier(Responder::Calling([this, done = std::move(responder)](const Reply& barrier) mutable {
+    const std::shared_ptr<const QuotaTable> table = space_.quota_table();
+    if (table == nullptr) {
+      done.Send(Error::kStoreFault);
+    } else if (barrier.error != Error::kOk || table->version > 0) {
+      done.Send(barrier.error);
+    } else {
+      ProposeOwn(kQuotaRequestKind, EncodeQuotaChange(*table), Term(0), std::move(done));
+    }
+  }));
+}
+
+void Proposer::ProposeAfterQuotaTable(Proposal proposal) {
+  CreateQuotaTable(
+      Responder::Calling([this, write = std::move(proposal)](const Reply& reply) mutable {
+        if (space_.has_quota_table()) {
+          Propose({&write, 1});
+        } else {
+          write.responder.Send(reply.error == Error::kOk ? Error::kTimeout : reply.error);
+        }
+      }));
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
@@ -149,9 +154,14 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   return out;
 }
 
-bool Proposer::Examine(const Proposal& proposal, PendingProposal& write, MonoTime now) {
+bool Proposer::Examine(Proposal& proposal, PendingProposal& write, MonoTime now) {
   Admission admission =
       examiner_.Examine(proposal.kind, RequestOf(write), proposal.info.username, now, &write.claim);
+  if (admission.needs_quota_table) {
+    proposal.responder = std::move(write.waiter.responder);
+    ProposeAfterQuotaTable(std::move(proposal));
+    return false;
+  }
   if (admission.error != Error::kOk) {
     write.waiter.responder.Send(
         {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});
@@ -164,9 +174,6 @@ void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = c_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
   for (Proposal& proposal : batch) {
-    if (proposal.kind == RequestKind::kAlarm) {
-      TranslateDisarm(proposal);
-    }
     if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
       proposal.responder.Send(refusal);
     } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {

@@ -47,6 +47,9 @@ class Proposer final : public Consensus {
   // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if that
   // alarm is active.
   void RaiseNoSpace();
+  // Stores the first quota table, with the quotas of release 0.2.0. Replies with kOk or kCanceled
+  // once a table exists, and otherwise with an error of ReadBarrier() or ProposeOwn().
+  void CreateQuotaTable(Responder responder);
 
   void ReadBarrier(Responder responder) override;
   void ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) override;
@@ -59,13 +62,14 @@ class Proposer final : public Consensus {
   // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
   Error Serving() const;
   Error Admit(const Proposal& proposal);
-  // Makes a request that disarms NOSPACE apply to the forms of that alarm that are active.
-  void TranslateDisarm(Proposal& proposal);
+  // Proposes a client's write once the quota table exists.
+  void ProposeAfterQuotaTable(Proposal proposal);
   // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
   // the result. On failure, the caller must still send the reply.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
-  // Fills in the claim of a client's write. Replies, and returns false, if the write is refused.
-  bool Examine(const Proposal& proposal, PendingProposal& write, MonoTime now);
+  // Fills in the claim of a client's write. Returns false if the write is refused or postponed,
+  // in which case this method sees to the reply.
+  bool Examine(Proposal& proposal, PendingProposal& write, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 
   const Context& c_;

@@ -400,6 +400,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);
+  host_.BeforeSend(output.messages);
   if (!output.messages.empty()) {
     c_.peers.Send(std::move(output.messages));
   }

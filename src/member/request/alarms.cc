@@ -4,6 +4,8 @@
 
 #include "base/common/coding.h"
 #include "base/wire/parse.h"
+#include "member/request/entry_codec.h"
+#include "member/request/request_kinds.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 
@@ -19,13 +21,26 @@ std::string EncodeAlarm(AlarmMember alarm) {
 
 }  // namespace
 
-AlarmMember PublicForm(AlarmMember alarm) {
-  return {alarm.member,
-          alarm.type == AlarmType::kNoSpaceWithReserve ? AlarmType::kNoSpace : alarm.type};
+std::optional<Buffer> DisguisePrivateAlarm(std::string_view data) {
+  constexpr auto kKind = static_cast<uint32_t>(RequestKind::kAlarm);
+  // Release 0.2.0 writes the request first, so one byte rules out all other kinds.
+  if (!data.starts_with(static_cast<char>(BytesTag(kKind)))) {
+    return std::nullopt;
+  }
+  DecodedEntry entry;
+  etcdserverpb::AlarmRequest request;
+  if (!DecodeEntry(data, &entry) || entry.kind != kKind || entry.header.proposer == 0 ||
+      !wire::Parse(entry.request, &request) ||
+      request.action() != etcdserverpb::AlarmRequest::ACTIVATE ||
+      static_cast<AlarmType>(request.alarm()) != kPrivateAlarm) {
+    return std::nullopt;
+  }
+  request.set_action(etcdserverpb::AlarmRequest::GET);
+  return EncodeEntry(entry.header, kKind, request.SerializeAsString());
 }
 
 std::string AlarmName(AlarmType type) {
-  const auto number = static_cast<int>(PublicForm({{}, type}).type);
+  const auto number = static_cast<int>(type);
   return etcdserverpb::AlarmType_IsValid(number) ? etcdserverpb::AlarmType_Name(number)
                                                  : std::to_string(number);
 }
@@ -45,7 +60,9 @@ void Alarms::Count(AlarmMember alarm, int by) {
   } else if (alarm.type == AlarmType::kCorrupt) {
     corrupt_.fetch_add(by);
   }
-  Export(alarm, by > 0);
+  if (alarm.type != kPrivateAlarm) {
+    Export(alarm, by > 0);
+  }
 }
 
 void Alarms::Export(AlarmMember alarm, bool active) const {
@@ -127,13 +144,13 @@ void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
 
 std::vector<AlarmMember> Alarms::Get(AlarmType type) const {
   MutexLock lock(mu_);
-  std::set<AlarmMember> out;
+  std::vector<AlarmMember> out;
   for (const AlarmMember& alarm : alarms_) {
-    if (type == AlarmType::kNone || PublicForm(alarm).type == type) {
-      out.insert(PublicForm(alarm));
+    if (type == AlarmType::kNone ? alarm.type != kPrivateAlarm : alarm.type == type) {
+      out.push_back(alarm);
     }
   }
-  return {out.begin(), out.end()};
+  return out;
 }
 
 bool Alarms::Has(AlarmMember alarm) const {

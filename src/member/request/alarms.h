@@ -1,10 +1,9 @@
 // The replicated set of active alarms (NOSPACE and CORRUPT). An active alarm makes the cluster
 // reject certain writes, as in etcd.
 //
-// NOSPACE has two stored forms. etcd's form, kNoSpace, makes every member reject puts when it applies
-// them. kNoSpaceWithReserve has no effect on how an entry is applied. Members instead refuse ordinary
-// puts before they propose them (see member/space/space_gate.h). etcd stores an alarm of an unknown
-// type and otherwise ignores it, so every member applies the Raft log identically.
+// Release 0.2.0 marks a full store with a private alarm, on which etcd 3.5 panics. That alarm has no
+// effect here, and clients do not see it. It is still stored like any other until SpaceUpgrade drops
+// it, so that both releases have the same state hash.
 //
 // Role        The applier changes the set. Every other part of the member only reads it.
 // Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or
@@ -15,6 +14,7 @@
 
 #include <atomic>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -32,6 +32,7 @@ class WriteBatch;
 namespace mainstay::server {
 
 inline constexpr std::string_view kAlarmBucket = "alarm";
+inline constexpr AlarmType kPrivateAlarm{1001};
 
 class Alarms {
  public:
@@ -51,7 +52,7 @@ class Alarms {
   void DropMember(MemberId member, backend::WriteBatch& batch);
 
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
-  // type. Both forms of NOSPACE are reported as kNoSpace.
+  // type. kNone does not cover kPrivateAlarm.
   std::vector<AlarmMember> Get(AlarmType type) const;
   // Sets the metric of `alarm`. A full store is shown in this way although no alarm is stored.
   void Export(AlarmMember alarm, bool active) const;
@@ -76,8 +77,10 @@ class Alarms {
   std::set<AlarmMember> alarms_ ABSL_GUARDED_BY(mu_);
 };
 
-// Returns `alarm` as clients see it, with kNoSpace in place of kNoSpaceWithReserve.
-AlarmMember PublicForm(AlarmMember alarm);
+// Returns nullopt unless the Raft entry with the payload `data` raises kPrivateAlarm. Otherwise
+// returns a payload that lists the alarms of that type instead. It has no effect on etcd, and this
+// version applies it like the original, in case an etcd leader passes it on.
+std::optional<Buffer> DisguisePrivateAlarm(std::string_view data);
 // Returns "NOSPACE", "CORRUPT" or "NONE", or the number of an unknown type.
 std::string AlarmName(AlarmType type);
 // Encodes the etcdserverpb.AlarmRequest that raises the alarm, or clears it if `active` is false.

@@ -43,8 +43,6 @@ enum class AlarmType : int32_t {
   kNone = 0,
   kNoSpace = 1,
   kCorrupt = 2,
-  // A NOSPACE alarm that leaves the reserve open. Clients see it as kNoSpace. See alarms.h.
-  kNoSpaceWithReserve = 1001,
 };
 struct AlarmMember {
   MemberId member;

@@ -47,7 +47,8 @@ enum class RequestScope : uint8_t {
   kAuth,       // Users, roles and tokens.
   kCluster,    // Versions, member attributes, alarms and lease checkpoints.
   kMigration,  // The data that `mainstayctl migrate` copies from another cluster.
-  // The request only reads. etcd members put some reads into the Raft log, but Mainstay never does.
+  // The request only reads. etcd members put some reads into the Raft log. Mainstay does so only to
+  // carry the prefix quotas (member/space/quota_table.h).
   kNothing,
 };
 

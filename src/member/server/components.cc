@@ -110,6 +110,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
       space_monitor(context, space, *boot.store, *boot.alarms, features),
       emergency_compactor(context, space, *boot.store, proposer),
+      space_upgrade(context, space, *boot.store, *boot.alarms, features, proposer),
       leases(context, *boot.lessor, proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
@@ -195,6 +196,9 @@ void Components::Maintain() {
   features.Tick(now);
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
+  if (IsReady()) {
+    space_upgrade.Tick();
+  }
   metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();
   if (shared.repair.store_ok()) {

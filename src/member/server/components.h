@@ -38,6 +38,7 @@
 #include "member/server/peer_host.h"
 #include "member/server/server.h"
 #include "member/server/space_monitor.h"
+#include "member/server/space_upgrade.h"
 #include "member/server/store_jobs.h"
 #include "member/state/logins.h"
 #include "member/state/tracked_pool.h"
@@ -82,6 +83,9 @@ class Components final : public watch::HeaderSource,
   Status OnConflict(raft::Conflict conflict) override { return log_repair.OnConflict(conflict); }
   void OnHandedOver(Term term) override {
     lease_handover.Send(term, [] {});
+  }
+  void BeforeSend(std::vector<raft::Message>& messages) override {
+    space_upgrade.HidePrivateAlarms(messages);
   }
   PinnedState PinState() override { return applier.Pin(); }
   Status AdmitSnapshot(MemberId from, Index index, int64_t revision) override {
@@ -156,6 +160,7 @@ class Components final : public watch::HeaderSource,
   FlushScheduler flush_scheduler;
   SpaceMonitor space_monitor;
   EmergencyCompactor emergency_compactor;
+  SpaceUpgrade space_upgrade;
   LeaseRouter leases;
   LeaseHandover lease_handover;
   MembershipChanges changes;

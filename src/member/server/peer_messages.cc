@@ -6,10 +6,12 @@
 
 #include "base/wire/parse.h"
 #include "member/datadir/etcd_v2.h"
+#include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/etcd_limits.h"
 #include "member/request/request_kinds.h"
 #include "member/state/version.h"
+#include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
 #include "proto/migrationpb/migration.pb.h"
 #include "raft/codec.h"
@@ -38,6 +40,14 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
     case RequestKind::kTxn: {
       mvcc::TxnRequest txn;
       return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
+    }
+    case RequestKind::kAlarm: {
+      // An etcd member forwards an alarm of any type that its client names.
+      etcdserverpb::AlarmRequest request;
+      return wire::Parse(entry.request, &request) &&
+             (entry.header.proposer != 0 ||
+              request.action() != etcdserverpb::AlarmRequest::ACTIVATE ||
+              static_cast<AlarmType>(request.alarm()) != kPrivateAlarm);
     }
     case RequestKind::kClusterVersionSet: {
       membershippb::ClusterVersionSetRequest request;

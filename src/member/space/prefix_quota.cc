@@ -4,15 +4,12 @@
 
 #include "fmt/format.h"
 
-#include "base/common/json.h"
-#include "base/common/json_writer.h"
 #include "base/common/utf8.h"
 
 namespace mainstay::server {
 namespace {
 
 constexpr size_t kPatternBytesMax = 1024;
-constexpr size_t kQuotaValueBytesMax = 1024;
 
 }  // namespace
 
@@ -62,25 +59,6 @@ Status CheckQuota(const PrefixQuota& quota) {
     return InvalidArgument("a quota needs a positive limit on bytes, on keys, or on both");
   }
   return absl::OkStatus();
-}
-
-std::string EncodeQuota(const PrefixQuota& quota) {
-  return JsonObject(JsonEscapes::kMarshal)
-      .Add("bytes", quota.bytes)
-      .Add("keys", quota.keys)
-      .Add("warn-only", quota.warn_only)
-      .Finish();
-}
-
-StatusOr<PrefixQuota> DecodeQuota(std::string_view key, std::string_view value) {
-  const Json json(value.substr(0, kQuotaValueBytesMax));
-  PrefixQuota quota{std::string(key.substr(kQuotaKeyPrefix.size())), json["bytes"].Signed(),
-                    json["keys"].Signed(), json["warn-only"].Bool()};
-  if (!json.ok()) {
-    return InvalidArgument("the value is not a quota in JSON");
-  }
-  MS_RETURN_IF_ERROR(CheckQuota(quota));
-  return quota;
 }
 
 bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix) {

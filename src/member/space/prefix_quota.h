@@ -1,8 +1,5 @@
 // A prefix quota limits the live bytes and the number of keys under a key prefix.
-//
-// Each quota is stored as an ordinary key-value: the key is kQuotaKeyPrefix followed by the pattern,
-// and the value is JSON. Replication, snapshots, backups and etcd members therefore need no special
-// handling for quotas.
+// quota_table.h describes how the quotas are stored.
 //
 // Threads     All functions are thread-safe.
 #pragma once
@@ -18,7 +15,6 @@
 
 namespace mainstay::server {
 
-inline constexpr std::string_view kQuotaKeyPrefix = "__mainstay/quota/";
 inline constexpr size_t kQuotasMax = 256;
 
 // A key pattern is a prefix in which "*" stands for any one path component, as in "/registry/*/".
@@ -44,11 +40,6 @@ using PrefixQuotas = std::vector<PrefixQuota>;
 // Returns InvalidArgument, with the reason, unless the pattern is well formed and the quota has at
 // least one positive limit.
 Status CheckQuota(const PrefixQuota& quota);
-// Returns the value under which `quota` is stored.
-std::string EncodeQuota(const PrefixQuota& quota);
-// Returns the quota that is stored as `key` and `value`, or InvalidArgument if it is malformed.
-// REQUIRES: `key` starts with kQuotaKeyPrefix.
-StatusOr<PrefixQuota> DecodeQuota(std::string_view key, std::string_view value);
 
 // Returns true if another quota replaces `quota` for `prefix`. That is the case if its pattern
 // matches exactly the same prefix with fewer wildcards, as "/registry/pods/" does for "/registry/*/".

@@ -3,9 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/common/keys.h"
 #include "base/common/log.h"
-#include "member/space/prefix_usage.h"
 
 namespace mainstay::server {
 namespace {
@@ -13,32 +11,6 @@ namespace {
 constexpr int64_t kLimitToReserveRatio = 16;
 constexpr int64_t kReserveBytesMax = 512 << 20;
 constexpr int64_t kLimitToSideBudgetRatio = 8;
-
-StatusOr<PrefixQuotas> ReadQuotas(const mvcc::ReadView& view) {
-  const std::string end = RangeEndOfPrefix(kQuotaKeyPrefix);
-  MS_ASSIGN_OR_RETURN(const ErrorOr<mvcc::RangeResult> result,
-                      view.Range({.key = kQuotaKeyPrefix, .range_end = end, .limit = kQuotasMax}));
-  if (result->more) {
-    MS_LOG(kWarn, "ignoring some prefix quotas because there are too many; delete some quotas")
-        .Num("quotas", result->count)
-        .Unsigned("limit", kQuotasMax);
-  }
-  PrefixQuotas quotas;
-  for (const Buffer& kv : result->kvs) {
-    mvcc::Record record;
-    if (!mvcc::DecodeRecord(kv.view(), &record)) {
-      return DataLoss("a key-value does not decode");
-    }
-    if (StatusOr<PrefixQuota> quota = DecodeQuota(record.key, record.value); quota.ok()) {
-      quotas.push_back(*std::move(quota));
-    } else {
-      MS_LOG(kWarn, "ignoring a malformed prefix quota; delete its key")
-          .Str("key", PrintablePrefix(record.key))
-          .Error(Message(quota.status()));
-    }
-  }
-  return quotas;
-}
 
 }  // namespace
 
@@ -109,29 +81,56 @@ void SpaceState::SetUnsupportedMembers(std::vector<MemberId> members) {
 
 std::shared_ptr<const PrefixQuotas> SpaceState::quotas() const {
   MutexLock lock(mu_);
-  return quotas_;
+  return {table_, &table_->quotas};
 }
 
-void SpaceState::LoadQuotas(const mvcc::ReadView& view) {
-  StatusOr<PrefixQuotas> read = ReadQuotas(view);
-  if (!read.ok()) {
-    if (std::exchange(loaded_, std::nullopt)) {
-      MS_LOG(kError, "failed to read the prefix quotas; trying again after the next write")
-          .Error(Message(read.status()));
-    }
+std::shared_ptr<const QuotaTable> SpaceState::quota_table() const {
+  MutexLock lock(mu_);
+  return table_is_current_ ? table_ : nullptr;
+}
+
+void SpaceState::AdoptQuotas(QuotaTable table) {
+  MutexLock lock(mu_);
+  has_quotas_.store(!table.quotas.empty());
+  has_quota_table_.store(table.version > 0);
+  table_ = std::make_shared<QuotaTable>(std::move(table));
+  table_is_current_ = true;
+}
+
+void SpaceState::LoadQuotas(const std::string& stored, const mvcc::ReadView& view) {
+  if (std::exchange(stored_table_, stored) == stored && has_quota_table()) {
     return;
   }
-  loaded_ = view.UsageOfPrefix(kQuotaKeyPrefix);
+  if (!stored.empty()) {
+    StatusOr<QuotaTable> table = DecodeQuotaTable(stored);
+    if (table.ok()) {
+      return AdoptQuotas(*std::move(table));
+    }
+    MS_LOG(kError, "ignoring the stored prefix quotas; set them again")
+        .Error(Message(table.status()));
+  }
+  StatusOr<QuotaTable> old = ReadOldQuotas(view);
+  if (old.ok()) {
+    loaded_ = view.UsageOfPrefix(kOldQuotaPrefix);
+    return AdoptQuotas(*std::move(old));
+  }
+  if (std::exchange(loaded_, std::nullopt)) {
+    MS_LOG(kError, "failed to read the prefix quotas; trying again after the next write")
+        .Error(Message(old.status()));
+  }
   MutexLock lock(mu_);
-  has_quotas_.store(!read->empty());
-  quotas_ = std::make_shared<PrefixQuotas>(*std::move(read));
+  has_quota_table_.store(false);
+  table_is_current_ = false;
 }
 
 void SpaceState::UpdateQuotas(const mvcc::ReadView& view) {
+  if (has_quota_table()) {
+    return;
+  }
   // Most stores have no quotas, and one search is cheaper than measuring the prefix.
-  const bool any = view.FirstKeyFrom(kQuotaKeyPrefix).value_or("").starts_with(kQuotaKeyPrefix);
-  if (loaded_ != (any ? view.UsageOfPrefix(kQuotaKeyPrefix) : mvcc::Usage())) {
-    LoadQuotas(view);
+  const bool any = view.FirstKeyFrom(kOldQuotaPrefix).value_or("").starts_with(kOldQuotaPrefix);
+  if (loaded_ != (any ? view.UsageOfPrefix(kOldQuotaPrefix) : mvcc::Usage())) {
+    LoadQuotas("", view);
   }
 }
 

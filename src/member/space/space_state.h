@@ -18,7 +18,7 @@
 
 #include "base/common/mutex.h"
 #include "base/common/types.h"
-#include "member/space/prefix_quota.h"
+#include "member/space/quota_table.h"
 #include "member/state/options.h"
 #include "member/state/shared_state.h"
 #include "store/mvcc/store.h"
@@ -114,20 +114,31 @@ class SpaceState {
   std::shared_ptr<const PrefixQuotas> quotas() const;
   // Returns true if there is a prefix quota to enforce. Takes no lock.
   bool enforces_quotas() const { return has_quotas_.load() && supported(); }
-  // Reads the quotas from `view`, which may block on the disk. Malformed quotas are logged and
-  // ignored. After a read error, the old quotas stay in force until UpdateQuotas() succeeds.
-  void LoadQuotas(const mvcc::ReadView& view);
-  // Calls LoadQuotas() if the quotas have changed. Call this method after every batch of writes.
+  // Returns the table that holds quotas(), or null if the keys of release 0.2.0 are unreadable.
+  std::shared_ptr<const QuotaTable> quota_table() const;
+  // Returns true if a table is stored. Takes no lock.
+  bool has_quota_table() const { return has_quota_table_.load(); }
+  // Returns true if the quotas must stay in their old keys, because a member runs release 0.2.0.
+  bool quotas_await_upgrade() const { return !has_quota_table() && has_old_members_.load(); }
+  void SetHasOldMembers(bool any) { has_old_members_.store(any); }
+  // Adopts the quota table `stored`. If that is empty or malformed, reads the keys of release 0.2.0
+  // from `view`, which may block on the disk. After a read error, the previous quotas stay in force
+  // until UpdateQuotas() succeeds.
+  void LoadQuotas(const std::string& stored, const mvcc::ReadView& view);
+  // Follows the keys of release 0.2.0 while there is no table. Call it after every batch of writes.
   void UpdateQuotas(const mvcc::ReadView& view);
 
  private:
+  void AdoptQuotas(QuotaTable table);
+
   const Options& options_;
   const SharedState& shared_;
   std::atomic<int64_t> lease_bytes_{0}, auth_bytes_{0};
   std::atomic<int64_t> quorum_disk_limit_{kNoLimit};
   std::atomic<bool> supported_{true};
-  std::atomic<bool> has_quotas_{false};
-  // The usage of the quota keys when they were loaded, or nullopt if loading failed. Every write to
+  std::atomic<bool> has_quotas_{false}, has_quota_table_{false}, has_old_members_{false};
+  std::string stored_table_;
+  // The usage of the old keys when they were loaded, or nullopt if loading failed. Every write to
   // those keys adds a version, so it changes their usage.
   std::optional<mvcc::Usage> loaded_ = mvcc::Usage();
 
@@ -136,8 +147,8 @@ class SpaceState {
   int64_t useless_at_ ABSL_GUARDED_BY(mu_) = 0;
   SpaceDemand demand_ ABSL_GUARDED_BY(mu_);
   std::vector<MemberId> unsupported_ ABSL_GUARDED_BY(mu_);
-  std::shared_ptr<const PrefixQuotas> quotas_ ABSL_GUARDED_BY(mu_) =
-      std::make_shared<PrefixQuotas>();
+  std::shared_ptr<const QuotaTable> table_ ABSL_GUARDED_BY(mu_) = std::make_shared<QuotaTable>();
+  bool table_is_current_ ABSL_GUARDED_BY(mu_) = true;
 };
 
 }  // namespace mainstay::server

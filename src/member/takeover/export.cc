@@ -21,8 +21,10 @@
 #include "member/datadir/non_key_state.h"
 #include "member/datadir/restore.h"
 #include "member/datadir/split_marks.h"
+#include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
+#include "member/space/quota_table.h"
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/etcd_log.h"
 #include "member/takeover/swap.h"
@@ -87,6 +89,10 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   if (entry->is_conf_change()) {
     return false;
   }
+  if (std::optional<Buffer> disguised = server::DisguisePrivateAlarm(entry->data.view())) {
+    entry->data = *std::move(disguised);
+    return false;
+  }
   // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
   // The exported member may later replicate this entry to the etcd 3.5 member that proposed it.
   // That member may still be waiting for its request, and needs it in its v2 form.
@@ -143,10 +149,22 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
     meta.emplace(server::kStorageVersionKey, cluster_version);
   }
   wal::Contents& log = plan->log;
+  // etcd keeps the quota table for a later takeover, but would skip the changes that are in the WAL.
+  std::string& quotas = plan->cluster.quota_table;
   MS_RETURN_IF_ERROR(log.ForEachEntry([&](raft::Entry entry) {
     lowered = AdaptEntry(version, &entry) || lowered;
+    if (server::DecodedEntry request;
+        !entry.is_conf_change() && server::DecodeEntry(entry.data.view(), &request) &&
+        (entry.index <= log.hard_state.commit || plan->cluster.members.size() == 1) &&
+        server::IsQuotaRequest(request)) {
+      quotas = server::QuotaTableAfter(request, quotas).value_or(quotas);
+    }
     return absl::OkStatus();
   }));
+  if (!quotas.empty()) {
+    plan->buckets[std::string(membership::kClusterBucket)]
+                 [std::string(membership::kQuotaTableKey)] = quotas;
+  }
   const auto adapted = [version](std::vector<raft::Entry> entries) {
     for (raft::Entry& entry : entries) {
       AdaptEntry(version, &entry);

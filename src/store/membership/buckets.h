@@ -17,5 +17,7 @@ inline constexpr std::string_view kDowngradeKey = "downgrade";
 inline constexpr std::string_view kMigratingKey = "mainstayMigrating";
 // The key that holds the final state of `mainstayctl migrate` after the migration has finished.
 inline constexpr std::string_view kMigratedKey = "mainstayMigrated";
+// The key that holds the prefix quotas.
+inline constexpr std::string_view kQuotaTableKey = "mainstayQuotas";
 
 }  // namespace mainstay::membership

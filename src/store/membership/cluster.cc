@@ -191,6 +191,8 @@ Status Cluster::LoadEntry(std::string_view bucket, std::string_view key, std::st
   } else if (bucket == kClusterBucket && (key == kMigratingKey || key == kMigratedKey)) {
     next.migration = std::string(value);
     next.migrating = key == kMigratingKey;
+  } else if (bucket == kClusterBucket && key == kQuotaTableKey) {
+    next.quota_table = std::string(value);
   }
   Publish(std::move(next));
   return {};
@@ -286,6 +288,16 @@ void Cluster::SetMigration(std::string state, bool migrating, backend::WriteBatc
   PutBucketEntry(batch, kClusterBucket, migrating ? kMigratingKey : kMigratedKey, state);
   next.migration = std::move(state);
   next.migrating = migrating;
+  Publish(std::move(next));
+}
+
+void Cluster::SetQuotaTable(std::string table, backend::WriteBatch& batch) {
+  View next = *view();
+  if (table == next.quota_table) {
+    return;
+  }
+  PutBucketEntry(batch, kClusterBucket, kQuotaTableKey, table);
+  next.quota_table = std::move(table);
   Publish(std::move(next));
 }
 

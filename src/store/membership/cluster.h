@@ -64,6 +64,8 @@ struct View {
   // True while `mainstayctl migrate` is copying another cluster's data into this one. This cluster
   // does not serve clients during that time.
   bool migrating = false;
+  // The prefix quotas (member/space/quota_table.h). Empty if the cluster has never had any.
+  std::string quota_table = {};
 
   // Returns the member with this ID, or null if there is none.
   const Member* Find(MemberId id) const;
@@ -141,6 +143,8 @@ class Cluster {
   // Records the progress of `mainstayctl migrate` in View::migration and View::migrating. Adds the
   // backend writes to `batch`.
   void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
+  // Sets View::quota_table, and adds the backend write to `batch`.
+  void SetQuotaTable(std::string table, backend::WriteBatch& batch);
 
   // ---- Reading the state (any thread)
   // Returns the current state. Later changes do not affect the returned view.

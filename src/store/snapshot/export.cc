@@ -1,6 +1,7 @@
 #include "store/snapshot/export.h"
 
 #include <optional>
+#include <type_traits>
 #include <utility>
 
 #include "base/common/check.h"
@@ -21,7 +22,10 @@ void AddBucket(Writer& writer,
                const std::map<std::string, std::string>& entries) {
   writer.BeginBucket(name);
   for (const auto& [key, value] : entries) {
-    writer.Add(key, value);
+    // Any bbolt database may reach an etcd. Only Mainstay members read the other format.
+    if (!std::is_same_v<Writer, BoltWriter> || !IsPrivateAlarm(name, key)) {
+      writer.Add(key, value);
+    }
   }
   writer.EndBucket();
 }

@@ -23,6 +23,7 @@
 #include "kube/objects.h"
 #include "kube/specs.h"
 #include "member/space/prefix_usage.h"
+#include "member/space/quota_table.h"
 #include "tests/fuzz/input.h"
 #include "tests/support/kube_frames.h"
 
@@ -213,14 +214,14 @@ void CheckKey(const kube::Layout& layout, const std::string& key, Input& in) {
 }
 
 void CheckQuota(const kube::Layout& layout, const std::set<std::string>& keys, Input& in) {
-  const std::string quota_key = std::string(server::kQuotaKeyPrefix) + Key(layout, in);
-  const StatusOr<server::PrefixQuota> quota = server::DecodeQuota(
-      quota_key, in.Edited(server::EncodeQuota({.pattern = "/", .bytes = 1000, .keys = 10})));
-  if (!quota.ok()) {
+  const StatusOr<server::QuotaTable> table = server::DecodeQuotaTable(
+      in.Edited(server::EncodeQuotaTable({1, {{Key(layout, in), 1000, 10}}})));
+  if (!table.ok() || table->quotas.empty()) {
     return;
   }
-  const std::string stored = server::EncodeQuota(*quota);
-  MS_CHECK_EQ(server::EncodeQuota(server::DecodeQuota(quota_key, stored).value()), stored);
+  const std::string stored = server::EncodeQuotaTable(*table);
+  MS_CHECK_EQ(server::EncodeQuotaTable(server::DecodeQuotaTable(stored).value()), stored);
+  const server::PrefixQuota* const quota = &table->quotas.front();
   for (const std::string& key : keys) {
     MS_CHECK(key.starts_with(quota->Match(key).value_or("")));
   }

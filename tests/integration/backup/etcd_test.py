@@ -42,7 +42,7 @@ class EtcdTest(TestCase):
     def test_stock_etcd_restores_a_full_store_with_prefix_quotas(self):
         m = self.member(f'--quota-backend-bytes={16 << 20}')
         m.ctl('quota', 'set', '/a/', '--keys=1')
-        expected = m.contents() | m.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
+        expected = m.contents() | m.put({f'k{i}': 'v' * 1_000_000 for i in range(17)})
         self.assertIn('database space exceeded', m.post('kv/put', {'key': encode('k'), 'value': encode('v' * 1_000_000)})[1])
         wait_until(lambda: 'NOSPACE' in m.ctl('alarm', 'list'), m.log)
         m.ctl('snapshot', 'save', m.dir.parent / 'full.db')
@@ -52,7 +52,6 @@ class EtcdTest(TestCase):
         check_output(ETCD.with_name('etcdutl'), 'snapshot', 'restore', m.dir.parent / 'full.db', *m.identity_flags())
         m.start()
         self.assertEqual(m.contents(), expected)
-        m.ctl('alarm', 'disarm')
         self.assertEqual(m.get('/health')[0], 200)
 
     def test_the_reserve_and_prefix_quotas_are_off_beside_etcd_members(self):

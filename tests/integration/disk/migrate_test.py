@@ -433,6 +433,13 @@ class MigrateTest(Fixture):
 
 
 class TargetTest(Fixture):
+    def test_the_prefix_quotas_of_a_mainstay_source_are_copied(self):
+        self.start_source().ctl('quota', 'set', '/a/', '--keys=1')
+        new = self.start_target()
+        self.migrate()
+        self.assertTrue(new.wait_ready())
+        self.assertIn('/a/', new.ctl('quota', 'list'))
+
     def test_a_waiting_target_rejects_clients_even_after_a_restart_without_the_flag(self):
         new = self.start_target()
         new.stop()

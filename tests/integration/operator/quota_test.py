@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
+import concurrent.futures
 import json
+import shutil
 
-from harness import FastTestCase, check_output, encode, main, run, wait_until
+from harness import ALL_KEYS, FastTestCase, check_output, main, run, wait_until
+from harness.backups import BackupCluster
 
 
 def error_of(member, *arguments, **options):
@@ -39,14 +42,51 @@ class QuotaTest(FastTestCase):
         self.assertIn('needs a positive limit', error_of(member, 'quota', 'set', '/registry/'))
         for size in '', '-1', '1X', '1.2.3', '1GiBB', '99999999T':
             self.assertIn('--bytes must be a size', error_of(member, 'quota', 'set', '/a/', f'--bytes={size}'))
-        member.put({'__mainstay/quota/a': 'not JSON', 'a': 'still accepted'})
-        member.expect_log('ignoring a malformed prefix quota')
-        member.call('kv/deleterange', {'key': encode('__mainstay/quota/a')})
-        member.put({f'__mainstay/quota/{i}': '{"keys":1}' for i in range(256)})
-        self.assertIn('already 256 quotas', error_of(member, 'quota', 'set', '/a/', '--keys=1'))
-        member.ctl('quota', 'set', '255', '--keys=2')
         for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,':
             self.assertIn(flag.split('=')[0], run('mainstay', flag).stderr)
+
+    def test_quotas_are_not_keys(self):
+        member = self.member()
+        forged = member.put({'__mainstay/quota/a': '{"keys":1}', 'a1': '', 'a2': ''})
+        member.kill()
+        member.start()
+        self.assertEqual(member.ctl('quota', 'list'), '')
+        member.ctl('quota', 'set', 'b', '--keys=1')
+        self.assertEqual(member.contents(), forged)
+        self.assertEqual(member.call('kv/deleterange', ALL_KEYS)['header']['revision'], '5')
+        member.put({'__mainstay/quota/b': '{"keys":9}', 'b1': ''})
+        self.assertIn('prefix quota exceeded', error_of(member, 'put', 'b2', ''))
+
+    def test_simultaneous_changes_all_count(self):
+        member = self.member()
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda i: member.ctl('quota', 'set', i, '--keys=1'), range(12)))
+        self.assertEqual(len(json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']), 12)
+
+    def test_a_restore_has_the_quotas_of_its_moment(self):
+        cluster = self.enterContext(BackupCluster(1))
+        member, = cluster.start()
+        cluster.wait_for_backup(member)
+        for keys in 2, 3:
+            member.ctl('quota', 'set', '/a/', f'--keys={keys}')
+            member.put({'/a/1': ''})
+        cluster.wait_until_archived(member)
+        for revision in 2, 3:
+            with cluster.restored('--revision', revision) as restored:
+                self.assertIn(f'1 of {revision}', restored.ctl('quota', 'list'))
+
+    def test_a_repaired_member_has_the_quotas(self):
+        leader, member, _ = self.cluster(3).start()
+        member.stop()
+        leader.ctl('quota', 'set', '/a/', '--keys=1')
+        shutil.rmtree(member.dir / 'member/store')
+        member.start()
+        self.assertIn('/a/', member.ctl('quota', 'list'))
+
+    def test_no_client_raises_the_private_alarm_of_an_earlier_release(self):
+        member = self.member()
+        for action in 'ACTIVATE', 'GET':
+            self.assertEqual(member.post('maintenance/alarm', {'action': action, 'memberID': 1, 'alarm': 1001})[0], 400)
 
     def test_every_command_needs_the_root_role(self):
         member = self.member()

@@ -15,7 +15,7 @@
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/lineage_file.h"
 #include "member/repair/lineage_claim.h"
-#include "member/space/prefix_quota.h"
+#include "member/space/quota_table.h"
 #include "member/transport/prober.h"
 #include "store/auth/jwt.h"
 #include "tests/support/bucket.h"
@@ -111,7 +111,9 @@ TEST_F(GoldenDocumentsTest, ResponsesToPeers) {
 }
 
 TEST_F(GoldenDocumentsTest, PrefixQuota) {
-  EXPECT_EQ(server::EncodeQuota({"/a", 1, 0, true}), R"({"bytes":1,"keys":0,"warn-only":true})");
+  EXPECT_EQ(server::EncodeQuotaTable({3, {{"/a", 1, 2, true}}, {"__mainstay/quota//a"}, 4}),
+            R"({"version":3,"quotas":[{"pattern":"/a","bytes":1,"keys":2,"warn-only":true}],)"
+            R"("old-keys":["__mainstay/quota//a"],"old-revision":4})");
 }
 
 TEST_F(GoldenDocumentsTest, Token) {

@@ -69,8 +69,8 @@ Status ForEachChange(const File& file, const std::function<Status(migrationpb::C
 }
 
 // Reads the metadata of an etcd snapshot, which is every bbolt bucket except "key". Adds the users,
-// roles and cluster version to the request `users`. Returns the snapshot's compaction revision, or
-// -1 if there was no compaction.
+// roles, prefix quotas and cluster version to the request `users`. Returns the snapshot's compaction
+// revision, or -1 if there was no compaction.
 StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
   int64_t compacted = -1;
   const auto on_entry = [&](std::string_view bucket, std::string_view key, std::string_view value) {
@@ -78,7 +78,8 @@ StatusOr<int64_t> ReadSideBuckets(const File& file, StepRequest* users) {
       return FailedPrecondition(
           fmt::format("the source's bucket \"{}\" is unknown and would be lost", bucket));
     }
-    if (bucket.starts_with("auth")) {
+    if (bucket.starts_with("auth") ||
+        (bucket == membership::kClusterBucket && key == membership::kQuotaTableKey)) {
       migrationpb::AuthRow& to = *users->add_auth_rows();
       to.set_bucket(std::string(bucket));
       to.set_name(std::string(key));

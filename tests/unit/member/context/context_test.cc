@@ -107,7 +107,7 @@ class PeerFeaturesTest : public ContextFixture<FixedPeers> {
 };
 
 TEST_F(PeerFeaturesTest, BodyIsThatOfEarlierReleases) {
-  EXPECT_EQ(OwnFeatures(), R"({"features":["space-rules"]})");
+  EXPECT_EQ(OwnFeatures(), R"({"features":["space-rules","quota-table"]})");
 }
 
 TEST_F(PeerFeaturesTest, SilenceAndErrorsAreNeverYes) {

@@ -4,7 +4,9 @@
 #include <gtest/gtest.h>
 
 #include "kube/layout.h"
+#include "member/request/alarms.h"
 #include "member/space/prefix_usage.h"
+#include "member/space/quota_table.h"
 #include "tests/unit/member/harness.h"
 
 namespace mainstay::server {
@@ -26,12 +28,26 @@ TEST(PrefixQuotaTest, MalformedQuotasAreRejected) {
   }
   EXPECT_FALSE(CheckQuota({"/a/", 0, 0}).ok());
   EXPECT_FALSE(CheckQuota({"/a/", -1, 1}).ok());
-  const std::string key = std::string(kQuotaKeyPrefix) + "*/";
-  for (const char* value : {"", "[]", "{}", R"({"keys":"1"})"}) {
-    EXPECT_FALSE(DecodeQuota(key, value).ok()) << value;
+  for (const char* text : {"", "[]", "{}", R"({"version":1,"old-keys":["a"]})",
+                           R"({"version":1,"quotas":[{"pattern":"a","keys":"1"}]})"}) {
+    EXPECT_FALSE(DecodeQuotaTable(text).ok()) << text;
   }
-  EXPECT_THAT(DecodeQuota(key, EncodeQuota({"", 5, 6, true})).value(),
-              ::testing::FieldsAre("*/", 5, 6, true));
+  EXPECT_THAT(DecodeQuotaTable(EncodeQuotaTable({1, {{"*/", 5, 6, true}}})).value().quotas,
+              ::testing::ElementsAre(::testing::FieldsAre("*/", 5, 6, true)));
+}
+
+TEST(QuotaTableTest, OnlyARepetitionReplacesTheSameVersion) {
+  const auto replaces = [](const Buffer& request, uint64_t proposer = 1) {
+    const DecodedEntry entry{
+        {.proposer = proposer}, static_cast<uint32_t>(kQuotaRequestKind), request.view()};
+    return QuotaTableAfter(entry, EncodeQuotaTable({5})).has_value();
+  };
+  EXPECT_FALSE(replaces(EncodeQuotaChange({4})));
+  EXPECT_TRUE(replaces(EncodeQuotaChange({5})));
+  EXPECT_TRUE(replaces(EncodeQuotaChange({9})));
+  EXPECT_FALSE(replaces(EncodeQuotaChange({5}), 0));
+  EXPECT_FALSE(replaces(EncodeQuotaRepetition({4})));
+  EXPECT_TRUE(replaces(EncodeQuotaRepetition({5})));
 }
 
 TEST(SubgroupTest, OnlyTheSchemaMakesAResourceAGroup) {
@@ -88,6 +104,7 @@ TEST_F(PrefixUsageTest, QuotaListsItsFullestPrefixes) {
 class SpaceBudgetTest : public MemberTest {
  protected:
   void SetUp() override {
+    MemberTest::SetUp();
     options_.quota_backend_bytes = options_.managed_quota_bytes_min = 64'000;
     options_.max_request_bytes = 20'000;
     Start();
@@ -114,6 +131,25 @@ TEST_F(SpaceBudgetTest, ConcurrentGrantsStayWithinTheBudgetOfLeases) {
   EXPECT_EQ(Put("key", "v").error, Error::kOk);
 }
 
+TEST_F(SpaceBudgetTest, DisguisedPrivateAlarmIsStoredButHasNoEffect) {
+  const auto disguise = [](AlarmType type, bool active) {
+    const Buffer request = EncodeAlarmRequest({MemberId(7), type}, active);
+    return DisguisePrivateAlarm(
+        EncodeEntry({.proposer = 7}, static_cast<uint32_t>(RequestKind::kAlarm), request.view())
+            .view());
+  };
+  EXPECT_FALSE(disguise(AlarmType::kNoSpace, true));
+  EXPECT_FALSE(disguise(kPrivateAlarm, false));
+  const Buffer data = disguise(kPrivateAlarm, true).value();
+  DecodedEntry entry;
+  ASSERT_TRUE(DecodeEntry(data.view(), &entry));
+  EXPECT_EQ(entry.request, "\x10\x07\x18\xE9\x07");  // The action is GET, which is the default.
+  ASSERT_EQ(Do(RequestKind::kAlarm, std::string(entry.request)).error, Error::kOk);
+  EXPECT_TRUE(server_->stored_alarms().Has({MemberId(7), kPrivateAlarm}));
+  EXPECT_TRUE(server_->GetStatus().alarms.empty());
+  EXPECT_EQ(Put("key", "v").error, Error::kOk);
+}
+
 TEST_F(SpaceBudgetTest, RolesHaveABudget) {
   etcdserverpb::AuthRoleAddRequest role;
   role.set_name(std::string(4000, 'a'));
@@ -136,7 +172,7 @@ TEST_F(SpaceBudgetTest, OversizedTransactionChangesNothingForOthers) {
 }
 
 TEST_F(SpaceBudgetTest, BranchThatDoesNotRunEarnsNoCreditUnderAPrefixQuota) {
-  Put(std::string(kQuotaKeyPrefix) + "/t/", EncodeQuota({"", 10'000}));
+  Do(kQuotaRequestKind, std::string(EncodeQuotaChange({0, {{"/t/", 10'000}}}).view()));
   ASSERT_EQ(Put("/t/large", std::string(8000, 'x')).error, Error::kOk);
   EXPECT_EQ(PutInBranches("/t/new", 5000, "/t/large"), Error::kPrefixQuota);
   EXPECT_EQ(PutInBranches("/t/new", 1000, "/t/large"), Error::kOk);
