@@ -54,6 +54,8 @@ nav:
       - operations/member-commands.md
       - operations/compaction.md
       - operations/capacity.md
+      - operations/space-rules.md
+      - operations/space-details.md
       - operations/overload.md
       - operations/full-store.md
       - operations/prefix-quotas.md

@@ -16,6 +16,7 @@ x-settings: &settings
   ETCD_INITIAL_CLUSTER: m1=https://m1:2380,m2=https://m2:2380,m3=https://m3:2380
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:2381
   ETCD_AUTO_COMPACTION_RETENTION: 1h
+  MAINSTAY_EMERGENCY_COMPACTION: "true"
   MAINSTAY_CERTS_DIR: /tls
 
 services:

@@ -97,7 +97,7 @@ groups:
       summary: >-
         The store was almost full, so the leader compacted its history. The server log names the
         largest prefixes.
-        See docs/operations/overload.md.
+        See docs/operations/space-details.md.
   - alert: MainstayPrefixQuotaNearlyUsed
     expr: max by (job, quota, prefix) (mainstay_prefix_quota_used_ratio) > 0.8
     for: 5m

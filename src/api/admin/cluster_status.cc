@@ -231,6 +231,7 @@ MemberReport StatusCollector::OwnReport() const {
   report.set_live_bytes(usage.live_bytes);
   report.set_history_bytes(usage.history_bytes);
   report.set_quota_bytes(server_.options().quota_bytes());
+  report.set_full(server_.space().fill().full());
   if (source_ != nullptr) {
     source_->FillReport(report);
   }
@@ -304,7 +305,14 @@ void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* stat
     JudgeQuorum(*status);
     RequireSameVoters(*cluster, *status);
     MergeLeaderChanges(*status);
-    for (const server::AlarmMember& alarm : server_.GetHealth().alarms) {
+    std::vector<server::AlarmMember> alarms = server_.GetHealth().alarms;
+    for (const MemberReport& member : status->members()) {
+      const server::AlarmMember full{MemberId(member.id()), server::AlarmType::kNoSpace};
+      if (member.full() && std::ranges::count(alarms, full) == 0) {
+        alarms.push_back(full);
+      }
+    }
+    for (const server::AlarmMember& alarm : alarms) {
       status->add_alarms(server::AlarmName(alarm.type) + " on " +
                          DisplayName(*cluster, alarm.member));
     }

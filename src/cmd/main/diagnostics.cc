@@ -92,6 +92,7 @@ CompactionFacts Compactions(const server::Server& server, MonoTime started, Mono
   facts.set_idle_seconds(WholeSeconds(now - std::max(started, activity.last_compaction)));
   facts.set_count(activity.compactions);
   facts.set_emergencies(activity.emergency_compactions);
+  facts.set_emergency_objection(server.space().compaction_policy().objection);
   return facts;
 }
 

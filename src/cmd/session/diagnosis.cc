@@ -34,8 +34,8 @@ constexpr std::pair<Error, std::string_view> kAdviceByError[] = {
      "if authentication is on, log in with --user, or give a client certificate with --cert and "
      "--key"},
     {Error::kNoSpace,
-     "the store has reached its quota; delete keys and run `compaction`, or raise "
-     "--quota-backend-bytes, and then run `alarm disarm`"},
+     "the store has reached its quota or filled its disk; see `quota status`, delete keys and run "
+     "`compaction`, or raise --quota-backend-bytes; if the alarm stays, run `alarm disarm`"},
     {Error::kNotSupportedForLearner,
      "this endpoint is a learner; name a voting member in --endpoints, or run `member promote`"},
     {Error::kCorrupt,

@@ -12,6 +12,7 @@
 #include "base/common/log.h"
 #include "base/wire/parse.h"
 #include "member/request/reply.h"
+#include "member/space/prefix_usage.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/mainstay/peer.pb.h"
 
@@ -197,7 +198,8 @@ std::string EmergencyCompactor::Objection(const membership::View& cluster,
   }
   return as_small >= membership::QuorumOf(voters)
              ? ""
-             : "this member has a smaller quota or disk than the majority";
+             : fmt::format("member {} has a smaller quota or disk than the majority",
+                           PrintablePrefix(c_.options.name));
 }
 
 StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand, int64_t newest) const {

@@ -2,9 +2,10 @@
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
 import concurrent.futures
 import json
+import re
 import shutil
 
-from harness import ALL_KEYS, FastTestCase, check_output, main, run, wait_until
+from harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
 from harness.backups import BackupCluster
 
 
@@ -42,7 +43,7 @@ class QuotaTest(FastTestCase):
         self.assertIn('needs a positive limit', error_of(member, 'quota', 'set', '/registry/'))
         for size in '', '-1', '1X', '1.2.3', '1GiBB', '99999999T':
             self.assertIn('--bytes must be a size', error_of(member, 'quota', 'set', '/a/', f'--bytes={size}'))
-        for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,':
+        for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,', '--protected-prefixes=/a*':
             self.assertIn(flag.split('=')[0], run('mainstay', flag).stderr)
 
     def test_quotas_are_not_keys(self):
@@ -109,21 +110,36 @@ class QuotaTest(FastTestCase):
         self.assertIn('prefix quota exceeded', error_of(restored, 'put', '/a/2', ''))
 
     def test_a_full_store_names_its_largest_prefix_and_keeps_a_reserve(self):
-        member = self.member(f'--quota-backend-bytes={16 << 20}', '--protected-prefixes=/vital/')
-        member.put({f'/registry/secrets/{i}': 'x' * 1_000_000 for i in range(16)})
+        member = self.member(f'--quota-backend-bytes={16 << 20}', '--protected-prefixes=/vital/*/')
+        member.put({f'/registry/secrets/{i}': 'x' * 1_000_000 for i in range(17)})
         self.assertIn('database space exceeded', error_of(member, 'put', '/registry/secrets/last', input='x' * 1_000_000))
         wait_until(lambda: 'alarm:NOSPACE' in member.ctl('alarm', 'list'))
-        self.assertIn('database space exceeded', error_of(member, 'put', '/registry/leases/a', ''))
-        member.put({'/vital/a': ''})
+        self.assertIn('database space exceeded', error_of(member, 'put', '/vital/a', ''))
+        member.put({'/vital/a/b': '', '/tenant/leases/team/a': ''})
         self.assertIn('ALARM NOSPACE', member.get('/health')[1])
         self.assertEqual(member.get('/health?exclude=NOSPACE')[0], 200)
         warning = member.wait_for_entry('the store is almost full; compact it, delete keys or raise --quota-backend-bytes')
         self.assertRegex(warning['largest-prefixes'], r'^/registry/secrets/ \(1\d MB live, 0 B history\)')
         self.assertRegex(member.ctl('quota', 'status'),
-                         r'(?s)16 MB of 17 MB \(95%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +16 ')
+                         r'(?s)17 MB of 17 MB \(101%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +17 ')
         self.assertRegex(member.ctl('quota', 'status', '/vital/'), r'/vital/ +1 ')
-        self.assertIn('alarm:NOSPACE', member.ctl('alarm', 'disarm'))
+        deleted = member.call('kv/deleterange', {'key': encode('/registry/secrets/0')})
+        member.ctl('compaction', '--physical', deleted['header']['revision'])
+        self.assertEqual(member.ctl('alarm', 'list'), '')
         member.put({'small': ''})
+
+    def test_a_retention_turns_emergency_compaction_off_unless_the_flag_is_set(self):
+        for flags, state in ([], 'off, because .*--auto-compaction-retention'), (['--emergency-compaction=true'], 'on'):
+            member = self.member('--auto-compaction-retention=72h', *flags)
+            wait_until(lambda: re.search(f'Emergency compaction: +{state}', member.ctl('quota', 'status')))
+
+    def test_a_user_without_a_role_cannot_raise_the_alarm(self):
+        member = self.member('--quota-backend-bytes=100000', '--bcrypt-cost=4')
+        for user in 'root', 'guest':
+            member.ctl('user', 'add', f'{user}:secret')
+        member.ctl('auth', 'enable')
+        self.assertIn('permission denied', error_of(member, '--user=guest:secret', 'put', 'key', input='x' * 200_000))
+        member.ctl('--user=root:secret', 'put', 'key', 'value')
 
 
 if __name__ == '__main__':

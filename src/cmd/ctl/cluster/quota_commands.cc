@@ -142,10 +142,11 @@ int RunQuotaList(Invocation& in) {
 
 std::string SpaceSummary(const SpaceStatusResponse& status) {
   const PrefixSpace& total = status.total();
-  const int64_t used = total.live_bytes() + total.history_bytes();
+  // Mainstay 0.2 reports neither `used_bytes` nor `limit_bytes`.
+  const int64_t used = std::max(status.used_bytes(), total.live_bytes() + total.history_bytes());
   const std::string mixed =
       status.unsupported_members().empty() ? "" : OffBecauseOf(status.unsupported_members());
-  const SummaryLines lines = {
+  SummaryLines lines = {
       {"Store", status.quota_bytes() > 0
                     ? fmt::format("{} of {} ({}%)", SizeText(used), SizeText(status.quota_bytes()),
                                   used * 100 / status.quota_bytes())
@@ -156,11 +157,16 @@ std::string SpaceSummary(const SpaceStatusResponse& status) {
       {"Emergency compaction",
        status.emergency_retention_seconds() > 0
            ? fmt::format("on, keeps {}s of history", status.emergency_retention_seconds())
-           : "off"},
+       : status.emergency_objection().empty() ? "off"
+                                              : "off, because " + status.emergency_objection()},
       {"Reserve", status.reserve_bytes() > 0 ? SizeText(status.reserve_bytes())
                   : mixed.empty()            ? "off, because it needs a quota of at least 16 MiB"
                                              : mixed},
       {"Prefix quotas", mixed.empty() ? "enforced" : mixed}};
+  if (status.used_bytes() > 0 && status.limit_bytes() != status.quota_bytes() &&
+      status.limit_bytes() != INT64_MAX) {
+    lines.insert(lines.begin() + 1, {"Disk limit", SizeText(status.limit_bytes())});
+  }
   return RenderSummary(lines);
 }
 

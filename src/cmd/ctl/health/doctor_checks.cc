@@ -157,7 +157,7 @@ void CheckAlarms(const ClusterFacts& facts, Findings& out) {
   for (const std::string& alarm : facts.status.alarms()) {
     out.Add(Verdict::kFailure, alarm,
             alarm.starts_with("NOSPACE")
-                ? "Free space, and then run `mainstayctl alarm disarm`. See "
+                ? "Free space. If the alarm stays, run `mainstayctl alarm disarm`. See "
                   "docs/operations/full-store.md."
                 : "See docs/operations/damaged-store.md.");
   }
@@ -347,6 +347,21 @@ struct CompactionState {
   }
 };
 
+void ExplainEmergencyCompaction(const ClusterFacts& facts, Findings& out) {
+  std::set<std::string> objections;
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    objections.insert(member.compaction().emergency_objection());
+  }
+  objections.erase("");
+  for (const std::string& objection : objections) {
+    out.Add(VerdictOf(false, !objection.ends_with("--emergency-compaction=false")),
+            "emergency compaction is off, because " + objection,
+            "If history fills the store, writes are refused. With --emergency-compaction=true on "
+            "all members, the oldest history is deleted instead, even within the retention. Set "
+            "the flag to false if history matters more. See docs/operations/space-rules.md.");
+  }
+}
+
 void CheckCompaction(const ClusterFacts& facts, Findings& out) {
   constexpr int64_t kFirstCompactionSeconds = 900;
   const CompactionState state(facts.diagnostics);
@@ -366,7 +381,7 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
             fmt::format("{}; {} because the store was almost full", summary,
                         Counted(all.emergencies(), "emergency compaction")),
             "Set a shorter --auto-compaction-retention, or raise --quota-backend-bytes. See "
-            "docs/operations/overload.md.");
+            "docs/operations/space-rules.md.");
   } else if (state.automatic.empty() && all.compact_revision() <= 0 &&
              all.idle_seconds() < kFirstCompactionSeconds) {
     out.Add(
@@ -378,6 +393,7 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
             "Give all members --auto-compaction-retention=1h. Under Kubernetes, check instead that "
             "the API server compacts every five minutes. See docs/operations/compaction.md.");
   }
+  ExplainEmergencyCompaction(facts, out);
 }
 
 void CheckBackups(const ClusterFacts& facts, Findings& out) {
@@ -449,7 +465,7 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   if (!facts.usage.ok() || facts.usage->samples().empty()) {
     return AddFailedCall(facts.usage.ok() ? Internal("no samples") : facts.usage.status(), out);
   }
-  // The member with the smallest quota raises the alarm for the whole cluster.
+  // The member with the smallest quota is the first to refuse writes.
   int64_t quota = 0;
   for (const MemberReport& member : facts.status.members()) {
     if (member.quota_bytes() > 0 && (quota == 0 || member.quota_bytes() < quota)) {

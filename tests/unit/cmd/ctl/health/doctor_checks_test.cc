@@ -256,6 +256,13 @@ TEST_F(DoctorTest, EmergencyCompactionsDoNotCountAsRegularOnes) {
   EXPECT_THAT(Check("compaction"), ::testing::ContainsRegex("warning: .*10 emergency compactions"));
 }
 
+TEST_F(DoctorTest, WarnsUnlessEmergencyCompactionIsOffByChoice) {
+  member(1).mutable_compaction()->set_emergency_objection("member a has a retention");
+  EXPECT_THAT(Check("compaction"), Has("warning: emergency compaction is off, because member a"));
+  member(1).mutable_compaction()->set_emergency_objection("a has --emergency-compaction=false");
+  EXPECT_THAT(Check("compaction"), Has("ok: emergency compaction is off"));
+}
+
 TEST_F(DoctorTest, JudgesTheAgeOfTheNewestBackup) {
   for (int number = 1; number <= 3; ++number) {
     status(number).set_last_backup(kNow - (2 + number) * kHour);
