@@ -122,7 +122,12 @@ Protection Layout::ProtectionOf(std::string_view key, std::string_view value) co
   PopComponent(&key);
   const std::string_view directory = PopComponent(&key);
   if (directory == "masterleases" || directory == "peerserverleases") {
-    return MayHaveKind(value, "Endpoints") && FramedSize(value).value_or(0) <= kServerLeaseBytesMax
+    // These objects of a namespace with that name cannot be told apart by their kind. Custom
+    // resources are stored as JSON, and the others may be encrypted.
+    const bool in_namespace = value.starts_with(R"({"apiVersion")") || key.ends_with("/secrets") ||
+                              key.ends_with("/configmaps") || key.ends_with("/services/endpoints");
+    return !in_namespace && MayHaveKind(value, "Endpoints") &&
+                   FramedSize(value).value_or(0) <= kServerLeaseBytesMax
                ? Protection::kCritical
                : Protection::kNone;
   }

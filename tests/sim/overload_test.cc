@@ -345,6 +345,39 @@ TEST_F(OverloadTest, CompactionsRefillTheReserveOfAStoreThatStaysFull) {
   EXPECT_GT(cluster_->history.compacted(), 0);
 }
 
+TEST_F(OverloadTest, KeysThatAreCreatedAndDeletedDoNotUseUpTheReserve) {
+  Start();
+  FillWithLiveObjects(leader_);
+  for (int i = 0; i < 100; ++i) {
+    ASSERT_EQ(Put(leader_, kLeaderLease, std::string(500, 'x')), Error::kOk) << i;
+    ASSERT_EQ(Do(leader_, RequestKind::kDeleteRange, DeleteBytes(kLeaderLease, "")), Error::kOk);
+    Pass(seconds(1));
+  }
+}
+
+TEST_F(OverloadTest, FloodWithoutADirectoryDoesNotDelayVitalWrites) {
+  Start();
+  Writer& lease = AddQuiet(leader_, "/registry/leases/team/");
+  lease.pause = milliseconds(500);
+  Add({.node = leader_, .prefix = "flat", .keys = 300, .value_bytes = 1000, .streams = 20});
+  Pass(kSimRetention);
+  EXPECT_EQ(Put(leader_, "/registry/leases/team/new", std::string(9000, 'x')), Error::kOk);
+  EXPECT_THAT(lease.results, ElementsAre(Key(Error::kOk)));
+  EXPECT_LT(lease.slowest, milliseconds(100));
+}
+
+TEST_F(OverloadTest, MemberThatStartsAlmostFullDelaysNoWriteThatFits) {
+  Start();
+  FillWithHistory(96);
+  Pass(seconds(3));
+  At(follower_).Stop();
+  ASSERT_EQ(At(follower_).Start(), Status());
+  Pass(seconds(2));
+  const auto began = cluster_->world.now();
+  EXPECT_EQ(Put(follower_, "key0", std::string(100'000, 'v')), Error::kOk);
+  EXPECT_LT(cluster_->world.now() - began, seconds(1));
+}
+
 TEST_F(OverloadTest, FloodOfManyLeaseObjectsDelaysNoOtherDirectory) {
   Start();
   Writer& lease = AddQuiet(leader_, kLeaderLease);

@@ -166,8 +166,7 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
   }
   const server::SpaceState& space = server.space();
   response.set_used_bytes(space.fill().bytes);
-  response.set_limit_bytes(std::min(
-      space.fill().limit, options.quota_bytes() < 0 ? server::kNoLimit : options.quota_bytes()));
+  response.set_limit_bytes(space.fill_within_quota().limit);
   response.set_reserve_bytes(
       space.quota_raises_alarm() && options.quota_bytes() >= 0 ? 0 : space.reserve_bytes());
   const server::CompactionPolicy policy = space.compaction_policy();

@@ -9,8 +9,9 @@ namespace mainstay::rpc {
 namespace {
 
 bool StoreIsAlmostFull(const server::Server& server) {
-  const server::Fill fill = server.space().fill();
-  return fill.almost_full() && server.View().UsageOfPrefix("").history_bytes >= fill.free();
+  const server::Fill fill = server.space().fill_within_quota();
+  return server.options().manages_space() && fill.almost_full() &&
+         server.View().UsageOfPrefix("").history_bytes >= fill.free();
 }
 
 }  // namespace

@@ -62,6 +62,10 @@ Error PermissionErrorOf(const server::Server& server, const server::Proposal& pr
                                           server::RequestScope::kAuth) {
     operations.push_back({.access = server::Access::kAdmin});
   }
+  // Checking a lease visits all of its keys, which is too slow here. The applier still does it.
+  std::erase_if(operations, [](const server::Operation& operation) {
+    return operation.access == server::Access::kWriteLease;
+  });
   // The handlers of all other requests check the permission themselves.
   return operations.empty() ? Error::kOk : server.Authorize(proposal.info, operations);
 }

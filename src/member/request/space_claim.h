@@ -10,12 +10,13 @@ namespace mainstay::server {
 
 // The kinds of writes that keep working in a full store. Each has its own part of the reserve.
 enum class VitalKind : uint8_t {
-  kCriticalRenewal,  // A small update of a key with Protection::kCritical.
-  kRenewal,          // A small update of any other protected key.
-  kProtected,        // Any other put to a protected key.
-  kDeletion,         // An update that may be a step toward deleting its key.
+  kCriticalRenewal,   // A small update of a key with Protection::kCritical.
+  kCriticalCreation,  // The creation of such a key with a small value.
+  kRenewal,           // A small update of any other protected key.
+  kProtected,         // Any other put to a protected key.
+  kDeletion,          // An update that may be a step toward deleting its key.
 };
-inline constexpr size_t kVitalKinds = 4;
+inline constexpr size_t kVitalKinds = 5;
 
 // All sizes are logical bytes (see mvcc::Usage).
 struct SpaceClaim {

@@ -75,7 +75,7 @@ void EmergencyCompactor::Tick(MonoTime now) {
     samples_.clear();  // The revisions of a diverged store mean nothing to the other members.
     return;
   }
-  samples_.push_back({now, c_.shared.revision.load()});
+  samples_.push_back({now, c_.shared.revision.load(), space_.fill().almost_full()});
   while (samples_.size() > 1 && samples_[1].time <= now - retention_) {
     samples_.pop_front();
   }
@@ -110,6 +110,8 @@ Round EmergencyCompactor::Run(SpaceDemand demand, MonoTime now) {
       samples_.front().time > began - retention_) {
     co_return;
   }
+  demand.revision =
+      std::max(demand.revision_min, std::min(demand.revision, samples_.front().revision));
   const auto revision = std::make_shared<int64_t>(0);
   Pending planned = c_.RunOnPool([this, demand, revision, newest = samples_.front().revision] {
     const StatusOr<int64_t> plan = Plan(demand, newest);
@@ -173,7 +175,9 @@ void EmergencyCompactor::OnReports(const MemberResponses& responses) {
   const auto quorum = static_cast<size_t>(membership::QuorumOf(std::ssize(cluster->Voters())));
   const int64_t quorum_disk_limit = disks.size() < quorum ? kNoLimit : disks[quorum - 1];
   space_.SetQuorumDiskLimit(quorum_disk_limit);
-  space_.SetCompactionPolicy({retention_, Objection(*cluster, quorum_disk_limit)});
+  const bool starting = samples_.empty() || (samples_.front().almost_full &&
+                                             samples_.front().time > c_.clock.Now() - retention_);
+  space_.SetCompactionPolicy({retention_, Objection(*cluster, quorum_disk_limit), starting});
 }
 
 std::string EmergencyCompactor::Objection(const membership::View& cluster,

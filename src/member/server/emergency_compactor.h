@@ -37,6 +37,7 @@ class EmergencyCompactor {
   struct Sample {
     MonoTime time;
     int64_t revision;
+    bool almost_full;
   };
   // What a member has last said. See SpaceReport in proto/mainstay/peer.proto.
   struct Report {

@@ -102,7 +102,7 @@ Admission QuotaChecker::CheckShare(const Share& share, const mvcc::ReadView& vie
   bool vital = true;
   for (const PutEffect& put : share.puts) {
     growth += GrowthOf(put.key, put.bytes, view);
-    vital = vital && put.vital && put.vital != VitalKind::kProtected;
+    vital = vital && !put.creates && put.vital && put.vital != VitalKind::kProtected;
   }
   const PrefixQuota& quota = *share.quota;
   const mvcc::Usage usage = view.UsageOfPrefix(share.prefix);

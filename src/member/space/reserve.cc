@@ -50,15 +50,29 @@ void ReservePart::Take(const SpaceClaim& claim, int64_t revision) {
   const int64_t bytes = std::max(claim.bytes, kReserveWriteBytesMin);
   const int64_t growth = claim.growth >= claim.bytes ? bytes : claim.growth;
   growth_.Add(levels, growth);
-  if (bytes > growth) {
-    history_.Add(levels, bytes - growth);
-    writes_.push_back({std::move(levels), revision, bytes - growth});
-  }
+  history_.Add(levels, bytes - growth);
+  uncompacted_growth_ += growth;
+  writes_.push_back({std::move(levels), revision, bytes - growth, growth});
 }
 
-void ReservePart::ReleaseHistory(int64_t revision) {
+int64_t ReservePart::ReleasableBytes(int64_t grown) const {
+  return history_.total + std::clamp<int64_t>(growth_.total - grown, 0, uncompacted_growth_);
+}
+
+void ReservePart::Release(int64_t revision, int64_t grown) {
   for (; !writes_.empty() && writes_.front().revision <= revision; writes_.pop_front()) {
     history_.Add(writes_.front().levels, -writes_.front().history_bytes);
+    uncompacted_growth_ -= writes_.front().growth_bytes;
+  }
+  // It is not known whose growth is gone, so all levels shrink alike. Small steps are skipped,
+  // because each step visits all levels.
+  const int64_t kept = grown + uncompacted_growth_;
+  if (kept < growth_.total - growth_.total / 8) {
+    for (auto& [level, bytes] : growth_.by_level) {
+      bytes = bytes * kept / growth_.total;
+    }
+    absl::erase_if(growth_.by_level, [](const auto& level) { return level.second == 0; });
+    growth_.total = kept;
   }
 }
 

@@ -28,15 +28,17 @@ class ReservePart {
   int64_t RoomFor(std::string_view key, int64_t size) const;
   // Records a write that is proposed while the store is at `revision`.
   void Take(const SpaceClaim& claim, int64_t revision);
-  // Gives back the history that the writes up to `revision` have created.
-  void ReleaseHistory(int64_t revision);
-  // Gives back the live bytes that all writes have added.
-  void ReleaseGrowth() { growth_ = {}; }
+  // Gives back what the writes up to the compacted `revision` have taken, except for the live bytes
+  // that they added. `grown` is how much the store's live data has really grown. The writes keep no
+  // more than that, because some have failed or have been deleted since.
+  void Release(int64_t revision, int64_t grown);
 
-  // Returns the bytes that compactions can give back.
-  int64_t history_bytes() const { return history_.total; }
+  // Returns the bytes that compactions can give back, with `grown` as above.
+  int64_t ReleasableBytes(int64_t grown) const;
+  // Returns the revision of the oldest write. REQUIRES: ReleasableBytes() > 0.
+  int64_t oldest_revision() const { return writes_.front().revision; }
   // Returns the revision whose compaction gives back half of the writes.
-  // REQUIRES: history_bytes() > 0.
+  // REQUIRES: ReleasableBytes() > 0.
   int64_t median_revision() const { return writes_[writes_.size() / 2].revision; }
 
  private:
@@ -51,12 +53,14 @@ class ReservePart {
     Levels levels;
     int64_t revision;
     int64_t history_bytes;
+    int64_t growth_bytes;
   };
   static Levels HashLevels(std::string_view key);
 
   Account history_;
   Account growth_;
-  std::deque<Write> writes_;  // The writes in `history_`, oldest first.
+  std::deque<Write> writes_;        // The writes that are not compacted yet, oldest first.
+  int64_t uncompacted_growth_ = 0;  // Their share of `growth_`.
 };
 
 }  // namespace mainstay::server

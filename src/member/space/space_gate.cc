@@ -18,8 +18,17 @@ constexpr int64_t kLimitToMarginRatio = 64;
 // this fraction of the free space.
 constexpr int64_t kFreeToInFlightRatio = 5;
 constexpr int64_t kWaitQueues = 256;
+// The size of each part of the reserve in sixteenths, by VitalKind.
+constexpr std::array<int64_t, kVitalKinds> kReserveSixteenths = {7, 1, 2, 3, 3};
+// The queue of the puts with ignore_value.
+constexpr int kUncertainQueue = -1;
 // The queues of the writes that wait for disk space.
 constexpr int kSmallWriteQueue = 256, kLargeWriteQueue = 257, kPutQueue = 258;
+
+// Returns true if even a put to a quiet directory may have to wait for its margin.
+bool IsAtTheBrim(const Fill& fill) {
+  return fill.free() <= 2 * (fill.limit / kLimitToMarginRatio);
+}
 
 }  // namespace
 
@@ -55,7 +64,8 @@ SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
       return verdict;
     }
   }
-  in_flight_.push_back({sequence, claim.bytes + claim.uncertain_bytes, cost});
+  in_flight_.push_back({sequence, claim.bytes, claim.uncertain_bytes, cost});
+  uncertain_in_flight_ += claim.uncertain_bytes;
   bytes_in_flight_ += in_flight_.back().bytes;
   disk_cost_in_flight_ += cost;
   return {};
@@ -83,9 +93,9 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_co
                             .error = Error::kNoSpace,
                             .detail = "the disk is full; free some space or enlarge the disk"};
   }
-  // Other vital writes wait until the store is full. A flood of them would use up the margins.
+  // Other vital writes obey their margins at first. A flood of them would use up those of others.
   const bool may_use_reserve =
-      claim.vital && (fill.full() || claim.vital == VitalKind::kCriticalRenewal);
+      claim.vital && (IsAtTheBrim(fill) || claim.vital == VitalKind::kCriticalRenewal);
   if (verdict.action != Action::kPass && !(may_use_reserve && TakeReserve(claim))) {
     return verdict;
   }
@@ -97,13 +107,19 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                                              MonoTime now) {
   const int64_t bytes =
       claim.bytes + std::clamp<int64_t>(fill.bytes - claim.store_bytes, 0, claim.uncertain_bytes);
-  if (std::cmp_greater(bytes - std::max<int64_t>(fill.free(), 0), options_.max_request_bytes)) {
-    // Such a request must not cause a compaction, because ordinary writes may still fit.
+  if (std::cmp_greater(bytes - std::max<int64_t>(fill.free(), 0) / kFreeToInFlightRatio,
+                       options_.max_request_bytes)) {
+    // Such a transaction would jump over the margins. It must not cause a compaction either, because
+    // ordinary writes may still fit.
     return {.action = Action::kRefuse, .error = Error::kNoSpace};
   }
   const int64_t margin = fill.almost_full() ? MarginOf(claim, fill, now) : 0;
   if (fill.free() - margin > kFreeToInFlightRatio * bytes_in_flight_) {
-    return {};
+    // The worst case is usually far too large, so it delays only other writes of an uncertain size.
+    return claim.uncertain_bytes == 0 ||
+                   fill.free() - margin > kFreeToInFlightRatio * uncertain_in_flight_
+               ? Verdict()
+               : Verdict{.action = Action::kWait, .queue = kUncertainQueue};
   }
   // A member that is behind the others with a compaction only seems to be full.
   if (fill.full() &&
@@ -143,21 +159,28 @@ int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime 
 }
 
 bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
-  ReservePart& part = reserve_[static_cast<size_t>(*claim.vital)];
-  const int64_t size = space_.reserve_bytes() / static_cast<int64_t>(kVitalKinds);
+  const auto kind = static_cast<size_t>(*claim.vital);
+  ReservePart& part = reserve_[kind];
+  const int64_t size = space_.reserve_bytes() / 16 * kReserveSixteenths[kind];
   const int64_t room = part.RoomFor(claim.key, size);
   // An object that is larger than the part must be deletable too.
   const bool fits = room >= (claim.vital == VitalKind::kDeletion ? 1 : claim.bytes);
-  if (room < size / 4 && part.history_bytes() > size / 16) {
-    space_.AddDemand({.revision = part.median_revision()});
+  const mvcc::ReadView view = store_.View();
+  const int64_t grown = LiveGrowth(view);
+  if (room < size / 4 && part.ReleasableBytes(grown) > size / 16 && IsAtTheBrim(space_.fill())) {
+    space_.AddDemand({.revision = part.median_revision(), .revision_min = part.oldest_revision()});
   }
   if (fits) {
-    const mvcc::ReadView view = store_.View();
-    live_bytes_min_ = live_bytes_min_.value_or(view.UsageOfPrefix("").live_bytes);
     part.Take(claim, view.revision());
     reserve_writes_.Add();
   }
   return fits;
+}
+
+int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
+  const int64_t live = view.UsageOfPrefix("").live_bytes;
+  live_bytes_min_ = std::min(live_bytes_min_.value_or(live), live);
+  return live - *live_bytes_min_;
 }
 
 void SpaceGate::Tick() {
@@ -171,14 +194,13 @@ void SpaceGate::Tick() {
     return;
   }
   const mvcc::ReadView view = store_.View();
-  const int64_t live = view.UsageOfPrefix("").live_bytes;
-  if (!fill.full() || live < *live_bytes_min_) {
-    live_bytes_min_ = live;
-    std::ranges::for_each(reserve_, &ReservePart::ReleaseGrowth);
+  if (!fill.full()) {
+    live_bytes_min_.reset();  // All growth so far is within the limit.
   }
+  const int64_t grown = LiveGrowth(view);
   if (!store_.published_compacting()) {
     for (ReservePart& part : reserve_) {
-      part.ReleaseHistory(view.compact_revision());
+      part.Release(view.compact_revision(), grown + bytes_in_flight_);
     }
   }
 }
@@ -186,6 +208,7 @@ void SpaceGate::Tick() {
 void SpaceGate::OnFinished(uint64_t sequence) {
   for (; !in_flight_.empty() && in_flight_.front().sequence <= sequence; in_flight_.pop_front()) {
     bytes_in_flight_ -= in_flight_.front().bytes;
+    uncertain_in_flight_ -= in_flight_.front().uncertain_bytes;
     disk_cost_in_flight_ -= in_flight_.front().disk_cost;
   }
 }

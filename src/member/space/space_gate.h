@@ -46,7 +46,7 @@ class SpaceGate {
   struct Verdict {
     enum class Action : uint8_t { kPass, kWait, kRefuse };
     Action action = Action::kPass;
-    // For kWait, the queue in which to wait, from 0 to 258. The writes in one queue need about the
+    // For kWait, the queue in which to wait, from -1 to 258. The writes in one queue need about the
     // same free space, so only the first of them needs to be tried again.
     int queue = 0;
     Error error = Error::kOk;  // For kRefuse.
@@ -64,8 +64,8 @@ class SpaceGate {
  private:
   struct InFlight {
     uint64_t sequence;
-    int64_t bytes;      // The most that the write can add to the store.
-    int64_t disk_cost;  // See DiskState.
+    int64_t bytes, uncertain_bytes;  // See SpaceClaim.
+    int64_t disk_cost;               // See DiskState.
   };
 
   // Returns true if a write with `cost` stays within `budget`. Otherwise asks for more disk space.
@@ -77,6 +77,8 @@ class SpaceGate {
   int64_t MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns true, and charges the write, if the reserve has room for it.
   bool TakeReserve(const SpaceClaim& claim);
+  // Updates `live_bytes_min_`, and returns how far the live data is above it.
+  int64_t LiveGrowth(const mvcc::ReadView& view);
 
   const Options& options_;
   SpaceState& space_;
@@ -87,6 +89,7 @@ class SpaceGate {
   std::deque<InFlight> in_flight_;
   int64_t disk_cost_in_flight_ = 0;
   int64_t bytes_in_flight_ = 0;
+  int64_t uncertain_in_flight_ = 0;
   std::array<ReservePart, kVitalKinds> reserve_;
   // The lowest live size of the store since the reserve came into use, or nullopt if it is unused.
   std::optional<int64_t> live_bytes_min_;

@@ -20,6 +20,14 @@ Fill SpaceState::fill() const {
                              shared_.disk_limit_bytes.load(), quorum_disk_limit_.load()})};
 }
 
+Fill SpaceState::fill_within_quota() const {
+  Fill out = fill();
+  if (options_.quota_bytes() >= 0) {
+    out.limit = std::min(out.limit, options_.quota_bytes());
+  }
+  return out;
+}
+
 int64_t SpaceState::reserve_bytes() const {
   return std::min(std::max(fill().limit, options_.managed_quota_bytes_min) / kLimitToReserveRatio,
                   kReserveBytesMax);
@@ -46,7 +54,7 @@ void SpaceState::SetCompactionPolicy(CompactionPolicy policy) {
 
 bool SpaceState::MayCompactAt(int64_t revision) const {
   MutexLock lock(mu_);
-  return policy_.objection.empty() && revision != useless_at_;
+  return policy_.objection.empty() && !policy_.starting && revision != useless_at_;
 }
 
 void SpaceState::OnCompactionUseless(int64_t revision) {
@@ -58,8 +66,10 @@ void SpaceState::AddDemand(SpaceDemand demand) {
   MutexLock lock(mu_);
   demand_.free_bytes = std::max(demand_.free_bytes, demand.free_bytes);
   // The oldest revision goes first, because a newer one may still be within the retention.
-  if (demand.revision > 0 && (demand_.revision == 0 || demand.revision < demand_.revision)) {
+  if (demand.revision > 0 &&
+      (demand_.revision == 0 || demand.revision_min < demand_.revision_min)) {
     demand_.revision = demand.revision;
+    demand_.revision_min = demand.revision_min;
   }
 }
 

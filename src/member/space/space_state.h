@@ -54,8 +54,9 @@ struct Fill {
 
 // What the recent writes of this member's clients need from an emergency compaction.
 struct SpaceDemand {
-  int64_t free_bytes = 0;  // The free space that ordinary writes need, or 0.
-  int64_t revision = 0;    // The revision whose compaction refills the reserve, or 0.
+  int64_t free_bytes = 0;    // The free space that ordinary writes need, or 0.
+  int64_t revision = 0;      // The revision whose compaction refills the reserve, or 0.
+  int64_t revision_min = 0;  // The lowest revision that refills some of it.
   bool operator==(const SpaceDemand&) const = default;
 };
 
@@ -63,6 +64,9 @@ struct SpaceDemand {
 struct CompactionPolicy {
   std::chrono::nanoseconds retention{0};
   std::string objection;  // Why this member must not compact, or empty if it may.
+  // True if the member has started with an almost full store, and does not know yet which history is
+  // older than the retention.
+  bool starting = false;
 };
 
 class SpaceState {
@@ -76,6 +80,8 @@ class SpaceState {
   // considers only the disks.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
   Fill fill() const;
+  // Like fill(), but the limit is never above the quota.
+  Fill fill_within_quota() const;
   const DiskState& disk() const { return shared_.disk; }
   // Returns how much this member accepts in vital writes while the store is full.
   int64_t reserve_bytes() const;

@@ -6,6 +6,7 @@
 
 #include "absl/container/inlined_vector.h"
 
+#include "base/common/coding.h"
 #include "store/mvcc/key_record.h"
 
 namespace mainstay::server {
@@ -15,6 +16,14 @@ namespace {
 constexpr int64_t kRenewalBytesMax = 4096;
 // An update that deletes a Kubernetes object adds only a timestamp, a finalizer or a few conditions.
 constexpr int64_t kDeletionGrowthBytesMax = 4096;
+
+constexpr uint64_t kShortLeaseSeconds = 60;
+
+uint64_t TtlOf(std::string_view grant) {
+  constexpr uint32_t kTtlField = 1;
+  WireReader reader(grant);
+  return reader.Next() && reader.field() == kTtlField ? reader.varint() : 0;
+}
 
 using PutList = absl::InlinedVector<mvcc::PutRequest, 2>;
 
@@ -106,7 +115,7 @@ Admission WriteExaminer::Examine(RequestKind kind,
       return ExaminePuts(kind, request, now, claim);
     case RequestKind::kLeaseGrant:
       claim->goes_first = true;
-      return CheckLeaseBudget(user);
+      return CheckLeaseBudget(user, request);
     case RequestKind::kAuthUserAdd:
     case RequestKind::kAuthUserChangePassword:
     case RequestKind::kAuthUserGrantRole:
@@ -119,14 +128,17 @@ Admission WriteExaminer::Examine(RequestKind kind,
 }
 
 // Any user may grant leases. Those who cannot attach a key to one get only half of the budget, so
-// that they can neither fill the store nor take the leases of others away.
-Admission WriteExaminer::CheckLeaseBudget(std::string_view user) const {
+// that they can neither fill the store nor take the leases of others away. The last quarter is for
+// root and for short leases, such as the API servers' own.
+Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_view grant) const {
   int64_t budget = space_.side_budget_bytes();
   if (users_.enabled()) {
     const std::shared_ptr<const auth::View> users = users_.view();
     const auth::Account* const account = users->Find(user);
     if (account == nullptr || (!account->is_root && account->write.empty())) {
       budget = space_.fill().almost_full() ? 0 : budget / 2;
+    } else if (!account->is_root && TtlOf(grant) > kShortLeaseSeconds) {
+      budget -= budget / 4;
     }
   }
   return space_.lease_bytes() + kLeaseBytes * grants_.use_count() <= budget
@@ -142,12 +154,12 @@ Admission WriteExaminer::CheckAuthBudget() const {
 
 Protection WriteExaminer::ProtectionOf(const mvcc::PutRequest& put) const {
   const Protection known = options_.key_schema->ProtectionOf(put.key, put.value);
-  const auto matches = [&put](const std::string& pattern) {
-    return MatchKeyPattern(pattern, put.key).has_value();
+  const auto matches = [&](const std::string& pattern) {
+    // A pattern such as "/registry/leases/" must not make the Leases of every namespace critical.
+    const std::optional<std::string_view> prefix = MatchKeyPattern(pattern, put.key);
+    return prefix && (known == Protection::kNone || prefix->size() > put.key.rfind('/'));
   };
-  return known == Protection::kNone && std::ranges::any_of(options_.protected_prefixes, matches)
-             ? Protection::kCritical
-             : known;
+  return std::ranges::any_of(options_.protected_prefixes, matches) ? Protection::kCritical : known;
 }
 
 std::optional<VitalKind> WriteExaminer::VitalKindOf(const mvcc::PutRequest& put,
@@ -156,6 +168,10 @@ std::optional<VitalKind> WriteExaminer::VitalKindOf(const mvcc::PutRequest& put,
   const bool updates = !effect.creates && !put.ignore_value;
   if (protection != Protection::kNone && updates && effect.bytes <= kRenewalBytesMax) {
     return protection == Protection::kCritical ? VitalKind::kCriticalRenewal : VitalKind::kRenewal;
+  }
+  if (protection == Protection::kCritical && effect.creates && !put.ignore_value &&
+      effect.bytes <= kRenewalBytesMax) {
+    return VitalKind::kCriticalCreation;
   }
   if (updates && effect.growth <= kDeletionGrowthBytesMax &&
       options_.key_schema->MayBeDeletionStep(put.value)) {

@@ -43,7 +43,7 @@ class WriteExaminer {
                         std::string_view request,
                         MonoTime now,
                         SpaceClaim* claim);
-  Admission CheckLeaseBudget(std::string_view user) const;
+  Admission CheckLeaseBudget(std::string_view user, std::string_view grant) const;
   Admission CheckAuthBudget() const;
   Protection ProtectionOf(const mvcc::PutRequest& put) const;
   // Returns the kind of vital write that `put` is, if any.

@@ -52,7 +52,9 @@ TEST(LayoutTest, LeasesAreProtectedUnderEveryPrefix) {
   EXPECT_EQ(layout.ProtectionOf("compact_rev_key", ""), kCritical);
   EXPECT_EQ(layout.ProtectionOf("proxied/compact_rev_key", "1234"), kCritical);
   const std::string secret = std::string("k8s\0", 4) + "\x0a\x08\x12\x06Secret";
-  EXPECT_EQ(layout.ProtectionOf("/registry/secrets/masterleases/a", secret), kNone);
+  EXPECT_EQ(layout.ProtectionOf("/registry/x/masterleases/a", secret), kNone);
+  EXPECT_EQ(layout.ProtectionOf("/registry/secrets/masterleases/a", "k8s:enc:"), kNone);
+  EXPECT_EQ(layout.ProtectionOf("/registry/a.io/b/masterleases/a", R"({"apiVersion":1})"), kNone);
 }
 
 TEST(LayoutTest, KeysUseTheDirectoryOfTheirResource) {

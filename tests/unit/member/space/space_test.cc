@@ -109,13 +109,19 @@ class SpaceBudgetTest : public MemberTest {
     options_.max_request_bytes = 20'000;
     Start();
   }
+  Error Try(RequestKind kind, const std::string& request) {
+    Error refusal = Error::kOk;
+    const uint64_t call = Propose(kind, request, &refusal);
+    Run();
+    return refusal != Error::kOk ? refusal : Take(call).error;
+  }
   Error PutInBranches(const std::string& key, size_t bytes, const std::string& emptied) {
     etcdserverpb::TxnRequest txn;
     etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
     put->set_key(key);
     put->set_value(std::string(bytes, 'x'));
     txn.add_failure()->mutable_request_put()->set_key(emptied);
-    return Do(RequestKind::kTxn, txn.SerializeAsString()).error;
+    return Try(RequestKind::kTxn, txn.SerializeAsString());
   }
 };
 
@@ -153,20 +159,20 @@ TEST_F(SpaceBudgetTest, DisguisedPrivateAlarmIsStoredButHasNoEffect) {
 TEST_F(SpaceBudgetTest, RolesHaveABudget) {
   etcdserverpb::AuthRoleAddRequest role;
   role.set_name(std::string(4000, 'a'));
-  EXPECT_EQ(Do(RequestKind::kAuthRoleAdd, role.SerializeAsString()).error, Error::kOk);
+  EXPECT_EQ(Try(RequestKind::kAuthRoleAdd, role.SerializeAsString()), Error::kOk);
   role.set_name("b");
-  EXPECT_EQ(Do(RequestKind::kAuthRoleAdd, role.SerializeAsString()).error, Error::kNoSpace);
+  EXPECT_EQ(Try(RequestKind::kAuthRoleAdd, role.SerializeAsString()), Error::kNoSpace);
 }
 
 TEST_F(SpaceBudgetTest, OversizedTransactionChangesNothingForOthers) {
   etcdserverpb::TxnRequest txn;
   for (const char* key : {"a", "b", "c"}) {
-    ASSERT_EQ(Put(key, std::string(15'000, 'x')).error, Error::kOk);
+    ASSERT_EQ(Put(key, std::string(10'000, 'x')).error, Error::kOk);
     etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
     put->set_key(key);
     put->set_ignore_value(true);
   }
-  EXPECT_EQ(Do(RequestKind::kTxn, txn.SerializeAsString()).error, Error::kNoSpace);
+  EXPECT_EQ(Try(RequestKind::kTxn, txn.SerializeAsString()), Error::kNoSpace);
   EXPECT_TRUE(server_->GetStatus().alarms.empty());
   EXPECT_EQ(Put("d", "v").error, Error::kOk);
 }
