@@ -59,6 +59,7 @@ nav:
       - operations/overload.md
       - operations/full-store.md
       - operations/prefix-quotas.md
+      - operations/disk-space.md
       - operations/snapshots.md
       - operations/quorum-loss.md
       - operations/damaged-store.md

@@ -203,7 +203,7 @@ const FlagRow kMemberFlags[] = {
     {.name = "max-wals",
      .value = Into(&server::Options::max_wals),
      .help = "Number of 64 MB WAL segments to keep, even if the store no longer needs them. 0 "
-             "keeps all segments."},
+             "keeps all segments. Fewer are kept while disk space is short."},
     {.name = "heartbeat-interval",
      .value = CountOf(std::chrono::milliseconds(1), "milliseconds", Into(&Config::heartbeat_ms)),
      .help = "Time between the leader's heartbeats, in milliseconds."},

@@ -113,7 +113,8 @@ DiskMonitor::Needs DiskMonitor::NeedsOf(const Files& files) {
   // RocksDB and the index checkpoint hold each key once, so they need at most the logical size.
   const int64_t logical = space_.fill().bytes;
   const int64_t tables = std::min(files.tables, logical);
-  needs.tombstones = 2 * tables;
+  // A delete writes its key to the value log and to RocksDB, and a compaction lists it once more.
+  needs.tombstones = 3 * tables;
   needs.rest = tables + std::min(files.other, logical);
   const int64_t excess = files.tables + files.other - needs.rest;
   if (!disk_.collecting.load() && std::exchange(requested_collection_, false)) {
@@ -217,7 +218,8 @@ Status DiskMonitor::Measure(MonoTime now) {
                ? FillBallast(c_.files, c_.options, dir)
                : Status();
   };
-  MS_RETURN_IF_ERROR(refill(c_.member_dir, files.ballast, free - unflushed));
+  MS_RETURN_IF_ERROR(refill(c_.member_dir, files.ballast,
+                            disk_.collecting.load() ? beside_copy : free - unflushed));
   return one_disk_ ? Status() : refill(wal_dir_, files.wal_ballast, wal_free);
 }
 

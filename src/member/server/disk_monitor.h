@@ -53,7 +53,7 @@ class DiskMonitor : public Task {
   struct Needs {
     int64_t values = 0;      // The value log without its garbage.
     int64_t rest = 0;        // RocksDB and the index checkpoint, without their garbage.
-    int64_t tombstones = 0;  // The space to delete all keys.
+    int64_t tombstones = 0;  // The space to delete and compact all keys.
     int64_t garbage = 0;
   };
 
