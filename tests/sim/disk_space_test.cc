@@ -125,6 +125,23 @@ TEST_F(DiskSpaceTest, AFullStoreStartsWithNoFreeByteAndRecovers) {
   EXPECT_EQ(Put(0, 0), Error::kOk);
 }
 
+TEST_F(DiskSpaceTest, ALeaderHoldsForwardedWritesUntilTheyFit) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  At(leader).disk().SetCapacity(kSmall);
+  Pass(3);
+  int written = 0;
+  for (int i = 0; i < 16; ++i) {
+    std::string request;
+    AppendBytesField(&request, 1, Noise() + Noise() + Noise() + Noise() + Noise() + Noise());
+    cluster_->client_network.Write(
+        (leader + 1 + i % 2) % 3, RequestKind::kDeleteRange, request, std::chrono::seconds(10),
+        [&written](const Response& response) { written += response.ok() ? 1 : 0; });
+  }
+  Pass(11);
+  EXPECT_EQ(written, 16);
+}
+
 TEST_F(DiskSpaceTest, AMemberThatOthersFillStaysUpAndCatchesUp) {
   Start({kLarge, kLarge, kLarge});
   const int small = cluster_->Leader();

@@ -7,34 +7,68 @@
 namespace mainstay::server {
 namespace {
 
+constexpr size_t kHeldForDiskBytesMax = 64 << 20;
 // Both times are in election timeouts.
 constexpr int kFullDiskHandoverPause = 10;
-constexpr int kFollowerStallMax = 3;
+constexpr int kDiskWaitMax = 3;
 
 }  // namespace
 
-bool DiskGuard::Admit(const raft::Message& message, size_t bytes) {
-  const bool appends = message.type == raft::MessageType::kApp;
-  if (!appends && message.type != raft::MessageType::kProp) {
+bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
+  const int64_t cost = DiskCostOf(bytes);
+  const int64_t unit = c_.options.disk_unit();
+  // Small entries, such as lease renewals, get the last space.
+  const int64_t budget =
+      cost <= unit / 16 ? disk_.budget.load() - unit : disk_.entry_budget.load() - kept;
+  if (disk_.logged.load() + admitted_ + cost > budget) {
+    disk_.wanted.store(std::max(disk_.wanted.load(), cost));
+    return false;
+  }
+  admitted_ += cost;
+  return true;
+}
+
+std::optional<raft::Message> DiskGuard::TakeHeld() {
+  if (held_.empty() || (c_.core.role() == raft::Role::kLeader &&
+                        !TryCharge(held_.front().bytes, c_.options.disk_unit()))) {
+    return std::nullopt;
+  }
+  Held oldest = std::move(held_.front());
+  held_.pop_front();
+  held_bytes_ -= oldest.bytes + sizeof(Held);
+  return std::move(oldest.message);
+}
+
+bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
+  if (message.type == raft::MessageType::kProp && c_.core.role() == raft::Role::kLeader &&
+      !TryCharge(bytes, c_.options.disk_unit())) {
+    disk_.needs_ballast.store(true);
+    // Hold each entry by itself, because the whole batch may never fit.
+    for (raft::Entry& entry : std::exchange(message.entries, {})) {
+      if (held_bytes_ < kHeldForDiskBytesMax) {
+        held_.push_back({message, entry.cost_bytes(),
+                         c_.clock.Now() + kDiskWaitMax * c_.options.election_timeout});
+        held_bytes_ += entry.cost_bytes() + sizeof(Held);
+        entry.data = Buffer::Copy(entry.data.view());  // Do not keep the network's buffer alive.
+        held_.back().message.entries.push_back(std::move(entry));
+      }
+    }
+    return false;
+  }
+  // Raft takes no entries from an earlier term.
+  if (message.type != raft::MessageType::kApp || message.term < c_.shared.leadership.term()) {
     return true;
   }
   // The cluster serves no reads until the empty entry of a new leader is committed.
-  const bool opens_term =
-      appends && message.entries.size() == 1 && message.entries.front().data.empty();
-  if (opens_term ||
-      disk_.logged.load() + admitted_ + DiskCostOf(bytes) <= disk_.entry_budget.load()) {
-    admitted_ += DiskCostOf(bytes);
+  if ((message.entries.size() == 1 && message.entries.front().data.empty()) ||
+      TryCharge(bytes, 0)) {
     rejecting_since_ = kNever;
     return true;
   }
-  if (appends && message.term < c_.shared.leadership.term()) {
-    return true;  // Raft only tells the sender that it is no longer the leader.
-  }
   const MonoTime now = c_.clock.Now();
-  rejecting_since_ = appends ? std::min(rejecting_since_, now) : rejecting_since_;
-  disk_.wanted.store(std::max(disk_.wanted.load(), DiskCostOf(bytes)));
+  rejecting_since_ = std::min(rejecting_since_, now);
   // Save the ballast if the cluster commits without this member.
-  if (!appends || message.commit < message.entries.back().index) {
+  if (message.commit < message.entries.back().index) {
     disk_.needs_ballast.store(true);
   }
   if (warnings_.Allow(now)) {
@@ -72,8 +106,11 @@ void DiskGuard::OnApplied(Index index) {
 }
 
 void DiskGuard::Tick(MonoTime now) {
-  disk_.full.store(rejecting_since_ <= now - kFollowerStallMax * c_.options.election_timeout);
+  disk_.full.store(rejecting_since_ <= now - kDiskWaitMax * c_.options.election_timeout);
   TrackFollowers(now);
+  for (; !held_.empty() && held_.front().deadline <= now; held_.pop_front()) {
+    held_bytes_ -= held_.front().bytes + sizeof(Held);  // Its client gets a timeout.
+  }
 }
 
 bool DiskGuard::MustHandOver() {
@@ -96,7 +133,7 @@ void DiskGuard::TrackFollowers(MonoTime now) {
       if (std::exchange(index, peer.match) != peer.match || index == status.last.index) {
         moved = now;
       }
-      if (peer.recent_active && now - moved < kFollowerStallMax * c_.options.election_timeout) {
+      if (peer.recent_active && now - moved < kDiskWaitMax * c_.options.election_timeout) {
         slowest = std::min(slowest, index.value());
       }
     }

@@ -1,13 +1,16 @@
 // DiskGuard keeps the entries of other members from filling this member's disk. It charges every
 // entry against the budgets in DiskState, and rejects the messages that exceed them. To Raft, such a
 // message is lost. The leader sends it again, so the member catches up once there is space.
+// Nobody sends a forwarded proposal again, so a leader holds it for a while instead.
 //
 // Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
+// Limits      Held proposals take at most 64 MiB, for at most three election timeouts.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <optional>
 #include <span>
 #include <utility>
 
@@ -20,8 +23,11 @@ class DiskGuard {
  public:
   explicit DiskGuard(DriverContext& context) : c_(context), disk_(context.shared.disk) {}
 
-  // Returns true if there is space for `message`, whose entries have `bytes`.
-  bool Admit(const raft::Message& message, size_t bytes);
+  // Returns true if there is space for `message`, whose entries have `bytes`. Otherwise it may
+  // take the message.
+  bool Admit(raft::Message& message, size_t bytes);
+  // Admits and returns the oldest held proposal, if there is space for it now.
+  std::optional<raft::Message> TakeHeld();
   // Reports that all admitted messages have either reached OnLogged() or had no effect.
   void EndRound() { admitted_ = 0; }
   // Reports that `entries` are being added to the log. They are empty for a snapshot.
@@ -34,6 +40,14 @@ class DiskGuard {
   void Tick(MonoTime now);
 
  private:
+  struct Held {
+    raft::Message message;
+    size_t bytes;
+    MonoTime deadline;
+  };
+
+  // Charges `bytes` of entries and returns true if they fit, with `kept` bytes to spare.
+  bool TryCharge(size_t bytes, int64_t kept);
   void TrackFollowers(MonoTime now);
 
   DriverContext& c_;
@@ -43,6 +57,8 @@ class DiskGuard {
   std::deque<std::pair<Index, int64_t>> unapplied_;
   // The log index of each follower, and when it last made progress or was up to date.
   std::map<MemberId, std::pair<Index, MonoTime>> followers_;
+  std::deque<Held> held_;
+  size_t held_bytes_ = 0;
   MonoTime rejecting_since_ = kNever;
   MonoTime next_handover_{0};
   LogLimit warnings_{std::chrono::seconds(30)};

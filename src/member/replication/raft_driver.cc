@@ -132,6 +132,10 @@ bool RaftDriver::RunOnce() {
   any |= snapshots_.FinishSwitch();
   any |= PollApplied();
   any |= reports_.Drain([this](const PeerReport& report) { OnReport(report); });
+  while (std::optional<raft::Message> held = disk_guard_.TakeHeld()) {
+    StepAdmitted(*held);
+    any = true;
+  }
   any |= messages_.Drain([this](raft::Message& message) { OnMessage(message); });
   any |= snapshots_.RunIncoming();
   any |= snapshots_.RunOutgoing(Index(last_applied_));
@@ -301,9 +305,6 @@ bool RaftDriver::PollApplied() {
   return any;
 }
 
-// Passes a peer's message to the Raft core. The exception is a forwarded proposal that arrives
-// while there is no leader or leadership is being transferred. The core would drop such a proposal,
-// and its client would wait until it times out. PendingProposals keeps it for later instead.
 void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
@@ -312,6 +313,13 @@ void RaftDriver::OnMessage(raft::Message& message) {
       return;
     }
   }
+  StepAdmitted(message);
+}
+
+// Passes a peer's message to the Raft core. The exception is a forwarded proposal that arrives
+// while there is no leader or leadership is being transferred. The core would drop such a proposal,
+// and its client would wait until it times out. PendingProposals keeps it for later instead.
+void RaftDriver::StepAdmitted(raft::Message& message) {
   if (message.type == raft::MessageType::kTimeoutNow) {
     c_.leader_log.Note(LeaderChangeCause::kHandedOver, c_.clock.Now());
   } else if (message.type == raft::MessageType::kVote && !seen_leader_) {

@@ -116,6 +116,7 @@ class RaftDriver : public Task {
   bool PollPersisted();
   bool PollApplied();
   void OnMessage(raft::Message& message);
+  void StepAdmitted(raft::Message& message);
   void OnReport(const PeerReport& report);
   void OnLogRead(LogRead& read);
   void CampaignIfAlone();

@@ -56,6 +56,9 @@ bool DiskMonitor::RunOnce() {
     next_ = kNever;
     return false;
   }
+  if (c_.clock.Now() < next_ && disk_.measure_at.load() != kUnlimitedDisk) {
+    return false;
+  }
   // The ballast comes first, because a write that waits for space may hold a lock of the store.
   const int64_t needed = disk_.needs_ballast.exchange(false)
                              ? kGarbageUnitsMin * unit_ + disk_.wanted.load()

@@ -23,7 +23,7 @@ constexpr int64_t kIndexPartAtStop = 64;
 // ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
-constexpr std::chrono::seconds kBackgroundJobRetryInShortage(5);
+constexpr std::chrono::seconds kBackgroundJobRetryInShortage(2);
 // Limits the backlog of hashes that are computed at compactions for the corruption check. The
 // backlog is measured in entries of the in-memory key index that remain to be read. At this limit,
 // HashCompaction() skips new hashes. Otherwise jobs would pile up on a follower that applies
@@ -183,7 +183,6 @@ Status StoreJobs::CollectForSpace(Canceled& canceled) {
     c_.shared.disk.needs_ballast.store(true);
   }
   c_.shared.disk.collecting.store(false);
-  c_.shared.disk_monitor.Wake();
   return status;
 }
 

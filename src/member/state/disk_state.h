@@ -37,13 +37,13 @@ struct DiskState {
   // ---- Written by DiskMonitor
   // The value of `logged` at which no byte is free.
   std::atomic<int64_t> budget{kUnlimitedDisk};
-  // The values of `logged` at which other members' entries, and ordinary puts, have to wait.
+  // The values of `logged` at which other members' large entries, and ordinary puts, have to wait.
   std::atomic<int64_t> entry_budget{kUnlimitedDisk}, put_budget{kUnlimitedDisk};
   // The highest cost of a put that fits once old WAL entries and garbage are freed.
   std::atomic<int64_t> put_cost_max{kUnlimitedDisk};
   // The space that is kept free for deleting all keys.
   std::atomic<int64_t> tombstone_bytes{0};
-  // The value of `applied` at which the next measurement is due.
+  // The value of `applied` at which the next measurement is due. The raft thread then resets it.
   std::atomic<int64_t> measure_at{kUnlimitedDisk};
   // How much WAL may be kept for followers that are not active.
   std::atomic<int64_t> catch_up_bytes_max{kUnlimitedDisk};

@@ -231,7 +231,7 @@ TEST_F(RocksBackendTest, ADamagedTableFailsReadsAndIsConfirmedByTheScrubber) {
   ASSERT_EQ(store->Flush(), absl::OkStatus());
   store.reset();
   const std::string table = Files(".sst").at(0);
-  disk.FlipBit(table, 1000, 0);
+  disk.FlipBit(table, 100, 0);
   ASSERT_EQ(Open(), absl::OkStatus());
   EXPECT_THAT(Message(CheckFiles()), HasSubstr(table + " does not match its checksum"));
   std::string value;
