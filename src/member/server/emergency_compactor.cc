@@ -24,6 +24,8 @@ constexpr std::chrono::seconds kSpacePollTimeout{1};
 constexpr int64_t kRetentionMillisecondsMax = 3'600'000;
 // A compaction frees this share of the limit, or half of the space that live data leaves.
 constexpr int64_t kFreedPercent = 15;
+// A compaction for the reserve stops at this share of the limit.
+constexpr int64_t kRefilledPercent = kAlmostFullPercent - 5;
 // The limits of equal disks differ a little. A limit with this share of another counts as equal.
 constexpr int64_t kSimilarLimitPercent = 90;
 // The pause after a search that found no useful compaction, as a multiple of its duration.
@@ -213,7 +215,15 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand, int64_t ne
   if (store_.published_compacting() || !fill.almost_full()) {
     return 0;
   }
-  int64_t revision = demand.revision <= newest ? demand.revision : 0;
+  int64_t revision = 0;
+  if (demand.revision > 0 && demand.revision <= newest) {
+    // The reserve's writes are recent, so compacting them takes almost all history. Less is enough
+    // if the store is then no longer almost full, because that refills the reserve too.
+    const int64_t needed = fill.bytes - PercentOf(fill.limit, kRefilledPercent);
+    MS_ASSIGN_OR_RETURN(const mvcc::ReadView::Freed freed,
+                        view.PlanCompaction(needed, demand.revision));
+    revision = freed.bytes >= needed ? freed.revision : demand.revision;
+  }
   if (demand.free_bytes > 0 && fill.free() < demand.free_bytes && fill.HistoryMatters(total)) {
     const int64_t wanted =
         std::min(PercentOf(fill.limit, kFreedPercent), (fill.free() + total.history_bytes) / 2);
