@@ -139,6 +139,7 @@ nav:
       - internals/upgrade-tests.md
       - internals/simulator.md
       - internals/simulator-backups.md
+      - internals/simulator-space.md
       - internals/failpoints.md
       - internals/robustness-suite.md
       - internals/power-cuts.md

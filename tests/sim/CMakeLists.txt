@@ -13,7 +13,8 @@ target_include_directories(ms_sim_bucket PUBLIC ${CMAKE_SOURCE_DIR})
 add_library(ms_sim STATIC
   cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
   old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
-  archive_checker.cc backups.cc blocking_task.cc restorer.cc)
+  archive_checker.cc backups.cc blocking_task.cc restorer.cc
+  hostile_client.cc hostile_run.cc space_checker.cc space_model.cc)
 target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_kube ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
@@ -41,6 +42,7 @@ function(swarm name seeds)
 endfunction()
 swarm(sim_swarm 170)
 swarm(sim_swarm_of_five 60 --members 5)
+swarm(sim_swarm_hostile 30 --workload hostile)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c

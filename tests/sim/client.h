@@ -30,8 +30,12 @@ class Client {
  public:
   Client(ClientContext context, Span pause_max) : c_(context), pause_max_(pause_max) {}
   virtual ~Client() = default;
-  // Schedules the client's first operation.
-  void Start() { Pause(); }
+  // Schedules the client's first operation. A stopped client can start again once its last
+  // operation and the following pause have ended.
+  void Start() {
+    stopped_ = false;
+    Pause();
+  }
   // Stops the client once its current operation has finished.
   void Stop() { stopped_ = true; }
   // Returns the number of operations that have succeeded.

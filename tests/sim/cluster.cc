@@ -48,6 +48,7 @@ std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& opti
     out.push_back(std::make_unique<Node>(
         Node::Params{world, network, options.one_lineage ? &history : nullptr, i, server,
                      machine.latencies, machine.drift_ppm, options.store}));
+    out.back()->disk().SetVolumeBytes(machine.volume_bytes);
     if (machine.adjust_options) {
       machine.adjust_options(out.back()->options());
     }

@@ -24,6 +24,8 @@ struct Machine {
   int64_t drift_ppm = 0;  // Clock drift in parts per million.
   // If set, changes ClusterOptions::server for the member on this machine.
   std::function<void(server::Options&)> adjust_options = nullptr;
+  // The size of the disk. If it is set, a member that fails for lack of space fails the run.
+  uint64_t volume_bytes = UINT64_MAX;
 };
 
 struct ClusterOptions {

@@ -2,6 +2,9 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <functional>
+#include <span>
+#include <string_view>
 
 #include "base/env/random.h"
 
@@ -135,6 +138,82 @@ void DrawQuotas(Dice& dice, Conditions* out) {
   }
 }
 
+// Returns a function that sets one member's flags for the space rules.
+std::function<void(server::Options&)> DrawSpaceFlags(Dice& dice, int64_t quota) {
+  const seconds retention(dice.Chance(15) ? 35 : dice.Between(1, 5));
+  const bool compacts = dice.Chance(90);
+  const bool is_explicit = dice.Chance(30);
+  const bool keeps_history = dice.Chance(15);
+  const bool protects = dice.Chance(30);
+  return [=](server::Options& options) {
+    options.quota_backend_bytes = quota;
+    options.emergency_retention = retention;
+    options.emergency_compaction = compacts;
+    options.emergency_compaction_explicit = is_explicit;
+    options.protected_prefixes = {protects ? "/flood/*/0" : "/nothing/"};
+    if (keeps_history) {
+      options.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+      options.auto_compaction_retention = std::chrono::hours(72);
+    }
+  };
+}
+
+// Scales the space rules down, so that a flood fills a quota or a disk within seconds.
+void DrawHostileSpace(Dice& dice, Conditions* out) {
+  server::Options& all = out->cluster.server;
+  all.managed_quota_bytes_min = 200 << 10;
+  all.max_request_bytes = 8 << 10;
+  const bool small_disks = dice.Chance(35);
+  if (small_disks) {
+    all.garbage_bytes_min = std::min<int64_t>(all.garbage_bytes_min, 128 << 10);
+    out->cluster.store.segment_bytes_min =
+        std::min<uint64_t>(out->cluster.store.segment_bytes_min, 128 << 10);
+  }
+  const auto volume = static_cast<uint64_t>(dice.Between(1536, 2560) << 10);
+  const int64_t quota = small_disks ? 64 << 20 : dice.Between(200, 400) << 10;
+  const auto same_flags = dice.Chance(50) ? DrawSpaceFlags(dice, quota) : nullptr;
+  for (Machine& machine : out->cluster.machines) {
+    const int64_t own_quota = dice.Chance(60)   ? quota
+                              : dice.Chance(10) ? all.managed_quota_bytes_min - 1
+                                                : dice.Between(200, 800) << 10;
+    machine.adjust_options = same_flags ? same_flags : DrawSpaceFlags(dice, own_quota);
+    machine.volume_bytes = small_disks ? volume : UINT64_MAX;
+  }
+  if (small_disks && dice.Chance(25)) {
+    for (Machine& machine : std::span(out->cluster.machines).subspan(1)) {
+      machine.volume_bytes = 1 << 30;
+    }
+  }
+  if (out->cluster.members > 1 && dice.Chance(12)) {
+    out->first_member =
+        dice.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
+    // Only the member's transport pretends. The server behind it must not compact either.
+    auto& adjust = out->cluster.machines.front().adjust_options;
+    adjust = [flags = adjust](server::Options& options) {
+      flags(options);
+      options.emergency_compaction = false;
+    };
+  }
+}
+
+// Chooses the faults of a hostile run. None of them takes disk space away, so that a full disk is
+// always the member's own doing.
+void DrawHostileFaults(Dice& dice, const RunOptions& options, Conditions* out) {
+  out->faults = {.pause_max = seconds(dice.Between(2, 10)),
+                 .length_max = seconds(dice.Between(1, 10)),
+                 .only = {"none"}};
+  const bool mixed = out->first_member != Network::Implementation::kCurrent;
+  for (const std::string_view name : Faults::Names()) {
+    // etcd does not repair itself, and cannot tell lineages apart.
+    const bool needs_mainstay = name == "damage" || name == "rot" || name == "empty" ||
+                                name == "unreadable" || name == "old";
+    if (name != "full" && name != "job" && !(mixed && needs_mainstay) &&
+        (options.faults.empty() || std::ranges::count(options.faults, name) > 0)) {
+      out->faults.only.emplace_back(name);
+    }
+  }
+}
+
 }  // namespace
 
 Conditions DrawConditions(const RunOptions& options) {
@@ -153,7 +232,12 @@ Conditions DrawConditions(const RunOptions& options) {
     out.client_lost_percent = dice.Chance(50) ? 0.5 : 0;
   }
   out.backups = dice.Chance(options.backups_percent);
-  DrawQuotas(dice, &out);
+  if (options.workload == "hostile") {
+    DrawHostileSpace(dice, &out);
+    DrawHostileFaults(dice, options, &out);
+  } else {
+    DrawQuotas(dice, &out);
+  }
   return out;
 }
 

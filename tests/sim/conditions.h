@@ -11,8 +11,10 @@ namespace mainstay::sim {
 struct Conditions {
   ClusterOptions cluster;
   FaultOptions faults;
-  bool backups = false;         // True if the members make backups.
-  bool small_quotas = false;    // True if history keeps filling the stores.
+  bool backups = false;       // True if the members make backups.
+  bool small_quotas = false;  // True if history keeps filling the stores.
+  // What member 0 seems to be to the other members of a hostile run.
+  Network::Implementation first_member = Network::Implementation::kCurrent;
   int64_t clock_error_ppm = 0;  // The largest clock drift of any member.
   size_t fragment_bytes = 0;    // The size at which watch responses are fragmented.
   Span client_pause_max{0};     // The longest pause between a client's requests in a busy period.

@@ -118,6 +118,9 @@ class Disk : public FileSystem {
   // Limits the total size of all files. A write that exceeds the limit fails with ResourceExhausted
   // (ENOSPC).
   void SetCapacity(uint64_t bytes);
+  // Sets the capacity, and keeps SetCapacity() from raising it above `bytes`.
+  void SetVolumeBytes(uint64_t bytes);
+  uint64_t volume_bytes() const;
 
   // Corrupts the file at a random offset before its trailing zeros.
   // REQUIRES: the file exists and has no unsynced changes.
@@ -159,6 +162,7 @@ class Disk : public FileSystem {
   uint64_t power_off_at_ ABSL_GUARDED_BY(mu_) = 0;
   uint64_t epoch_ ABSL_GUARDED_BY(mu_) = 1;  // Incremented by each PowerOn().
   bool off_ ABSL_GUARDED_BY(mu_) = false;
+  uint64_t volume_bytes_ ABSL_GUARDED_BY(mu_) = UINT64_MAX;
   uint64_t capacity_ ABSL_GUARDED_BY(mu_) = ~uint64_t{0};
   std::function<bool(const DiskStep&)> power_off_when_ ABSL_GUARDED_BY(mu_);
   std::function<Status(const DiskStep&)> fail_when_ ABSL_GUARDED_BY(mu_);

@@ -63,10 +63,20 @@ Change ReadChange(const mvcc::RevisionEntry& entry, std::string_view record) {
 }
 
 void TrackEntry(History::Replica* replica, const backend::WriteBatch::Change& change) {
+  if (const bool begun = change.key == ScheduledCompaction();
+      begun || change.key == FinishedCompaction()) {
+    const auto to = mvcc::ParseRevisionEntryKey("r" + std::string(change.value));
+    MS_CHECK(to.has_value());
+    (begun ? replica->compaction_begun : replica->compaction_finished) = to->revision.main;
+  }
   if (IsMemberLocal(change.key)) {
     return;
   }
   uint64_t& hash = replica->entry_hashes[std::string(change.key)];
+  static const std::string leases = backend::StateKey("lease", "");
+  if (change.key.starts_with(leases)) {
+    replica->leases += (change.is_delete ? 0 : 1) - (hash == 0 ? 0 : 1);
+  }
   replica->state -= hash;
   hash = change.is_delete ? 0 : Mix(Mix(1, change.key), change.value);
   replica->state += hash;
@@ -89,11 +99,6 @@ void History::OnWrite(const backend::WriteBatch& batch,
   for (size_t i = 0; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
     if (change.key.front() == 's') {
-      if (change.key == ScheduledCompaction()) {
-        const auto to = mvcc::ParseRevisionEntryKey("r" + std::string(change.value));
-        MS_CHECK(to.has_value());
-        compacted_ = std::max(compacted_, to->revision.main);
-      }
       TrackEntry(replica, change);
     } else if (change.key.front() == 'r' && !change.is_delete) {
       const mvcc::RevisionEntry entry = mvcc::DecodeRevisionEntry(change.key, change.value).value();
@@ -121,12 +126,25 @@ void History::OnWrite(const backend::WriteBatch& batch,
       TakeCommit(revision, std::move(commit), position.index, replica);
     }
   }
+  leases_max_ = std::max(leases_max_, replica->leases);
+  if (replica->compaction_begun > compacted_) {
+    compacted_ = replica->compaction_begun;
+    if (on_compaction_ && !world_.failed()) {
+      on_compaction_(compacted_);
+    }
+  }
   // Compare the member with the others only if this batch advanced its applied index. Batches that
   // continue a compaction or load part of a snapshot leave the index unchanged.
   if (position.index != replica->position.index) {
     replica->position = position;
     Compare(*replica);
   }
+}
+
+const History::Replica* History::OnlyReplicaOf(int node) const {
+  return std::ranges::count(replicas_, node, &Replica::node) == 1
+             ? *std::ranges::find(replicas_, node, &Replica::node)
+             : nullptr;
 }
 
 void History::TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica) {

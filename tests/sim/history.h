@@ -57,6 +57,9 @@ class History {
     // The hash of each backend entry outside the key-value history, such as leases and members.
     std::unordered_map<std::string, uint64_t> entry_hashes;
     uint64_t state = 0;  // The sum of `entry_hashes`.
+    int64_t leases = 0;
+    // The revisions of the newest compactions that the store has begun and finished, or -1.
+    int64_t compaction_begun = -1, compaction_finished = -1;
   };
   // Applies `batch` to `replica`, and reports a violation if the result differs from other members.
   void OnWrite(const backend::WriteBatch& batch,
@@ -74,7 +77,13 @@ class History {
   // registered replicas so that its error message can name the differing entries.
   void Register(const Replica& replica) { replicas_.push_back(&replica); }
   void Unregister(const Replica& replica) { std::erase(replicas_, &replica); }
+  // Returns the replica of the member on `node`, or null unless it has exactly one open store.
+  const Replica* OnlyReplicaOf(int node) const;
 
+  // Sets a callback that is called when compacted() has advanced.
+  void OnCompaction(std::function<void(int64_t revision)> then) {
+    on_compaction_ = std::move(then);
+  }
   // Registers a callback that is called once for each new revision.
   void OnCommit(std::function<void(int64_t revision, const Commit&)> then) {
     on_commit_.push_back(std::move(then));
@@ -86,6 +95,8 @@ class History {
   bool EndsBatch(Index index) const { return applied_.contains(index.value()); }
   // Returns the highest compaction revision that any member has applied, or -1 if there is none.
   int64_t compacted() const { return compacted_; }
+  // Returns the highest number of leases that any member has had.
+  int64_t leases_max() const { return leases_max_; }
   // Returns the changes of `revision`. REQUIRES: 1 < revision <= revision().
   const Commit& commit(int64_t revision) const {
     return commits_[static_cast<size_t>(revision - first_revision_)];
@@ -136,6 +147,8 @@ class History {
   std::vector<const Replica*> replicas_;
   std::vector<Commit> commits_;
   int64_t compacted_ = -1;
+  int64_t leases_max_ = 0;
+  std::function<void(int64_t)> on_compaction_;
   std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
   // The expected state at each applied index. The first member whose write batch ends at an index
   // defines that state.

@@ -128,6 +128,7 @@ Status Node::Start() {
         return p_.network.Get(p_.number, url, path);
       });
   if (!opened.ok()) {
+    CheckVolume(opened);
     incarnation_.reset();
     return opened;
   }
@@ -146,9 +147,20 @@ Status Node::Start() {
   return absl::OkStatus();
 }
 
+void Node::CheckVolume(const Status& status) {
+  if (disk_.volume_bytes() != UINT64_MAX && absl::IsResourceExhausted(status)) {
+    p_.world.Violation(fmt::format("member {} is down because it has filled its {} bytes: {}",
+                                   p_.number, disk_.volume_bytes(), Message(status)));
+  }
+}
+
 // Handles a fatal server error as main() does: the member exits without further disk writes. Also
 // fails the run, unless a disk fault, a power loss or the member's removal explains the error.
 void Node::OnFatal(const Status& status) {
+  // The receiver of a snapshot checks the free space in steps that exceed a whole small volume.
+  if (p_.history == nullptr || p_.history->OnlyReplicaOf(p_.number) != nullptr) {
+    CheckVolume(status);
+  }
   const bool disk_failed = disk_.refusals() > refusals_;
   if (disk_.powered() && !disk_failed && !may_exit && !server::WasRemoved(status)) {
     p_.world.Violation(fmt::format("member {} exited with a fatal error: {}", p_.number,

@@ -112,6 +112,8 @@ class Node {
   void CheckStoreAfterStart();
   void CheckStoreHealth();
   void CountNewPath(const std::string& path, bool renamed);
+  // Fails the run if `status` says that the member has filled its own volume.
+  void CheckVolume(const Status& status);
   void OnFatal(const Status& status);
   void End(bool crash, bool reset);
 

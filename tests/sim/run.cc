@@ -12,6 +12,7 @@
 #include "tests/sim/client_checker.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/conditions.h"
+#include "tests/sim/hostile_run.h"
 #include "tests/sim/load_pattern.h"
 
 namespace mainstay::sim {
@@ -72,7 +73,8 @@ class Runner {
             .faults = faults_.count(),
             .revision = cluster_.history.revision(),
             .store = store,
-            .backups = backups_ != nullptr ? backups_->counts() : BackupCounts()};
+            .backups = backups_ != nullptr ? backups_->counts() : BackupCounts(),
+            .space = hostile_ != nullptr ? hostile_->counts() : SpaceCounts()};
   }
 
  private:
@@ -96,12 +98,27 @@ class Runner {
         clients_.push_back(NewLeaseClient(context));
       }
     }
-    if (options_.workload == "watch") {
+    if (options_.workload == "hostile") {
+      hostile_ = std::make_unique<HostileRun>(cluster_, conditions_, context);
+      clients_.push_back(NewWatchClient(context, pause * 4));
+    }
+    if (options_.workload == "watch" || hostile_ != nullptr) {
       clients_.push_back(NewKvClient(context, pause));
       clients_.push_back(NewObjectClient(context, pause));
     }
     clients_.push_back(NewAuditor(context, std::chrono::seconds(10)));
-    clients_.push_back(NewCompactor(context, std::chrono::seconds(10)));
+    if (hostile_ == nullptr) {
+      clients_.push_back(NewCompactor(context, std::chrono::seconds(10)));
+    }
+  }
+
+  // Calls `method` on all clients except the watchers.
+  void ForWriters(void (Client::*method)()) {
+    for (const std::unique_ptr<Client>& client : clients_) {
+      if (client->name() != "watch") {
+        (*client.*method)();
+      }
+    }
   }
 
   // Heals all faults and checks that every client is served again. Then stops the writers and runs
@@ -113,7 +130,13 @@ class Runner {
     }
     cluster_.client_network.SetDelays(conditions_.client_delay_max, /*lost_percent=*/0);
     load_.MakeSteady();
-    cluster_.world.RunFor(kHealing);
+    if (hostile_ != nullptr) {
+      ForWriters(&Client::Stop);
+      hostile_->Finish();
+      ForWriters(&Client::Start);
+    } else {
+      cluster_.world.RunFor(kHealing);
+    }
     if (conditions_.small_quotas) {
       RaiseQuotas();
     }
@@ -128,19 +151,15 @@ class Runner {
             "a client ({}) is not served although all faults are healed", clients_[i]->name()));
       }
     }
-    for (const std::unique_ptr<Client>& client : clients_) {
-      if (client->name() != "watch") {
-        client->Stop();
-      }
-    }
+    ForWriters(&Client::Stop);
     cluster_.world.RunFor(kQuiet);
     for (const std::unique_ptr<Client>& client : clients_) {
       client->CheckSettled();
     }
   }
 
-  // Restarts each member with the default quota, and waits for a NOSPACE alarm to clear itself. Members
-  // with different small quotas can fill each other's stores at any time, even without faults.
+  // Restarts each member with the default quota. Members with different small quotas
+  // can fill each other's stores at any time, even without faults.
   void RaiseQuotas() {
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
       node->options().quota_backend_bytes = 0;
@@ -149,13 +168,6 @@ class Runner {
         cluster_.StartAll();
         cluster_.world.RunFor(std::chrono::seconds(5));
       }
-    }
-    const auto has_alarm = [](const std::unique_ptr<Node>& node) {
-      return node->running() && !node->server().GetStatus().alarms.empty();
-    };
-    // A member clears its alarm after a minute, and it may have one of each form.
-    for (int i = 0; i < 5 && std::ranges::any_of(cluster_.nodes, has_alarm); ++i) {
-      cluster_.world.RunFor(kHealing);
     }
   }
 
@@ -205,7 +217,9 @@ class Runner {
 
   const RunOptions options_;
   const Conditions conditions_;
-  std::unique_ptr<Backups> backups_;  // Declared first, because it must outlive the members.
+  // These two are declared first, because they must outlive the members.
+  std::unique_ptr<Backups> backups_;
+  std::unique_ptr<HostileRun> hostile_;
   Cluster cluster_;
   LoadPattern load_;
   ClientChecker checker_;

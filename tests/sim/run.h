@@ -9,10 +9,12 @@
 
 #include "tests/sim/backup_counts.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/space_counts.h"
 
 namespace mainstay::sim {
 
-inline constexpr std::string_view kWorkloads[] = {"mixed", "kv", "objects", "watch", "lease"};
+inline constexpr std::string_view kWorkloads[] = {"mixed", "kv",    "objects",
+                                                  "watch", "lease", "hostile"};
 
 struct RunOptions {
   uint64_t seed = 1;
@@ -37,6 +39,7 @@ struct RunResult {
   int64_t revision = 0;
   StoreCounts store;
   BackupCounts backups;
+  SpaceCounts space;
 };
 
 // Runs a simulation until it ends or a check fails.

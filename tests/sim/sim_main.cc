@@ -22,7 +22,7 @@ namespace {
 
 constexpr char kUsage[] =
     "mainstay_sim [--seed N] [--seeds COUNT] [--core-seconds MAX] [--seconds SIMULATED]\n"
-    "             [--members N] [--workload mixed|kv|objects|watch|lease]\n"
+    "             [--members N] [--workload mixed|kv|objects|watch|lease|hostile]\n"
     "             [--faults all|none|NAME,...] [--backups PERCENT] [--log]\n";
 
 // Returns the CPU time that this process has used, in seconds.
@@ -65,6 +65,13 @@ void PrintBackupCounts(const BackupCounts& counts) {
   fmt::print("write-once buckets: {} lease records expired\n", counts.expired_lease_records);
   fmt::print("restores: {} compared with the history, {} members started\n", counts.restores,
              counts.restored_members);
+}
+
+void PrintSpaceCounts(const SpaceCounts& counts) {
+  fmt::print("refused: {} writes in a full store, {} over a prefix quota, {} lease grants\n",
+             counts.refused_puts, counts.refused_by_prefix, counts.refused_grants);
+  fmt::print("space: {} emergency compactions, {} writes into the reserve, {} keys undeleted\n",
+             counts.compactions, counts.reserve_writes, counts.undeleted_keys);
 }
 
 // Prints log lines with their simulated time. After a fatal line it also prints the command that
@@ -167,6 +174,7 @@ int Main(int argc, char** argv) {
     all.faults += result.faults;
     all.store += result.store;
     all.backups += result.backups;
+    all.space += result.space;
     all.trace = all.trace * 31 + result.trace;
     if (!result.violations.empty()) {
       std::fprintf(stderr,
@@ -186,6 +194,9 @@ int Main(int argc, char** argv) {
       all.events, all.trace);
   PrintStoreCounts(all.store);
   PrintBackupCounts(all.backups);
+  if (command.run.workload == "hostile") {
+    PrintSpaceCounts(all.space);
+  }
   return 0;
 }
 

@@ -42,6 +42,10 @@
   FAULT(kCollectLiveValue, "garbage collection frees a value that is still live")            \
   FAULT(kCheckpointAhead, "an index checkpoint that is ahead of the WAL is used")            \
   FAULT(kArchiveSkipsEntry, "an archived WAL segment skips an entry")                        \
+  FAULT(kStoreFullAlarm, "a full store raises a stored alarm, which outlasts its cause")     \
+  FAULT(kCompactTooMuch, "an emergency compaction frees three times the needed space")       \
+  FAULT(kIgnoreDisk, "writes are accepted although the disk is almost full")                 \
+  FAULT(kReservePerKey, "each key has a reserve of its own")                                 \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
 namespace mainstay {

@@ -207,7 +207,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   }
   const auto took = c_.clock.Now() - start;
   // A member that is catching up can be behind with its compactions, and only seems to be full.
-  if (effects.over_quota && p_.space.quota_raises_alarm() && !compacting_) {
+  if (effects.over_quota && (p_.space.quota_raises_alarm() || MS_FAULT(kStoreFullAlarm)) &&
+      !compacting_) {
     // etcd also reports kNoSpace here, which hides from the client that its write was applied.
     listener_.OnOverQuota();
   }

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "member/datadir/ballast.h"
 
@@ -147,8 +148,8 @@ int64_t DiskMonitor::GrowthMax(int64_t capacity, const Needs& needs) const {
 }
 
 Status DiskMonitor::Measure(MonoTime now) {
-  if (FreeBytesOf(c_.files, c_.member_dir) == kUnlimitedDisk &&
-      FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk) {
+  if (MS_FAULT(kIgnoreDisk) || (FreeBytesOf(c_.files, c_.member_dir) == kUnlimitedDisk &&
+                                FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk)) {
     disk_.budget = disk_.entry_budget = disk_.put_budget = disk_.put_cost_max = kUnlimitedDisk;
     disk_.catch_up_bytes_max = kUnlimitedDisk;
     disk_.critical = disk_.should_hand_over = false;

@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
+#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/wire/parse.h"
 #include "member/request/reply.h"
@@ -227,7 +228,8 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand, int64_t ne
   if (demand.free_bytes > 0 && fill.free() < demand.free_bytes && fill.HistoryMatters(total)) {
     const int64_t wanted =
         std::min(PercentOf(fill.limit, kFreedPercent), (fill.free() + total.history_bytes) / 2);
-    const int64_t needed = std::max(wanted, demand.free_bytes) - fill.free();
+    const int64_t needed =
+        (std::max(wanted, demand.free_bytes) - fill.free()) * (MS_FAULT(kCompactTooMuch) ? 3 : 1);
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView::Freed freed, view.PlanCompaction(needed, newest));
     if (freed.bytes >= std::min(needed, PercentOf(fill.limit, 1)) &&
         fill.free() + freed.bytes > 0) {

@@ -1,0 +1,169 @@
+#include "tests/sim/hostile_run.h"
+
+#include <algorithm>
+#include <chrono>
+#include <set>
+#include <string>
+
+#include "fmt/format.h"
+
+#include "base/common/keys.h"
+#include "member/datadir/restore.h"
+#include "member/replication/snapshot_file.h"
+#include "member/request/alarms.h"
+#include "member/space/prefix_quota.h"
+#include "tests/sim/hostile_client.h"
+#include "tests/sim/requests.h"
+
+namespace mainstay::sim {
+
+HostileRun::HostileRun(Cluster& cluster, const Conditions& conditions, const ClientContext& context)
+    : cluster_(cluster),
+      world_(cluster.world),
+      conditions_(conditions),
+      space_(cluster, conditions.first_member != Network::Implementation::kCurrent) {
+  cluster_.network.ActAs(0, conditions.first_member);
+  for (uint64_t floods = 2 + world_.random().Below(3); floods > 0; --floods) {
+    clients_.emplace_back(NewFloodClient(context, space_))->Start();
+  }
+  if (world_.Chance(70)) {
+    clients_.emplace_back(NewUndeleteClient(context, space_))->Start();
+  }
+  if (world_.Chance(50) && conditions.first_member == Network::Implementation::kCurrent) {
+    SetTenantQuota(static_cast<int64_t>(4000 + world_.random().Below(20'000)));
+  }
+}
+
+void HostileRun::SetTenantQuota(int64_t bytes) {
+  Node& via = *cluster_.nodes.front();
+  const server::PrefixQuota quota{.pattern = std::string(kTenantsPrefix) + "*/", .bytes = bytes};
+  cluster_.client_network.Write(
+      0, server::kQuotaRequestKind,
+      SetQuotaBytes(via.running() ? *via.server().space().quota_table() : server::QuotaTable(),
+                    quota),
+      std::chrono::seconds(1), [this, bytes](const Response& response) {
+        if (response.ok()) {
+          space_.OnTenantQuota(bytes);
+        } else if (!finished_) {
+          world_.After(std::chrono::milliseconds(300), [this, bytes] { SetTenantQuota(bytes); });
+        }
+      });
+}
+
+void HostileRun::Finish() {
+  finished_ = true;
+  for (const std::unique_ptr<Client>& client : clients_) {
+    client->Stop();
+  }
+  // If the first member has a smaller disk than the others, only a larger one lets it catch up.
+  cluster_.nodes.front()->disk().SetVolumeBytes(cluster_.nodes.back()->disk().volume_bytes());
+  // A paused member may resume after 10 seconds, and then delay a write for 5 more.
+  world_.RunFor(std::chrono::seconds(25));
+  space_.SetIdle(true);
+  world_.RunFor(std::chrono::seconds(15));
+  space_.SetIdle(false);
+  if (const int leader = cluster_.Leader(); leader >= 0 && !world_.failed()) {
+    if (const Status status = CheckRestore(*cluster_.nodes[static_cast<size_t>(leader)]);
+        !status.ok()) {
+      world_.Violation(fmt::format("the restore of a flooded store: {}", Message(status)));
+    }
+  }
+  if (space_.RecoversAlone()) {
+    FreeSpace(/*as_operator=*/false);
+  }
+  FreeSpace(/*as_operator=*/true);
+}
+
+Status HostileRun::CheckRestore(Node& source) {
+  MS_ASSIGN_OR_RETURN(const auto stream, server::OpenSnapshot(source.server().PinState()));
+  std::string snapshot;
+  for (std::string chunk; snapshot.size() < stream->size(); snapshot += chunk) {
+    chunk.clear();
+    MS_RETURN_IF_ERROR(stream->Read(1 << 20, &chunk));
+  }
+  ClusterOptions options = conditions_.cluster;
+  options.members = 1;
+  options.one_lineage = false;
+  options.machines = {conditions_.cluster.machines[static_cast<size_t>(source.number())]};
+  options.machines.front().volume_bytes = UINT64_MAX;  // The snapshot file is on another volume.
+  Cluster restored(world_.random().Next64(), options);
+  Node& node = *restored.nodes.front();
+  Disk& disk = node.disk();
+  MS_RETURN_IF_ERROR(disk.MakeDirs("/backup"));
+  MS_RETURN_IF_ERROR(WriteFileAtomically(disk, "/backup/db", snapshot));
+  MS_RETURN_IF_ERROR(server::RestoreMember(
+      disk, [&disk](const std::string& dir) { return testing::FileBackend::Open(disk, dir); },
+      {.snapshot = "/backup/db", .member = node.options(), .skip_hash_check = true}));
+  MS_RETURN_IF_ERROR(disk.RemoveTree("/backup"));
+  disk.SetVolumeBytes(source.disk().volume_bytes());
+  MS_RETURN_IF_ERROR(node.Start());
+  restored.world.RunFor(node.options().emergency_retention + std::chrono::seconds(5));
+  if (restored.world.failed() || !node.ready()) {
+    return Unavailable(restored.world.failed() ? restored.world.violations().front()
+                                               : "the member is not ready");
+  }
+  const mvcc::ReadView view = source.server().View();
+  if (node.server().View().compact_revision() != view.compact_revision()) {
+    return DataLoss("the idle member has compacted its store");
+  }
+  const int64_t size = space_.model().Size(view.revision(), view.compact_revision()) +
+                       std::ssize(source.server().Leases()) * SpaceModel::kBytesPerLease;
+  const size_t alarms = node.server().GetStatus().alarms.size();
+  if (alarms == 0 ? size >= space_.LimitMax(node)
+                  : size < space_.LimitMin(node) && !space_.MayStoreAlarms()) {
+    return Internal(fmt::format("the member shows {} alarms with {} bytes", alarms, size));
+  }
+  return absl::OkStatus();
+}
+
+void HostileRun::EnlargeDisksOfLaggingMembers() {
+  uint64_t newest = 0;
+  for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+    newest = std::max(newest, node->running() ? node->server().GetStatus().raft_index : 0);
+  }
+  for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+    if (!node->ready() || node->server().GetStatus().raft_applied_index < newest) {
+      node->disk().SetVolumeBytes(std::max<uint64_t>(node->disk().volume_bytes(), 1 << 30));
+    }
+  }
+}
+
+void HostileRun::FreeSpace(bool as_operator) {
+  const auto ignore = [](const Response&) {};
+  const auto pause = [this] { world_.RunFor(std::chrono::milliseconds(500)); };
+  // A round takes at least a second. A few good rounds show that the space has come back for good.
+  for (int round = 0, good = 0; good < 3 && !world_.failed(); ++round) {
+    if (round == 150) {
+      return world_.Violation(fmt::format("writes do not return after a mass delete{}",
+                                          as_operator ? " and a compaction" : ""));
+    }
+    if (round % 10 == 9) {
+      EnlargeDisksOfLaggingMembers();
+    }
+    Node& via = *cluster_.nodes[static_cast<size_t>(round) % cluster_.nodes.size()];
+    for (const std::string_view prefix : kFloodPrefixes) {
+      space_.Write(via.number(), server::RequestKind::kDeleteRange,
+                   DeleteBytes(prefix, RangeEndOfPrefix(prefix)), ignore);
+    }
+    pause();
+    if (as_operator && via.running()) {
+      space_.Compact(via.number());
+      for (const server::AlarmMember alarm : via.server().stored_alarms().Get({})) {
+        space_.Write(via.number(), server::RequestKind::kAlarm,
+                     std::string(EncodeAlarmRequest(alarm, /*active=*/false).view()), ignore);
+      }
+      pause();
+    }
+    const auto results = std::make_shared<std::multiset<bool>>();
+    for (const std::unique_ptr<Node>& node : cluster_.nodes) {
+      space_.Write(node->number(), server::RequestKind::kPut, PutBytes("/flood/probe", ""),
+                   [results](const Response& response) { results->insert(response.ok()); });
+    }
+    while (results->size() < cluster_.nodes.size() && !world_.failed()) {
+      pause();
+    }
+    good = results->contains(false) ? 0 : good + 1;
+  }
+}
+
+}  // namespace mainstay::sim
