@@ -73,8 +73,15 @@ Encoding EncodingOf(std::string_view bytes) {
   if (bytes.starts_with("\xd9\xd9\xf7")) {
     return Encoding::kCbor;
   }
+  if (bytes.starts_with("k8s:enc:")) {
+    return Encoding::kEncrypted;
+  }
   if (bytes.starts_with("k8s:")) {
-    return bytes.starts_with("k8s:enc:") ? Encoding::kEncrypted : Encoding::kUnknown;
+    // Text such as "k8s:prod" belongs to another application.
+    const auto is_binary = [](char c) {
+      return static_cast<uint8_t>(c) < ' ' && (c < '\t' || c > '\r');
+    };
+    return std::ranges::any_of(bytes, is_binary) ? Encoding::kUnknown : Encoding::kOther;
   }
   // The last byte of kProtobufMagic is reserved for the numbers of further encodings.
   const bool numbered = bytes.size() > kProtobufMagic.size() && bytes.starts_with("k8s") &&

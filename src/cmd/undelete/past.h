@@ -110,6 +110,7 @@ struct Item {
   std::string skip_reason{};  // Why the key is not restored, or empty if it is.
   bool exists = false;        // True if the key is skipped because it exists.
   bool blocked = false;       // True if the key is skipped although it should come back.
+  bool displaced = false;     // True if another value took its name before it was restored.
   int stage = 0;              // Keys of a lower stage are written first.
   size_t number = 0;          // Its position in the SavedPlan.
 };

@@ -12,6 +12,7 @@
 
 #include "base/common/keys.h"
 #include "cmd/undelete/kubernetes.h"
+#include "cmd/undelete/saved_plan.h"
 #include "kube/objects.h"
 #include "kube/specs.h"
 
@@ -108,18 +109,22 @@ class Planner {
       MS_ASSIGN_OR_RETURN(const std::string value, values_.Read(item->version));
       const kube::ObjectMetadata now = kube::ReadObjectMetadata(live.value());
       const bool same_key = live.create_revision() == item->version.create_revision;
+      const bool same_uid = now.uid == kube::ReadObjectMetadata(value).uid;
+      const bool present = same_uid && (!now.uid.empty() || same_key || value == live.value());
       item->exists = true;
+      item->displaced = !present && (item->displaced || !now.terminating) &&
+                        item->skip_reason != kDeletedAgainReason;
       if (now.terminating) {
         item->skip_reason = "it is still being deleted; run the command again when it is gone";
         item->blocked = true;
-      } else if (now.uid != kube::ReadObjectMetadata(value).uid) {
+      } else if (!same_uid) {
         item->skip_reason = "a new object has the same name";
       } else {
         item->skip_reason = kExistsReason;
         if (same_key && selection_.kind != Selection::Kind::kKey) {
           never_deleted_.insert(item->key);
         }
-        if (!now.uid.empty() || same_key || value == live.value()) {
+        if (present) {
           present_.insert(item);
         }
       }

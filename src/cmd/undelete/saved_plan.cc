@@ -1,5 +1,6 @@
 #include "cmd/undelete/saved_plan.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -17,8 +18,8 @@
 namespace mainstay::undelete {
 namespace {
 
-constexpr int kSavedFormat = 1;
-constexpr char kPendingMark = '-', kDoneMark = '+';
+constexpr int kSavedFormat = 2;
+constexpr char kPendingMark = '-', kDoneMark = '+', kDisplacedMark = '!';
 // A record starts with the size and the checksum of its fields.
 constexpr size_t kRecordHeadBytes = 8;
 constexpr size_t kRecordBytesMax = 64 << 20;
@@ -93,11 +94,25 @@ StatusOr<std::string> IdentityOf(const Cluster& cluster) {
   return kEncodeRecord(response.header().cluster_id(), now.history_id());
 }
 
+}  // namespace
+
+SavedPlan::~SavedPlan() {
+  if (dir_fd_ >= 0) {
+    ::close(dir_fd_);
+  }
+}
+
 // The name of a saved plan is predictable, and its parent is often writable for everybody. Another
-// user must not be able to choose what is written to the cluster.
-Status CheckPrivate(const std::string& path) {
+// user must not be able to choose what is written to the cluster, even by swapping the directory.
+Status SavedPlan::OpenDir(const std::string& path) {
+  if (&files_ != &PosixFileSystem()) {
+    dir_ = path;
+    return absl::OkStatus();
+  }
+  dir_fd_ = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+  dir_ = fmt::format("/proc/self/fd/{}/.", dir_fd_);
   struct stat info{};
-  if (::lstat(path.c_str(), &info) != 0 || !S_ISDIR(info.st_mode) || info.st_uid != ::geteuid() ||
+  if (dir_fd_ < 0 || ::fstat(dir_fd_, &info) != 0 || info.st_uid != ::geteuid() ||
       (info.st_mode & (S_IWGRP | S_IWOTH)) != 0) {
     return FailedPrecondition(
         path +
@@ -105,8 +120,6 @@ Status CheckPrivate(const std::string& path) {
   }
   return absl::OkStatus();
 }
-
-}  // namespace
 
 StatusOr<std::unique_ptr<SavedPlan>> SavedPlan::Open(FileSystem& files,
                                                      const Cluster& cluster,
@@ -123,23 +136,24 @@ StatusOr<std::unique_ptr<SavedPlan>> SavedPlan::Open(FileSystem& files,
   plan->path_ = plan->parent_ + "/mainstay-undelete-" + Hex(Sha256Of(name)).substr(0, 16);
   plan->saved_ = files.Exists(plan->path_);
   if (plan->saved_) {
-    MS_RETURN_IF_ERROR(&files == &PosixFileSystem() ? CheckPrivate(plan->path_) : absl::OkStatus());
-    if (const Status status = plan->OpenFiles(plan->path_, OpenMode::kReadWrite); !status.ok()) {
+    MS_RETURN_IF_ERROR(plan->OpenDir(plan->path_));
+    if (const Status status = plan->OpenFiles(OpenMode::kReadWrite); !status.ok()) {
       return Annotate(status.code(), status, "",
                       "; unless another undelete is running, delete " + plan->path_);
     }
   } else {
     MS_RETURN_IF_ERROR(files.MakeDirs(plan->draft_));
-    MS_RETURN_IF_ERROR(plan->OpenFiles(plan->draft_, OpenMode::kCreate));
+    MS_RETURN_IF_ERROR(plan->OpenDir(plan->draft_));
+    MS_RETURN_IF_ERROR(plan->OpenFiles(OpenMode::kCreate));
   }
   return plan;
 }
 
-Status SavedPlan::OpenFiles(const std::string& dir, OpenMode mode) {
-  MS_ASSIGN_OR_RETURN(lock_, files_.Lock(dir + "/lock"));
-  MS_ASSIGN_OR_RETURN(items_, files_.Open(dir + "/items", mode));
-  MS_ASSIGN_OR_RETURN(progress_, files_.Open(dir + "/progress", mode));
-  MS_ASSIGN_OR_RETURN(auto file, files_.Open(dir + "/values", mode));
+Status SavedPlan::OpenFiles(OpenMode mode) {
+  MS_ASSIGN_OR_RETURN(lock_, files_.Lock(dir_ + "/lock"));
+  MS_ASSIGN_OR_RETURN(items_, files_.Open(dir_ + "/items", mode));
+  MS_ASSIGN_OR_RETURN(progress_, files_.Open(dir_ + "/progress", mode));
+  MS_ASSIGN_OR_RETURN(auto file, files_.Open(dir_ + "/values", mode));
   values_ = std::make_unique<ValueFile>(std::move(file));
   return absl::OkStatus();
 }
@@ -159,14 +173,19 @@ Status SavedPlan::Draft(Plan& found) {
 StatusOr<Plan> SavedPlan::Load() {
   Plan plan{.source = "the saved plan", .resumed = true};
   int format = 0;
-  MS_ASSIGN_OR_RETURN(const auto summary, files_.Open(path_ + "/summary", OpenMode::kRead));
-  MS_RETURN_IF_ERROR(VisitSummary(plan, RecordReader{*summary}, format, count_, begun_at_));
-  if (format != kSavedFormat) {
+  std::string identity;
+  MS_ASSIGN_OR_RETURN(const auto summary, files_.Open(dir_ + "/summary", OpenMode::kRead));
+  MS_RETURN_IF_ERROR(
+      VisitSummary(plan, RecordReader{*summary}, format, identity, count_, begun_at_));
+  if (format != kSavedFormat || identity != identity_) {
     return DamagedPlan();
   }
   RecordReader reader{*items_};
   for (size_t number = 0; number < count_; ++number) {
     MS_RETURN_IF_ERROR(VisitItem(plan.items.emplace_back(Item{.number = number}), reader));
+    if (!selection_.Contains(plan.items.back().key)) {
+      return DataLoss("it has keys that were not selected");
+    }
   }
   MS_RETURN_IF_ERROR(SkipDeletedAgain(plan));
   return plan;
@@ -205,7 +224,9 @@ Status SavedPlan::SkipDeletedAgain(Plan& plan) {
     lacks_namespace = !live;
   }
   for (Item& item : plan.items) {
-    const bool has_existed = marks[item.number] == kDoneMark || deleted.contains(item.key);
+    item.displaced = marks[item.number] == kDisplacedMark;
+    const bool has_existed =
+        marks[item.number] == kDoneMark || (!item.displaced && deleted.contains(item.key));
     if (has_existed && !lacks_namespace) {
       item.skip_reason = kDeletedAgainReason;
     } else if (has_existed && item.key == space) {
@@ -220,7 +241,9 @@ Status SavedPlan::SkipDeletedAgain(Plan& plan) {
 Status SavedPlan::Save(const Plan& plan) {
   std::string marks(count_, kDoneMark);
   for (const Item& item : plan.items) {
-    if ((!item.exists || item.blocked) && item.skip_reason != kDeletedAgainReason) {
+    if (item.displaced) {
+      marks[item.number] = kDisplacedMark;
+    } else if ((!item.exists || item.blocked) && item.skip_reason != kDeletedAgainReason) {
       marks[item.number] = kPendingMark;
     }
   }
@@ -228,18 +251,19 @@ Status SavedPlan::Save(const Plan& plan) {
   MS_RETURN_IF_ERROR(progress_->DataSync());
   MS_RETURN_IF_ERROR(items_->DataSync());
   MS_RETURN_IF_ERROR(values_->Sync());
-  MS_RETURN_IF_ERROR(
-      WriteFileAtomically(files_, (saved_ ? path_ : draft_) + "/summary",
-                          VisitSummary(plan, kEncodeRecord, kSavedFormat, count_, begun_at_)));
+  MS_RETURN_IF_ERROR(WriteFileAtomically(
+      files_, dir_ + "/summary",
+      VisitSummary(plan, kEncodeRecord, kSavedFormat, identity_, count_, begun_at_)));
   if (!saved_) {
     MS_RETURN_IF_ERROR(files_.Rename(draft_, path_));
     saved_ = true;
+    dir_ = dir_fd_ < 0 ? path_ : dir_;
   }
   return files_.SyncDir(parent_);
 }
 
 Status SavedPlan::MarkDone(const Item& item) {
-  return progress_->WriteAt(item.number, {&kDoneMark, 1});
+  return progress_->WriteAt(item.number, {item.displaced ? &kDisplacedMark : &kDoneMark, 1});
 }
 
 Status SavedPlan::CheckCluster() const {

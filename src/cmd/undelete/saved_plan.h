@@ -32,6 +32,8 @@ class SavedPlan {
                                                    const Selection& selection,
                                                    const std::string& scratch);
 
+  ~SavedPlan();
+
   // Returns true if the plan is in path(), where it outlasts this run.
   bool saved() const { return saved_; }
   const std::string& path() const { return path_; }
@@ -44,7 +46,8 @@ class SavedPlan {
   StatusOr<Plan> Load();
   // Makes the plan durable, and records which keys exist. `plan` is the result of MakePlan().
   Status Save(const Plan& plan);
-  // Records that the key of `item` exists now. The record is not synced. REQUIRES: saved().
+  // Records that the key of `item` exists now, and whether it is displaced. The record is not
+  // synced. REQUIRES: saved().
   Status MarkDone(const Item& item);
   // Returns FailedPrecondition if the cluster or its lineage has changed since Open().
   Status CheckCluster() const;
@@ -54,13 +57,16 @@ class SavedPlan {
  private:
   SavedPlan(FileSystem& files, const Cluster& cluster, const Selection& selection)
       : files_(files), cluster_(cluster), selection_(selection) {}
-  Status OpenFiles(const std::string& dir, OpenMode mode);
+  Status OpenDir(const std::string& path);
+  Status OpenFiles(OpenMode mode);
   Status SkipDeletedAgain(Plan& plan);
 
   FileSystem& files_;
   const Cluster& cluster_;
   const Selection& selection_;
   std::string identity_, scratch_, parent_, draft_, path_;
+  int dir_fd_ = -1;
+  std::string dir_;  // Leads to the directory of the open files, whoever renames it.
   bool saved_ = false;
   int64_t begun_at_ = 0;  // The cluster's revision when the plan was drafted.
   size_t count_ = 0;      // The number of items.

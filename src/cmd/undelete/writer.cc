@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <set>
 #include <span>
 #include <type_traits>
 
@@ -42,6 +43,9 @@ class Writer {
     // Kubernetes expects one object for each revision. A watch that resumes at a revision skips the
     // other objects of that revision, and its controller then never learns of them.
     const size_t keys_max = has_objects_ ? 1 : kTxnKeysMax;
+    MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, Retry([&] { return cluster_.Describe(); }));
+    begun_at_ = now.revision();
+    written_.clear();
     while (!items.empty()) {
       size_t count = 0;
       for (size_t bytes = 0;
@@ -100,6 +104,9 @@ class Writer {
       absent.set_key(item->key);
       absent.set_target(pb::Compare::CREATE);
       absent.set_create_revision(0);
+      if (written_.contains(item)) {
+        continue;
+      }
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
       put.set_key(item->key);
       MS_ASSIGN_OR_RETURN(*put.mutable_value(), saved_.values().Read(item->version));
@@ -136,10 +143,23 @@ class Writer {
     return live && live->value() == value;
   }
 
+  // Adds the `items` that an attempt without a response may have written to `written_`. Writing
+  // them again would bring back a key that its consumer has deleted since.
+  Status FindWritten(Items items) {
+    for (const Item* item : items) {
+      MS_ASSIGN_OR_RETURN(const KeyHistoryResponse last, cluster_.LastWrite(item->key));
+      if (!last.revisions().empty() && last.revisions(0).revision() > begun_at_) {
+        written_.insert(item);
+      }
+    }
+    return absl::OkStatus();
+  }
+
   Status WriteBatch(Items items) {
-    MS_ASSIGN_OR_RETURN(const pb::TxnRequest request, MakeTxn(items));
     bool uncertain = false;
-    const StatusOr<pb::TxnResponse> response = Retry([&] {
+    const StatusOr<pb::TxnResponse> response = Retry([&]() -> StatusOr<pb::TxnResponse> {
+      MS_RETURN_IF_ERROR(FindWritten(uncertain ? items : Items()));
+      MS_ASSIGN_OR_RETURN(const pb::TxnRequest request, MakeTxn(items));
       StatusOr<pb::TxnResponse> attempt = cluster_.Txn(request);
       uncertain = uncertain || IsUncertain(attempt.status());
       return attempt;
@@ -152,6 +172,7 @@ class Writer {
       if (uncertain && items[0]->key == options_.fence->key) {
         MS_ASSIGN_OR_RETURN(const bool restored, IsRestored(*items[0]));
         if (restored) {
+          items[0]->displaced = false;
           return saved_.MarkDone(*items[0]);
         }
       }
@@ -161,11 +182,14 @@ class Writer {
       return Internal("the response to a transaction is incomplete");
     }
     for (size_t i = 0; i < items.size(); ++i) {
-      MS_RETURN_IF_ERROR(saved_.MarkDone(*items[i]));
       bool restored = response->responses(static_cast<int>(i)).response_txn().succeeded();
-      if (!restored && uncertain) {
-        MS_ASSIGN_OR_RETURN(restored, IsRestored(*items[i]));
+      items[i]->displaced = false;
+      if (!restored) {
+        MS_ASSIGN_OR_RETURN(const bool same_value, IsRestored(*items[i]));
+        restored = same_value && uncertain;
+        items[i]->displaced = !same_value;
       }
+      MS_RETURN_IF_ERROR(saved_.MarkDone(*items[i]));
       if (!restored) {
         items[i]->skip_reason = kExistsReason;
         items[i]->exists = true;
@@ -203,6 +227,8 @@ class Writer {
   SavedPlan& saved_;
   const WriteOptions& options_;
   const bool has_objects_;
+  int64_t begun_at_ = 0;  // The revision when WriteStages() began.
+  std::set<const Item*> written_;
 };
 
 }  // namespace

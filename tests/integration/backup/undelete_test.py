@@ -340,6 +340,14 @@ class SpaceTest(UndeleteTestCase):
         self.undelete('/p/', '--prefix')
         self.assertEqual(self.values(), {'/p/c': b'newer', '/p/d': b'old'})
 
+    def test_the_last_copy_of_a_key_whose_name_was_reused_is_kept(self):
+        self.save_plan()
+        self.compact()
+        revision = self.undelete('/p/', '--prefix')['revision']
+        self.delete('/p/a')
+        self.undelete('/p/', '--prefix', '--revision', revision)
+        self.assertEqual((self.values()['/p/a'], self.saved_plans()), (b'old', []))
+
     def test_a_saved_plan_must_be_private_intact_and_of_this_lineage(self):
         plan = self.save_plan()
         self.assertEqual({path.stat().st_mode & 0o77 for path in (plan, *plan.iterdir())}, {0})

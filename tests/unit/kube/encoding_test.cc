@@ -79,8 +79,8 @@ TEST(EncodingTest, BombsAndUnknownEncodingsAreOpaqueObjects) {
 }
 
 TEST(EncodingTest, ValuesOfOtherApplicationsAreNoDeletionSteps) {
-  for (const std::string& value :
-       {std::string(), std::string(20, '\0'), std::string("k8s-prod"), std::string("\xff\x01")}) {
+  for (const std::string& value : {std::string(), std::string(20, '\0'), std::string("k8s-prod"),
+                                   std::string("k8s:prod:eu\n"), std::string("\xff\x01")}) {
     EXPECT_FALSE(MayBeTerminatingObject(value) || ReadObjectMetadata(value).is_object);
   }
 }

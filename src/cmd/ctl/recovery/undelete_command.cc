@@ -268,8 +268,9 @@ StatusOr<Plan> ResumeOrSearch(const FlagSet& flags,
                               const Selection& selection,
                               const undelete::SearchOptions& options,
                               SavedPlan& saved) {
-  std::string choice;
-  for (const char* const name : {"at", "from", "lineage"}) {
+  // The same relative --at means a later moment in each run.
+  std::string choice = options.time_ms ? fmt::format("--at={} ", *options.time_ms) : "";
+  for (const char* const name : {"from", "lineage"}) {
     choice += flags.Changed(name) ? fmt::format("--{}={} ", name, flags.String(name)) : "";
   }
   if (!saved.saved()) {
@@ -294,6 +295,12 @@ StatusOr<Plan> ResumeOrSearch(const FlagSet& flags,
         plan->revision, saved.path()));
   }
   plan->chosen = options.revision != 0 || (plan->chosen && !choice.empty());
+  for (Item& item : plan->items) {
+    if (item.displaced && options.revision == 0 && item.skip_reason.empty()) {
+      item.skip_reason = fmt::format(
+          "its name was reused; to restore the older value, add --revision {}", plan->revision);
+    }
+  }
   plan->notes.push_back(fmt::format(
       "This continues an unfinished undelete. To search for a newer deletion instead, delete {}.",
       saved.path()));
@@ -301,13 +308,20 @@ StatusOr<Plan> ResumeOrSearch(const FlagSet& flags,
 }
 
 // Discards the saved plan, unless it may have the last copy of a key that can still be restored.
-Status FinishSavedPlan(const Plan& plan, SavedPlan& saved) {
+// `compacted_before` is the compact revision from before the search.
+Status FinishSavedPlan(const undelete::Cluster& cluster,
+                       int64_t compacted_before,
+                       const Plan& plan,
+                       SavedPlan& saved) {
   const auto is_left = [](const Item& item) {
-    return item.blocked ||
-           (!item.skip_reason.empty() && !item.exists && !item.version.terminating &&
-            item.skip_reason != undelete::kDeletedAgainReason);
+    return !item.skip_reason.empty() && (!item.exists || item.displaced) &&
+           !item.version.terminating && item.skip_reason != undelete::kDeletedAgainReason;
   };
-  if (!plan.costs_history || std::ranges::none_of(plan.items, is_left)) {
+  const StatusOr<KeyHistoryResponse> now = cluster.Describe();
+  const bool may_be_last_copy = plan.costs_history || !now.ok() ||
+                                now->compact_revision() > std::max(compacted_before, plan.revision);
+  if (std::ranges::none_of(plan.items, &Item::blocked) &&
+      (!may_be_last_copy || std::ranges::none_of(plan.items, is_left))) {
     return saved.Discard();
   }
   Err(
@@ -378,6 +392,7 @@ Status Undelete(const FlagSet& flags,
   MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<SavedPlan> saved,
                       SavedPlan::Open(PosixFileSystem(), cluster, selection, options.scratch));
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse before, cluster.Describe());
   MS_ASSIGN_OR_RETURN(Plan plan, ResumeOrSearch(flags, cluster, selection, options, *saved));
   MS_RETURN_IF_ERROR(
       undelete::MakePlan(cluster, selection, saved->values(), options.drop_leases, plan));
@@ -412,7 +427,9 @@ Status Undelete(const FlagSet& flags,
     return ResourceExhausted(room.shortage + "\nA dry run saves no values.");
   }
   if (saved->saved() && !flags.Bool("dry-run")) {
-    MS_RETURN_IF_ERROR(FinishSavedPlan(plan, *saved));
+    // A run that writes nothing may still have found displaced keys.
+    MS_RETURN_IF_ERROR(writes ? absl::OkStatus() : saved->Save(plan));
+    MS_RETURN_IF_ERROR(FinishSavedPlan(cluster, before.compact_revision(), plan, *saved));
   }
   return CheckUndeleteOutcome(plan);
 }
