@@ -54,6 +54,10 @@ def quotas(member):
     return {entry['quota']['pattern']: entry['quota']['keys'] for entry in listed}
 
 
+def set_quota(member, pattern):
+    return run('mainstayctl', '--endpoints', member.address, 'quota', 'set', pattern, '--keys=1')
+
+
 def limit(member):
     member.ctl('quota', 'set', '/limited/', '--keys=1')
     member.put({'/limited/1': 'v'})
@@ -179,14 +183,26 @@ class UpgradeTest(Fixture):
         first.ctl('quota', 'set', '/limited/', '--keys=2')
         self.assert_agreement([first, second])
         switch(second, new())
-        wait_until(lambda: quotas(second) == {'/limited/': 2}, second.log)
+        put(second, OLD_KEY)
+        wait_until(lambda: set_quota(second, '/other/').returncode == 0, second.log)
+        for member in first, second:
+            self.assertEqual(quotas(member), {'/limited/': 2, '/other/': 1})
         self.assert_agreement([first, second])
+
+    def test_the_quotas_stay_in_their_keys_while_an_old_member_is_down(self):
+        first, second, last = self.start(3, OLD)
+        limit(first)
+        for member in last, second, first:
+            member.stop()
+        first.binary = second.binary = new()
+        start_together([first, second])
+        self.assertIn('does not report its quotas', set_quota(first, '/other/').stderr)
 
     def test_the_largest_number_of_quotas_is_carried_over_and_other_keys_stay(self):
         member, = self.start(1, OLD)
         member.put({f'__mainstay/quota/{i}': '{"keys":1}' for i in range(255)})
         malformed = member.put({OLD_KEY: 'not JSON'})
-        switch(member, new())
+        switch(member, new(), '--max-request-bytes=10000')
         wait_until(lambda: member.contents() == malformed, member.log)
         for keys in 1, 2:
             member.ctl('quota', 'set', 'last', f'--keys={keys}')
@@ -255,6 +271,18 @@ class RollbackTest(Fixture):
         self.for_each_etcd(self.roll_back, OLD, False, signal.SIGKILL)
         self.for_each_etcd(self.roll_back, OLD, False, signal.SIGTERM)
         self.for_each_etcd(self.roll_back, OLD, True, signal.SIGTERM)
+
+    def test_a_member_that_has_lost_the_private_alarm_agrees_with_the_others(self):
+        members = first, _, last = self.start(3, OLD)
+        fill(first)
+        self.assertTrue(alarms(last))
+        last.stop()
+        export(last, ETCDS[-1])
+        switch(last, new())
+        switch(first, new())
+        first.wait_for_entry('alarm disarmed', lambda entry: entry['alarm'] == '1001')
+        free(first)
+        self.assert_agreement(members)
 
     def catch_up(self, etcd, by_snapshot):
         """An etcd member is down while the old release raises its alarm, and returns after the upgrade."""

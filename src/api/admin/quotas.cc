@@ -83,7 +83,8 @@ std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEd
                   "finish the upgrade");
   }
   if (edit.attempt > kQuotaChangeAttemptsMax) {
-    return refuse(Code::kUnavailable, "other clients keep changing the quotas; try again");
+    return refuse(Code::kUnavailable,
+                  "this member has not caught up with the newest quotas; try again");
   }
   server::QuotaTable table = *current;
   const auto is_edited = [&edit](const auto& quota) { return quota.pattern == edit.pattern; };

@@ -242,7 +242,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     (effects.awaits_removal ? physical_waiting_ : pending_replies_)
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
-  return effects.corruption_cleared;
+  return effects.corruption_cleared || effects.touched_private_alarm;
 }
 
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {

@@ -60,6 +60,10 @@ bool Applier::FinishConf() {
   last_ = wait.item.entry.id();
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
+  if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode) {
+    // The removal drops the member's private alarm, which only some members may have (D149).
+    hash_.Forget();
+  }
   if (wait.item.waiter) {
     Reply reply;
     // Choose the error for the reply. `state` holds an error if Raft rejected the change. Raft

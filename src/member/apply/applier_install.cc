@@ -8,6 +8,7 @@
 #include "base/common/log.h"
 #include "member/apply/applier.h"
 #include "member/replication/snapshot_file.h"
+#include "member/space/quota_table.h"
 
 namespace mainstay::server {
 
@@ -76,6 +77,15 @@ void Applier::Unpark() {
 
 namespace {
 
+// Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd or
+// release 0.2.0 may. A migration replaces the table, so versions do not compare across it.
+bool LacksQuotaChanges(const membership::View& installed, const membership::View& old) {
+  const auto version_in = [](const membership::View& view) {
+    return DecodeQuotaTable(view.quota_table).value_or(QuotaTable()).version;
+  };
+  return installed.migration == old.migration && version_in(installed) < version_in(old);
+}
+
 void LogApplyingSnapshot(Index applied, const raft::SnapshotMeta& meta) {
   MS_LOG(kInfo, "applying snapshot")
       .Unsigned("current-applied-index", applied.value())
@@ -105,6 +115,7 @@ void Applier::Install(PreparedStore& prepared) {
   MS_FAILPOINT(applyBeforeOpenSnapshot);
   const bool was_faulty = !c_.shared.repair.store_ok();
   const int64_t old_revision = p_.state.store.revision();
+  const auto old_cluster = p_.state.cluster.view();
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
   LogApplyingSnapshot(last_.index, meta);
@@ -149,6 +160,14 @@ void Applier::Install(PreparedStore& prepared) {
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
   compacting_ = p_.state.store.compacting();
+  if (!was_faulty && p_.state.store.revision() >= old_revision &&
+      LacksQuotaChanges(*p_.state.cluster.view(), *old_cluster)) {
+    p_.state.cluster.SetQuotaTable(old_cluster->quota_table, batch_);
+    if (!Write(last_)) {
+      return;
+    }
+    batch_.Clear();
+  }
   OnClusterChanged();
   listener_.OnMembersChanged();
   PublishProgress();

@@ -19,6 +19,8 @@ constexpr std::pair<Feature, const char*> kFeatureNames[] = {
     {Feature::kQuotaTable, "quota-table"},
 };
 
+}  // namespace
+
 std::set<Feature> FeaturesIn(const MemberResponse& response) {
   const std::vector<std::string> names = Json(response.body())["features"].Strings();
   std::set<Feature> out;
@@ -30,14 +32,16 @@ std::set<Feature> FeaturesIn(const MemberResponse& response) {
   return out;
 }
 
-}  // namespace
+uint64_t QuotaVersionIn(const MemberResponse& response) {
+  return Json(response.body())["quota-version"].Unsigned();
+}
 
-std::string OwnFeatures() {
+std::string OwnFeatures(uint64_t quota_version) {
   std::vector<std::string> names;
   for (const auto& [feature, name] : kFeatureNames) {
     names.emplace_back(name);
   }
-  return JsonObject().Add("features", names).Finish();
+  return JsonObject().Add("features", names).AddIfSet("quota-version", quota_version).Finish();
 }
 
 void PeerFeatures::Tick(MonoTime now) {

@@ -28,8 +28,12 @@ enum class Feature : uint8_t {
   kQuotaTable,  // Prefix quotas outside the key space, and no private alarm.
 };
 
-// Returns the body with which this member responds on kFeaturesRoute.
-std::string OwnFeatures();
+// Returns the body with which this member responds on kFeaturesRoute. `quota_version` is the
+// version of its quota table.
+std::string OwnFeatures(uint64_t quota_version = 0);
+// Return the parts of such a body. A failed response has no features, and version 0.
+std::set<Feature> FeaturesIn(const MemberResponse& response);
+uint64_t QuotaVersionIn(const MemberResponse& response);
 
 class PeerFeatures {
  public:
@@ -43,14 +47,14 @@ class PeerFeatures {
   Support OfAll(Feature feature) const;
   // Returns the members that are known to lack `feature`, in ascending order.
   std::vector<MemberId> Lacking(Feature feature) const;
+  // Returns true if the member `id` is connected, and has not responded since it connected.
+  bool AwaitsResponse(MemberId id) const;
 
  private:
   struct Record {
     std::set<Feature> features;
     MonoTime asked_at;
   };
-  // Returns true if the member `id` is connected, and has not responded since it connected.
-  bool AwaitsResponse(MemberId id) const;
   Round Poll(MonoTime now);
 
   const Context& c_;

@@ -11,6 +11,7 @@
 #include "base/common/log.h"
 #include "base/common/utf8.h"
 #include "base/wire/parse.h"
+#include "member/context/peer_features.h"
 #include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/etcd_limits.h"
@@ -89,20 +90,55 @@ void Proposer::CreateQuotaTable(Responder responder) {
     } else if (barrier.error != Error::kOk || table->version > 0) {
       done.Send(barrier.error);
     } else {
-      ProposeOwn(kQuotaRequestKind, EncodeQuotaChange(*table), Term(0), std::move(done));
+      ProposeQuotaChange(table, {.kind = kQuotaRequestKind,
+                                 .request = EncodeQuotaChange(*table),
+                                 .responder = std::move(done)});
     }
   }));
 }
 
+void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal) {
+  constexpr std::chrono::seconds kPeerTimeout{1};
+  if (base == nullptr) {
+    return proposal.responder.Send(Error::kStoreFault);
+  }
+  auto decide = [this, table = std::move(base),
+                 change = std::move(proposal)](const MemberResponses& peers) mutable {
+    const bool converts = table->version == 0 && !table->old_keys.empty();
+    for (const MemberResponse& peer : peers) {
+      if (QuotaVersionIn(peer) > table->version) {
+        return change.responder.Send(Error::kCanceled);
+      }
+      const bool is_old =
+          table->version == 0 && peer.ok() && !FeaturesIn(peer).contains(Feature::kQuotaTable);
+      // A proxy that blocks the route must not block all changes.
+      const bool should_respond =
+          c_.peers.ActiveSince(peer.member) != kNever && peer.status() / 100 != 4;
+      if (is_old || (peer.support() == Support::kUnknown && (converts || should_respond))) {
+        return change.responder.Send(
+            {.error = Error::kUnhealthy,
+             .body = ErrorDetail{
+                 "member " + HexId(peer.member.value()) +
+                 (is_old ? " runs release 0.2.0; finish the upgrade first"
+                         : " does not report its quotas; try again when it is back or removed")}});
+      }
+    }
+    ErrorOr<PendingProposal> prepared = Prepare(change, c_.clock.Now());
+    prepared.ok() ? SubmitOwn(*std::move(prepared)) : change.responder.Send(prepared.error());
+  };
+  FanOut(c_.peers, c_.Others(), CallOf(transport::kFeaturesRoute), kPeerTimeout, std::move(decide));
+}
+
 void Proposer::ProposeAfterQuotaTable(Proposal proposal) {
-  CreateQuotaTable(
-      Responder::Calling([this, write = std::move(proposal)](const Reply& reply) mutable {
-        if (space_.has_quota_table()) {
-          Propose({&write, 1});
-        } else {
-          write.responder.Send(reply.error == Error::kOk ? Error::kTimeout : reply.error);
-        }
-      }));
+  CreateQuotaTable(Responder::Calling([this, write = std::move(proposal)](Reply&& reply) mutable {
+    if (space_.has_quota_table()) {
+      Propose({&write, 1});
+    } else if (reply.error == Error::kOk || reply.error == Error::kCanceled) {
+      write.responder.Send(Error::kTimeout);
+    } else {
+      write.responder.Send(std::move(reply));
+    }
+  }));
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
@@ -139,10 +175,10 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   // Enforce --max-request-bytes before Mainstay's extra header fields are added, so that the limit
   // admits the same requests as in etcd. Requests from `mainstayctl migrate` are exempt. They carry
   // key-values copied from another cluster, and one such key-value may already be as large as the
-  // limit.
+  // limit. The quota table is exempt too, because it has limits of its own.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
           c_.options.max_request_bytes &&
-      proposal.kind != RequestKind::kMigrate) {
+      proposal.kind != RequestKind::kMigrate && proposal.kind != kQuotaRequestKind) {
     return Error::kRequestTooLarge;
   }
   header.client_address = proposal.info.client_address;
@@ -176,6 +212,8 @@ void Proposer::Propose(std::span<Proposal> batch) {
   for (Proposal& proposal : batch) {
     if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
       proposal.responder.Send(refusal);
+    } else if (proposal.kind == kQuotaRequestKind) {
+      ProposeQuotaChange(space_.quota_table(), std::move(proposal));
     } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
       proposal.responder.Send(prepared.error());
     } else if (Examine(proposal, *prepared, now)) {

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <atomic>
+#include <memory>
 #include <span>
 #include <string_view>
 
@@ -48,7 +49,7 @@ class Proposer final : public Consensus {
   // alarm is active.
   void RaiseNoSpace();
   // Stores the first quota table, with the quotas of release 0.2.0. Replies with kOk or kCanceled
-  // once a table exists, and otherwise with an error of ReadBarrier() or ProposeOwn().
+  // once some member has a table, and otherwise with the error that prevented it.
   void CreateQuotaTable(Responder responder);
 
   void ReadBarrier(Responder responder) override;
@@ -62,6 +63,9 @@ class Proposer final : public Consensus {
   // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
   Error Serving() const;
   Error Admit(const Proposal& proposal);
+  // Proposes a change of the quota table `base`, after asking the other members for their versions.
+  // Replies with kCanceled if `base` is outdated, and with kUnhealthy if that cannot be ruled out.
+  void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
   // Proposes a client's write once the quota table exists.
   void ProposeAfterQuotaTable(Proposal proposal);
   // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into

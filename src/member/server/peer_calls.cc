@@ -249,8 +249,9 @@ void ServeSpace(Components& member, PeerCall call) {
   call.respond({kHttpOk, transport::kProtobufBody, OwnSpaceReport(member.context)});
 }
 
-void ServeFeatures(Components& /*member*/, PeerCall call) {
-  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures()});
+void ServeFeatures(Components& member, PeerCall call) {
+  const auto table = member.space.quota_table();
+  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures(table ? table->version : 0)});
 }
 
 void ServeLineage(Components& member, PeerCall call) {

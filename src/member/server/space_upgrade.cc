@@ -14,10 +14,15 @@
 namespace mainstay::server {
 namespace {
 
-// Returns a transaction that deletes each of the table's old keys, unless it was written again.
-Buffer EncodeOldKeyDeletion(const QuotaTable& table) {
+// How long a connected member gets to say which program it runs. A proxy may block the question.
+constexpr std::chrono::seconds kIdentifyTimeout{15};
+
+// Returns a transaction that deletes each of the table's old keys from position `*next` on, unless
+// it was written again. Stops at about `bytes_max`, and advances `*next`.
+Buffer EncodeOldKeyDeletion(const QuotaTable& table, size_t bytes_max, size_t* next) {
   etcdserverpb::TxnRequest all;
-  for (const std::string& key : table.old_keys) {
+  while (*next < table.old_keys.size() && all.ByteSizeLong() <= bytes_max) {
+    const std::string& key = table.old_keys[(*next)++];
     etcdserverpb::TxnRequest& one = *all.add_success()->mutable_request_txn();
     etcdserverpb::Compare& rewritten = *one.add_compare();
     rewritten.set_key(key);
@@ -79,13 +84,21 @@ void SpaceUpgrade::UpdateQuotaTable(const QuotaTable& table) {
   if (all_read_it) {
     readers[raft::kNoMember] = MonoTime(0);
   }
+  // A table that was kept across a snapshot is in no log yet, and the sender lacks it.
+  if (const uint64_t installs = c_.shared.installs.load();
+      std::exchange(installs_, installs) != installs) {
+    informed_.clear();
+  }
   const auto exists = [this](const std::string& key) { return store_.View().Count({key, {}}) > 0; };
   if (readers != informed_) {
     proposer_.ProposeOwn(kQuotaRequestKind, EncodeQuotaRepetition(table), Term(0),
                          BeginStep([this, readers] { informed_ = readers; }));
-  } else if (converts && !old_keys_deleted_ && std::ranges::any_of(table.old_keys, exists)) {
-    proposer_.ProposeOwn(RequestKind::kTxn, EncodeOldKeyDeletion(table), Term(0), BeginStep([this] {
-                           old_keys_deleted_ = true;
+  } else if (converts && old_keys_done_ < table.old_keys.size() &&
+             std::ranges::any_of(table.old_keys, exists)) {
+    size_t next = old_keys_done_;
+    Buffer deletion = EncodeOldKeyDeletion(table, c_.options.max_request_bytes / 2, &next);
+    proposer_.ProposeOwn(RequestKind::kTxn, std::move(deletion), Term(0), BeginStep([this, next] {
+                           old_keys_done_ = next;
                            MS_LOG(kInfo, "the prefix quotas have moved out of the key space");
                          }));
   }
@@ -114,11 +127,12 @@ void SpaceUpgrade::HidePrivateAlarms(std::vector<raft::Message>& messages) const
         continue;
       }
       // Release 0.2.0 needs the original, or its state hash would differ.
-      const Support is_mainstay = features_.Of(message.to, Feature::kSpaceRules);
-      if (is_mainstay == Support::kUnknown || c_.peers.ActiveSince(message.to) == kNever) {
+      const MonoTime since = c_.peers.ActiveSince(message.to);
+      if (since == kNever ||
+          (features_.AwaitsResponse(message.to) && c_.clock.Now() - since < kIdentifyTimeout)) {
         return false;
       }
-      if (is_mainstay == Support::kNo) {
+      if (features_.Of(message.to, Feature::kSpaceRules) != Support::kYes) {
         entry.data = *std::move(disguised);
       }
     }

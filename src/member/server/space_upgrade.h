@@ -46,6 +46,7 @@ class SpaceUpgrade {
   void Tick();
   // Disguises the entries that raise the private alarm in the messages to etcd members. Removes a
   // message with such an entry if its receiver's program is not known yet. Raft sends it again.
+  // A connected member that stays unknown is eventually taken for etcd.
   void HidePrivateAlarms(std::vector<raft::Message>& messages) const;
 
  private:
@@ -64,8 +65,9 @@ class SpaceUpgrade {
   const PeerFeatures& features_;
   Proposer& proposer_;
   bool busy_ = false;
-  bool old_keys_deleted_ = false;
-  Readers informed_;  // The readers at the last repetition of the table.
+  size_t old_keys_done_ = 0;  // How many of the table's old keys this member has had deleted.
+  uint64_t installs_ = 0;     // How many snapshots this member had installed at the last tick.
+  Readers informed_;          // The readers at the last repetition of the table.
   LogLimit failures_{std::chrono::minutes(1)};
 };
 
