@@ -100,6 +100,8 @@ class CheckedStore : public backend::Backend {
   }
   uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
   uint64_t ValueLogBytes() const override { return inner_->ValueLogBytes(); }
+  uint64_t PinnedBytes() const override { return inner_->PinnedBytes(); }
+  uint64_t LiveTableBytes() const override { return inner_->LiveTableBytes(); }
   Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
     host_.on_job();
     const Status collected = inner_->CollectGarbage(job);

@@ -81,6 +81,30 @@ class DiskSpaceTest : public ::testing::Test {
     ASSERT_EQ(Send(0, RequestKind::kCompaction, request), Error::kOk);
     Pass(3);
   }
+  // Causes a brief shortage on the large disks, so that the members have no WAL left to free.
+  void TrimWals() {
+    for (const uint64_t capacity : {kSmall, kLarge}) {
+      for (const auto& node : cluster_->nodes) {
+        node->disk().SetCapacity(capacity);
+      }
+      Pass(3);
+    }
+  }
+  // Lets other files take all but `left` bytes of a large disk.
+  void Fill(int node, uint64_t left) {
+    At(node).disk().SetCapacity(kLarge - At(node).disk().FreeBytes("/").value() + left);
+  }
+  // Returns the leader at the start of `span` seconds, and each later one.
+  std::vector<int> LeadersDuring(int span) {
+    std::vector<int> leaders = {cluster_->Leader()};
+    for (int i = 0; i < span; ++i) {
+      Pass(1);
+      if (const int leader = cluster_->Leader(); leader >= 0 && leader != leaders.back()) {
+        leaders.push_back(leader);
+      }
+    }
+    return leaders;
+  }
 
   SeededRandom random_{1};
   std::optional<Cluster> cluster_;
@@ -158,6 +182,84 @@ TEST_F(DiskSpaceTest, AMemberThatOthersFillStaysUpAndCatchesUp) {
   Pass(5);
   EXPECT_TRUE(At(small).server().GetHealth().serving);
   EXPECT_EQ(At(small).server().GetStatus().revision, cluster_->history.revision());
+}
+
+TEST_F(DiskSpaceTest, DeletesCommitAfterOtherFilesFillTheFollowers) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  TrimWals();
+  Fill((leader + 1) % 3, 32 << 10);
+  Fill((leader + 2) % 3, 32 << 10);
+  Pass(2);
+  int keys = 0;
+  while (keys < 10 && Put(leader, keys) == Error::kOk) {
+    ++keys;
+  }
+  EXPECT_LE(keys, 2);
+  EXPECT_EQ(Put(leader, keys), Error::kNoSpace);
+  EXPECT_EQ(Send(leader, RequestKind::kDeleteRange, "k", "l"), Error::kOk);
+  At((leader + 1) % 3).disk().SetCapacity(kLarge);
+  Pass(8);
+  EXPECT_EQ(Put(leader, 0), Error::kOk);
+}
+
+TEST_F(DiskSpaceTest, AFullLeaderHandsOverOnlyToAMemberWithSpace) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  for (int node = 0; node < 3; ++node) {
+    Fill(node, 8 << 10);
+  }
+  EXPECT_EQ(LeadersDuring(15), std::vector<int>{leader});
+  const int roomy = (leader + 2) % 3;
+  At(roomy).disk().SetCapacity(kLarge);
+  EXPECT_EQ(LeadersDuring(25), (std::vector<int>{leader, roomy}));
+}
+
+TEST_F(DiskSpaceTest, AFollowerWaitsForSpaceToCopyValuesEvenAfterARestart) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  const int small = (leader + 1) % 3;
+  At(small).disk().SetCapacity(kSmall);
+  Pass(3);
+  std::string txn;
+  for (int key = 0; key < 36; ++key) {
+    ASSERT_EQ(Put(leader, key), Error::kOk);
+    std::string put, op;
+    AppendBytesField(&put, 1, "k" + std::to_string(key));
+    AppendVarintField(&put, 5, 1);  // ignore_value
+    AppendBytesField(&op, 2, put);
+    AppendBytesField(&txn, 2, op);
+  }
+  Pass(10);
+  const int64_t before = cluster_->history.revision();
+  ASSERT_EQ(Send(leader, RequestKind::kTxn, txn), Error::kOk);
+  for (int round = 0; round < 2; ++round) {
+    Pass(5);
+    ASSERT_TRUE(At(small).running());
+    EXPECT_TRUE(At(small).server().GetHealth().disk_full);
+    EXPECT_EQ(At(small).server().GetStatus().revision, before);
+    At(small).Stop();
+    ASSERT_EQ(At(small).Start(), absl::OkStatus());
+  }
+  Pass(1);
+  At(small).disk().SetCapacity(kLarge);
+  Pass(5);
+  EXPECT_TRUE(At(small).server().GetHealth().serving);
+  EXPECT_EQ(At(small).server().GetStatus().revision, before + 1);
+}
+
+TEST_F(DiskSpaceTest, AFollowerKeepsItsBallastWhileTheOthersCommit) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  const int small = (leader + 1) % 3;
+  TrimWals();
+  Fill(small, 32 << 10);
+  Pass(3);
+  const uint64_t free = At(small).disk().FreeBytes("/").value();
+  ASSERT_EQ(Put(leader, 0), Error::kOk);
+  Pass(5);
+  EXPECT_TRUE(At(small).server().GetHealth().disk_full);
+  EXPECT_LE(At(small).disk().FreeBytes("/").value(), free);
 }
 
 }  // namespace

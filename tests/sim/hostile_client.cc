@@ -70,10 +70,6 @@ class FloodClient : public Client {
   // With few keys an attack creates history, and with many keys it creates live data.
   void ChooseAttack() {
     attack_ = static_cast<Attack>(Below(static_cast<uint64_t>(Attack::kGrants) + 1));
-    // See "Known gaps" in docs/internals/simulator-space.md.
-    if (attack_ == Attack::kIgnoreValue && space_.has_small_disk()) {
-      attack_ = Attack::kPuts;
-    }
     directories_ = OneOf({1, 1, 3, 40});
     keys_ = OneOf({1, 1, 5, 1000});
     connections_ = OneOf({1, 100});

@@ -51,7 +51,6 @@ class SpaceChecker {
   int64_t LimitMin(Node& node) const;
   // Returns the size from which the member on `node` is certainly full.
   int64_t LimitMax(Node& node) const;
-  bool has_small_disk() const { return volume_bytes_min_ != UINT64_MAX; }
   const SpaceModel& model() const { return model_; }
 
   SpaceCounts counts;

@@ -162,6 +162,16 @@ bool IsLocal(int fd) {
          std::ranges::count(kTypes, static_cast<uint32_t>(disk.f_type)) > 0;
 }
 
+// Returns true if this process is known to have the use of the blocks that ext4 reserves for root.
+bool OwnsRootReserve(FileSystem& files) {
+  const StatusOr<std::string> users = ReadWholeFile(files, "/proc/self/uid_map", 1 << 20);
+  const StatusOr<std::unique_ptr<File>> file = files.Open("/proc/self/mounts", OpenMode::kRead);
+  std::string mounts;
+  // Only the host's user namespace maps all IDs. The option resuid gives the blocks to another user.
+  return ::geteuid() == 0 && users.ok() && users->ends_with(" 4294967295\n") && file.ok() &&
+         (*file)->ReadAt(0, 1 << 20, &mounts).ok() && mounts.find("resuid=") == std::string::npos;
+}
+
 // Closes `fd`. If `fd` refers to a large deleted file, closing it would free all of the file's
 // blocks at once and could stall WAL syncs. Such a descriptor is passed to Closer, which frees the
 // blocks gradually.
@@ -401,7 +411,15 @@ class Posix : public FileSystem {
     if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0) {
       return std::nullopt;
     }
-    return disk.f_bavail * disk.f_frsize;
+    static const bool owns_reserve = OwnsRootReserve(*this);
+    uint64_t blocks = disk.f_bavail;
+    if (struct statfs kind{};
+        owns_reserve && ::statfs(path.c_str(), &kind) == 0 && kind.f_type == EXT4_SUPER_MAGIC) {
+      // ext4 keeps 2% even from root, but at most 4096 clusters. Allow for clusters of 16 blocks.
+      const uint64_t kept = std::min<uint64_t>({disk.f_blocks / 40, 1 << 16, disk.f_bfree});
+      blocks = std::max<uint64_t>(blocks, disk.f_bfree - kept);
+    }
+    return blocks * disk.f_frsize;
   }
   StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(dir));
@@ -413,7 +431,8 @@ class Posix : public FileSystem {
         return ErrnoStatus("stat " + path, errno);
       }
       if (S_ISREG(info.st_mode)) {
-        out.push_back({name, info.st_size});
+        // The holes of a sparse file take no space.
+        out.push_back({name, std::min<int64_t>(info.st_size, info.st_blocks * S_BLKSIZE)});
       }
     }
     return out;

@@ -41,6 +41,7 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
       pinned_applied_(p_.applied),
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
+  p_.state.expansion = &expansion_;
   c_.shared.applied_index.store(last_.index.value());
   c_.shared.applied_term.store(last_.term.value());
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
@@ -54,7 +55,10 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
 }
 
 MonoTime Applier::NextWake() const {
-  return compacting_ && c_.shared.repair.may_lead_and_apply() ? next_compaction_step_ : kNever;
+  if (!c_.shared.repair.may_lead_and_apply() || c_.shared.fatal.raised()) {
+    return kNever;
+  }
+  return std::min(compacting_ ? next_compaction_step_ : kNever, expansion_.retry_at());
 }
 
 // Applies at most one batch of entries per call, so that replies go out promptly.
@@ -69,6 +73,7 @@ bool Applier::RunOnce() {
     any = true;
   }
   if (!c_.shared.repair.may_lead_and_apply() && !conf_wait_ && !c_.shared.fatal.raised()) {
+    expansion_.StopWaiting();
     return Park() || any;
   }
   if (compacting_) {
@@ -76,7 +81,8 @@ bool Applier::RunOnce() {
       CompactStep(now);
     }
   }
-  while (!pending_.empty() && !conf_wait_ && !Full() && !c_.shared.fatal.raised()) {
+  while (!pending_.empty() && !conf_wait_ && !Full() && !c_.shared.fatal.raised() &&
+         (!expansion_.waiting() || c_.clock.Now() >= expansion_.retry_at())) {
     ApplyItem item = std::move(pending_.front());
     pending_.pop_front();
     HandleItem(std::move(item));
@@ -157,6 +163,9 @@ void Applier::HandleEntry(ApplyItem&& item) {
     StartOfTerm(item.entry.term);
   } else {
     forget_hash = ApplyRequest(item);
+    if (expansion_.waiting()) {
+      return pending_.push_front(std::move(item));
+    }
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (c_.shared.fatal.raised()) {
@@ -200,6 +209,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   const int64_t revision_before = p_.state.store.revision();
   Reply reply =
       decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
+  if (expansion_.waiting()) {
+    return false;
+  }
   if (p_.state.store.revision() != revision_before) {
     if (const std::optional<mvcc::WriteOrigin> origin = OriginOfWrite(entry)) {
       p_.state.store.RecordOrigin(*origin);

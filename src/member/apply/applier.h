@@ -34,6 +34,7 @@
 #include "base/env/executor.h"
 #include "member/apply/apply_metrics.h"
 #include "member/apply/compaction_hashes.h"
+#include "member/apply/expansion_guard.h"
 #include "member/apply/state_hash.h"
 #include "member/apply/state_machine.h"
 #include "member/context/context.h"
@@ -78,7 +79,9 @@ class Applier : public Task {
 
   bool RunOnce() override;
   MonoTime NextWake() const override;
-  bool HasMore() const override { return !pending_.empty() && !conf_wait_; }
+  bool HasMore() const override {
+    return !pending_.empty() && !conf_wait_ && !expansion_.waiting();
+  }
 
   // Returns a consistent view of the member's whole state, as readers currently see it. The view
   // stays valid and unchanged while later entries are applied.
@@ -166,6 +169,7 @@ class Applier : public Task {
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
+  ExpansionGuard expansion_{c_, p_.stores, p_.state.store, p_.state.lessor};
   // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
   raft::EntryId last_;
   raft::EntryId written_;  // The last entry written to the backend.

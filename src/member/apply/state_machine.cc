@@ -10,6 +10,7 @@
 #include "base/common/log.h"
 #include "base/common/semver.h"
 #include "base/wire/parse.h"
+#include "member/apply/expansion_guard.h"
 #include "member/apply/migration_step.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/request/quota.h"
@@ -191,6 +192,9 @@ class Execution : private mvcc::LeaseLookup {
         return {.error = error};
       }
     }
+    if (s_.expansion != nullptr && !s_.expansion->Admit(request)) {
+      return {};
+    }
     Reply reply = ReplyOf<Result>((s_.store.*write)(request, context_));
     ReattachLeasedKeys();
     return reply;
@@ -227,6 +231,9 @@ class Execution : private mvcc::LeaseLookup {
     const Operation revoke{.access = Access::kWriteLease, .lease = LeaseId(request.id())};
     if (const Error error = Authorize({&revoke, 1}); error != Error::kOk) {
       return {.error = error};
+    }
+    if (s_.expansion != nullptr && !s_.expansion->Admit(revoke.lease)) {
+      return {};
     }
     const ErrorOr<std::vector<std::string>> keys = s_.lessor.Revoke(revoke.lease, batch_);
     if (keys.ok()) {

@@ -25,6 +25,8 @@
 
 namespace mainstay::server {
 
+class ExpansionGuard;
+
 // The follow-up work that Applier must do after a request was applied.
 struct ApplyEffects {
   bool over_quota = false;  // The request was applied, although it exceeded this member's quota.
@@ -61,6 +63,8 @@ struct StateMachine {
   const Authorizer& authorizer;
   MemberId self;
   int64_t quota_bytes;
+  // If set, a request that it does not admit has no effect, and must be applied again.
+  ExpansionGuard* expansion = nullptr;
 };
 
 // Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe. The

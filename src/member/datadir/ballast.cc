@@ -2,8 +2,12 @@
 
 #include <algorithm>
 #include <memory>
+#include <utility>
+#include <vector>
 
+#include "base/common/coding.h"
 #include "base/common/log.h"
+#include "base/env/random.h"
 #include "member/state/disk_state.h"
 
 namespace mainstay::server {
@@ -16,7 +20,24 @@ int64_t FreeBytesOf(FileSystem& files, const std::string& dir) {
 Status FillBallast(FileSystem& files, const Options& options, const std::string& dir) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       files.Open(dir + "/" + kBallastName, OpenMode::kCreateOrOpen));
-  MS_RETURN_IF_ERROR(file->Preallocate(static_cast<uint64_t>(kBallastUnits * options.disk_unit())));
+  const auto full = static_cast<uint64_t>(kBallastUnits * options.disk_unit());
+  MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+  if (size >= full) {
+    return absl::OkStatus();
+  }
+  MS_RETURN_IF_ERROR(file->Preallocate(full));
+  MS_ASSIGN_OR_RETURN(const std::vector<FileSize> sizes, files.ListSizes(dir));
+  if (std::ranges::any_of(sizes, [full](const FileSize& listed) {
+        return listed.name == kBallastName && std::cmp_less(listed.bytes, full);
+      })) {
+    // The file system has allocated nothing. Write bytes that it cannot compress.
+    MS_RETURN_IF_ERROR(file->Truncate(size));
+    std::string noise;
+    for (SeededRandom random(size); size + noise.size() < full;) {
+      AppendBE64(&noise, random.Next64());
+    }
+    MS_RETURN_IF_ERROR(file->WriteAt(size, noise));
+  }
   MS_RETURN_IF_ERROR(file->DataSync());
   return files.SyncDir(dir);
 }

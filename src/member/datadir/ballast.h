@@ -1,4 +1,4 @@
-// The ballast is a file without content that holds back disk space. When something else has filled
+// The ballast is a file that only holds back disk space. When something else has filled
 // the disk, the member shrinks the file, so that it can still start, delete keys and compact.
 //
 // Threads     The functions block on the disk. Only one thread may use a directory's ballast.

@@ -8,7 +8,9 @@ namespace mainstay::server {
 namespace {
 
 constexpr size_t kHeldForDiskBytesMax = 64 << 20;
-// Both times are in election timeouts.
+constexpr size_t kHeldTakenMax = 2048;
+// These times are in election timeouts.
+constexpr int kHandoverPauseAfterElection = 2;
 constexpr int kFullDiskHandoverPause = 10;
 constexpr int kDiskWaitMax = 3;
 
@@ -28,47 +30,85 @@ bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
   return true;
 }
 
-std::optional<raft::Message> DiskGuard::TakeHeld() {
-  if (held_.empty() || (c_.core.role() == raft::Role::kLeader &&
-                        !TryCharge(held_.front().bytes, c_.options.disk_unit()))) {
-    return std::nullopt;
+bool DiskGuard::AdmitProposal(size_t bytes) {
+  // The Raft core would drop the proposal, and its client would wait until it times out.
+  if (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember) {
+    return false;
   }
-  Held oldest = std::move(held_.front());
+  if (c_.core.role() != raft::Role::kLeader || TryCharge(bytes, c_.options.disk_unit())) {
+    return true;
+  }
+  disk_.needs_ballast.store(true);
+  return false;
+}
+
+raft::Entry DiskGuard::PopHeld() {
+  raft::Entry entry = std::move(held_.front().entry);
   held_.pop_front();
-  held_bytes_ -= oldest.bytes + sizeof(Held);
-  return std::move(oldest.message);
+  held_bytes_ -= entry.cost_bytes() + sizeof(Held);
+  return entry;
+}
+
+std::vector<raft::Entry> DiskGuard::TakeHeld() {
+  std::vector<raft::Entry> entries;
+  while (!held_.empty() && entries.size() < kHeldTakenMax &&
+         AdmitProposal(held_.front().entry.cost_bytes())) {
+    entries.push_back(PopHeld());
+  }
+  return entries;
 }
 
 bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
-  if (message.type == raft::MessageType::kProp && c_.core.role() == raft::Role::kLeader &&
-      !TryCharge(bytes, c_.options.disk_unit())) {
-    disk_.needs_ballast.store(true);
+  if (message.type == raft::MessageType::kProp && !AdmitProposal(bytes)) {
     // Hold each entry by itself, because the whole batch may never fit.
-    for (raft::Entry& entry : std::exchange(message.entries, {})) {
+    for (raft::Entry& entry : message.entries) {
       if (held_bytes_ < kHeldForDiskBytesMax) {
-        held_.push_back({message, entry.cost_bytes(),
-                         c_.clock.Now() + kDiskWaitMax * c_.options.election_timeout});
-        held_bytes_ += entry.cost_bytes() + sizeof(Held);
         entry.data = Buffer::Copy(entry.data.view());  // Do not keep the network's buffer alive.
-        held_.back().message.entries.push_back(std::move(entry));
+        held_bytes_ += entry.cost_bytes() + sizeof(Held);
+        held_.push_back({std::move(entry), c_.clock.Now() + c_.options.request_timeout()});
       }
     }
     return false;
   }
   // Raft takes no entries from an earlier term.
-  if (message.type != raft::MessageType::kApp || message.term < c_.shared.leadership.term()) {
-    return true;
-  }
+  return message.type != raft::MessageType::kApp || message.term < c_.shared.leadership.term() ||
+         AdmitAppend(message, bytes);
+}
+
+bool DiskGuard::AdmitAppend(const raft::Message& append, size_t bytes) {
   // The cluster serves no reads until the empty entry of a new leader is committed.
-  if ((message.entries.size() == 1 && message.entries.front().data.empty()) ||
-      TryCharge(bytes, 0)) {
-    rejecting_since_ = kNever;
+  if ((append.entries.size() == 1 && append.entries.front().data.empty()) || TryCharge(bytes, 0)) {
     return true;
   }
+  if (const size_t added = NewBytesOf(append); added == 0 || TryCharge(added, 0)) {
+    return true;
+  }
+  OnRejected(append);
+  return false;
+}
+
+size_t DiskGuard::NewBytesOf(const raft::Message& append) const {
+  const raft::EntryId last = c_.core.GetStatus().last;
+  size_t bytes = 0;
+  for (const raft::Entry& entry : append.entries) {
+    // By Raft's Log Matching property, the log then also has all earlier entries.
+    const bool in_log = entry.index <= c_.core.commit_index() ||
+                        (entry.term == last.term && entry.index <= last.index);
+    bytes = in_log ? 0 : bytes + entry.cost_bytes();
+  }
+  return bytes;
+}
+
+void DiskGuard::OnRejected(const raft::Message& append) {
   const MonoTime now = c_.clock.Now();
+  if (std::exchange(leader_commit_, append.commit) != append.commit || rejecting_since_ == kNever) {
+    leader_commit_since_ = now;
+  }
   rejecting_since_ = std::min(rejecting_since_, now);
+  rejected_at_ = now;
   // Save the ballast if the cluster commits without this member.
-  if (message.commit < message.entries.back().index) {
+  if (append.commit < append.entries.back().index &&
+      now - leader_commit_since_ >= c_.options.election_timeout) {
     disk_.needs_ballast.store(true);
   }
   if (warnings_.Allow(now)) {
@@ -77,7 +117,6 @@ bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
            "continues, free some space or enlarge the disk")
         .Str("data-dir", c_.options.data_dir);
   }
-  return false;
 }
 
 void DiskGuard::OnLogged(std::span<const raft::Entry> entries) {
@@ -106,21 +145,45 @@ void DiskGuard::OnApplied(Index index) {
 }
 
 void DiskGuard::Tick(MonoTime now) {
-  disk_.full.store(rejecting_since_ <= now - kDiskWaitMax * c_.options.election_timeout);
+  const MonoTime long_ago = now - kDiskWaitMax * c_.options.election_timeout;
+  if (rejected_at_ <= long_ago && c_.core.commit_index() >= leader_commit_) {
+    rejecting_since_ = kNever;  // No leader needs the rejected entries any more.
+  }
+  disk_.full.store(rejecting_since_ <= long_ago || disk_.apply_wanted.load() > 0);
+  if (c_.core.role() != raft::Role::kLeader) {
+    next_handover_ = now + kHandoverPauseAfterElection * c_.options.election_timeout;
+  } else if (disk_.exhausted.load()) {
+    disk_.needs_reports.store(true);
+  }
+  TrackCommit(now);
   TrackFollowers(now);
-  for (; !held_.empty() && held_.front().deadline <= now; held_.pop_front()) {
-    held_bytes_ -= held_.front().bytes + sizeof(Held);  // Its client gets a timeout.
+  while (!held_.empty() && held_.front().deadline <= now) {
+    PopHeld();  // Its client gets a timeout.
   }
 }
 
-bool DiskGuard::MustHandOver() {
-  if (!disk_.should_hand_over.load() || c_.core.role() != raft::Role::kLeader ||
-      c_.conf_state.voters.size() < 2 || c_.core.transferee() != raft::kNoMember ||
+MemberId DiskGuard::TakeSuccessor() {
+  if (!disk_.exhausted.load() || disk_.successor.load() == 0 ||
+      c_.core.role() != raft::Role::kLeader || c_.core.transferee() != raft::kNoMember ||
       c_.clock.Now() < next_handover_) {
-    return false;
+    return raft::kNoMember;
   }
   next_handover_ = c_.clock.Now() + kFullDiskHandoverPause * c_.options.election_timeout;
-  return true;
+  return MemberId(disk_.successor.exchange(0));
+}
+
+void DiskGuard::TrackCommit(MonoTime now) {
+  const Index commit = c_.core.commit_index();
+  if (std::exchange(commit_, commit) != commit || unapplied_.empty() ||
+      unapplied_.back().first <= commit) {
+    commit_moved_ = now;
+  }
+  const bool stalled = now - commit_moved_ >= c_.options.election_timeout / 2 &&
+                       disk_.logged.load() - disk_.applied.load() > c_.options.disk_unit();
+  disk_.commit_stalled.store(stalled);
+  if (stalled) {
+    disk_.needs_reports.store(true);
+  }
 }
 
 // A follower that loses the log needs a snapshot, for which a small disk may have no space.

@@ -1,18 +1,18 @@
 // DiskGuard keeps the entries of other members from filling this member's disk. It charges every
 // entry against the budgets in DiskState, and rejects the messages that exceed them. To Raft, such a
 // message is lost. The leader sends it again, so the member catches up once there is space.
-// Nobody sends a forwarded proposal again, so a leader holds it for a while instead.
+// Nobody sends a forwarded proposal again, so it is held until a leader can take it.
 //
 // Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
-// Limits      Held proposals take at most 64 MiB, for at most three election timeouts.
+// Limits      Held proposals take at most 64 MiB, for at most the request timeout.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <map>
-#include <optional>
 #include <span>
 #include <utility>
+#include <vector>
 
 #include "base/common/log_limit.h"
 #include "member/replication/driver_context.h"
@@ -23,31 +23,38 @@ class DiskGuard {
  public:
   explicit DiskGuard(DriverContext& context) : c_(context), disk_(context.shared.disk) {}
 
-  // Returns true if there is space for `message`, whose entries have `bytes`. Otherwise it may
-  // take the message.
+  // Returns true if Raft can take `message`, whose entries have `bytes`. Otherwise it may take
+  // the entries. REQUIRES: the message has entries.
   bool Admit(raft::Message& message, size_t bytes);
-  // Admits and returns the oldest held proposal, if there is space for it now.
-  std::optional<raft::Message> TakeHeld();
+  // Admits and returns the oldest held proposals that Raft can take now.
+  std::vector<raft::Entry> TakeHeld();
+  size_t held() const { return held_.size(); }
   // Reports that all admitted messages have either reached OnLogged() or had no effect.
   void EndRound() { admitted_ = 0; }
   // Reports that `entries` are being added to the log. They are empty for a snapshot.
   void OnLogged(std::span<const raft::Entry> entries);
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index);
-  // Returns true if this member should hand over leadership now.
-  bool MustHandOver();
+  // Returns the member that should take over leadership now, or kNoMember.
+  MemberId TakeSuccessor();
   // Updates DiskState. Call it on every Raft tick.
   void Tick(MonoTime now);
 
  private:
   struct Held {
-    raft::Message message;
-    size_t bytes;
+    raft::Entry entry;
     MonoTime deadline;
   };
 
   // Charges `bytes` of entries and returns true if they fit, with `kept` bytes to spare.
   bool TryCharge(size_t bytes, int64_t kept);
+  bool AdmitProposal(size_t bytes);
+  bool AdmitAppend(const raft::Message& append, size_t bytes);
+  // Returns the size of the entries of `append` that are not known to be in the log.
+  size_t NewBytesOf(const raft::Message& append) const;
+  void OnRejected(const raft::Message& append);
+  raft::Entry PopHeld();
+  void TrackCommit(MonoTime now);
   void TrackFollowers(MonoTime now);
 
   DriverContext& c_;
@@ -60,6 +67,13 @@ class DiskGuard {
   std::deque<Held> held_;
   size_t held_bytes_ = 0;
   MonoTime rejecting_since_ = kNever;
+  MonoTime rejected_at_{0};
+  // The commit index of the last rejected append, and since when such appends have carried it.
+  Index leader_commit_;
+  MonoTime leader_commit_since_{0};
+  // This member's commit index, and when it last moved or covered the whole log.
+  Index commit_;
+  MonoTime commit_moved_{0};
   MonoTime next_handover_{0};
   LogLimit warnings_{std::chrono::seconds(30)};
 };

@@ -34,7 +34,7 @@ void PendingProposals::Submit(std::span<PendingProposal> proposals) {
   }
 }
 
-void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
+void PendingProposals::AddForwarded(std::vector<raft::Entry> entries) {
   const MonoTime deadline = c_.clock.Now() + c_.options.request_timeout();
   size_t count = 0;
   size_t bytes = 0;
@@ -43,17 +43,16 @@ void PendingProposals::HoldForwarded(std::vector<raft::Entry> entries) {
     count += held.waiter.id == 0 ? 1 : 0;
     bytes += held.waiter.id == 0 ? held.data.size() : 0;
   }
-  for (const raft::Entry& entry : entries) {
+  for (raft::Entry& entry : entries) {
     if (count++ < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
       bytes += entry.data.size();
-      // Copy the data instead of sharing it. `entry.data` points into the buffer of the whole
-      // network message, and would keep that buffer in memory.
       held_.push_back({.type = entry.type,
-                       .data = Buffer::Copy(entry.data.view()),
+                       .data = std::move(entry.data),
                        .waiter = {.deadline = deadline},
                        .checked_at = entry.index});
     }
   }
+  Retry();
 }
 
 bool PendingProposals::Admit() {

@@ -37,9 +37,8 @@ class PendingProposals {
   // kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
   // Buffers proposals that another member forwarded, until Run() can pass them to the Raft core.
-  // This is needed while there is no leader or leadership is being transferred, because the core
-  // would drop them. If the buffer is full, the new proposals are dropped.
-  void HoldForwarded(std::vector<raft::Entry> entries);
+  // DiskGuard must have admitted them. If the buffer is full, the new proposals are dropped.
+  void AddForwarded(std::vector<raft::Entry> entries);
   // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
   // `held_`. Returns true if there were any proposals to pass.
   bool Run();

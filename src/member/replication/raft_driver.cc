@@ -132,25 +132,23 @@ bool RaftDriver::RunOnce() {
   any |= snapshots_.FinishSwitch();
   any |= PollApplied();
   any |= reports_.Drain([this](const PeerReport& report) { OnReport(report); });
-  while (std::optional<raft::Message> held = disk_guard_.TakeHeld()) {
-    StepAdmitted(*held);
-    any = true;
-  }
+  any |= ProposeHeld();  // They get free space before newer proposals do.
   any |= messages_.Drain([this](raft::Message& message) { OnMessage(message); });
   any |= snapshots_.RunIncoming();
   any |= snapshots_.RunOutgoing(Index(last_applied_));
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
   HandOverIfDiskIsSlow();
-  if (disk_guard_.MustHandOver()) {
+  if (const MemberId successor = disk_guard_.TakeSuccessor(); successor != raft::kNoMember) {
     c_.leader_log.Note(LeaderChangeCause::kFullDisk, c_.clock.Now());
     MS_LOG(kWarn, "handing over leadership because this member's disk is full");
-    transfers_.Submit(raft::kNoMember, 2 * c_.options.election_timeout, {});
+    transfers_.Submit(successor, 2 * c_.options.election_timeout, {});
   }
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
     proposals_.Retry();
     any = true;
   }
+  any |= ProposeHeld();  // An election or a transfer may just have ended.
   any |= proposals_.Run();
   any |= reads_.Run();
   any |= HandleAllOutput();
@@ -164,7 +162,7 @@ bool RaftDriver::RunOnce() {
   if (any) {
     c_.replies.Flush();
     disk_stalled_.store(c_.core.disk_stalled());
-    metrics_.pending.Set(static_cast<double>(proposals_.size()));
+    metrics_.pending.Set(static_cast<double>(pending_count()));
   }
   return any;
 }
@@ -313,24 +311,21 @@ void RaftDriver::OnMessage(raft::Message& message) {
       return;
     }
   }
-  StepAdmitted(message);
-}
-
-// Passes a peer's message to the Raft core. The exception is a forwarded proposal that arrives
-// while there is no leader or leadership is being transferred. The core would drop such a proposal,
-// and its client would wait until it times out. PendingProposals keeps it for later instead.
-void RaftDriver::StepAdmitted(raft::Message& message) {
   if (message.type == raft::MessageType::kTimeoutNow) {
     c_.leader_log.Note(LeaderChangeCause::kHandedOver, c_.clock.Now());
   } else if (message.type == raft::MessageType::kVote && !seen_leader_) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
   }
-  if (message.type == raft::MessageType::kProp &&
-      (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember)) {
-    proposals_.HoldForwarded(std::move(message.entries));
-  } else {
-    c_.core.Step(std::move(message));
+  c_.core.Step(std::move(message));
+}
+
+bool RaftDriver::ProposeHeld() {
+  std::vector<raft::Entry> entries = disk_guard_.TakeHeld();
+  if (entries.empty()) {
+    return false;
   }
+  proposals_.AddForwarded(std::move(entries));
+  return true;
 }
 
 void RaftDriver::OnReport(const PeerReport& report) {

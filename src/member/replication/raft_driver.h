@@ -88,6 +88,8 @@ class RaftDriver : public Task {
   // Fails all waiting requests with `error`. REQUIRES: the raft thread has stopped, and RunOnce()
   // is no longer called.
   void FailAll(Error error);
+  // Returns the number of proposals that are held or uncommitted. Call it on the raft thread.
+  size_t pending_count() const { return proposals_.size() + disk_guard_.held(); }
 
  private:
   static constexpr size_t kMessagesPendingMax = 4096;
@@ -116,7 +118,7 @@ class RaftDriver : public Task {
   bool PollPersisted();
   bool PollApplied();
   void OnMessage(raft::Message& message);
-  void StepAdmitted(raft::Message& message);
+  bool ProposeHeld();
   void OnReport(const PeerReport& report);
   void OnLogRead(LogRead& read);
   void CampaignIfAlone();

@@ -1,6 +1,7 @@
 #include "member/server/disk_monitor.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <memory>
 #include <utility>
 #include <vector>
@@ -96,6 +97,7 @@ StatusOr<DiskMonitor::Files> DiskMonitor::ListFiles() const {
   MS_ASSIGN_OR_RETURN(const std::vector<FileSize> log, c_.files.ListSizes(wal_dir_));
   for (const auto& [name, bytes] : log) {
     out.wal += name.ends_with(".wal") ? bytes : 0;
+    out.wal_segments += name.ends_with(".wal") ? 1 : 0;
     out.wal_ballast += name == kBallastName ? bytes : 0;
   }
   MS_ASSIGN_OR_RETURN(const std::vector<FileSize> member, c_.files.ListSizes(c_.member_dir));
@@ -116,17 +118,22 @@ DiskMonitor::Needs DiskMonitor::NeedsOf(const Files& files) {
                                                               static_cast<double>(records + 1)));
   // RocksDB and the index checkpoint hold each key once, so they need at most the logical size.
   const int64_t logical = space_.fill().bytes;
-  const int64_t tables = std::min(files.tables, logical);
+  const auto live_tables = static_cast<int64_t>(stores_.backend()->LiveTableBytes());
+  const int64_t tables = std::min(live_tables, logical);
   // A delete writes its key to the value log and to RocksDB, and a compaction lists it once more.
   needs.tombstones = 3 * tables;
   needs.rest = tables + std::min(files.other, logical);
-  const int64_t excess = files.tables + files.other - needs.rest;
+  const int64_t excess = live_tables + files.other - needs.rest;
   if (!disk_.collecting.load() && std::exchange(requested_collection_, false)) {
     residue_ = excess;
   }
   residue_ = c_.shared.compactions.load() == residue_compactions_ ? std::min(residue_, excess) : 0;
   needs.rest += residue_;
-  needs.garbage = std::min(files.values - needs.values, records - live) + excess - residue_;
+  needs.copy = std::min(needs.values, CopyBytes(needs.values));
+  // The garbage may not be compressed at all. Only a collection can tell.
+  const int64_t dead_values = std::min(files.values, records - live);
+  needs.garbage = dead_values + excess - residue_;
+  needs.hidden_garbage = std::max<int64_t>(dead_values - (files.values - needs.values), 0);
   return needs;
 }
 
@@ -152,82 +159,127 @@ Status DiskMonitor::Measure(MonoTime now) {
                                 FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk)) {
     disk_.budget = disk_.entry_budget = disk_.put_budget = disk_.put_cost_max = kUnlimitedDisk;
     disk_.catch_up_bytes_max = kUnlimitedDisk;
-    disk_.critical = disk_.should_hand_over = false;
+    disk_.current_limit = kUnlimitedDisk;
+    disk_.critical = disk_.exhausted = disk_.limit_may_rise = false;
     c_.shared.disk_limit_bytes = kNoLimit;
     return absl::OkStatus();
   }
-  // Read these before the free space, so that no write is missing from both.
-  const int64_t applied = disk_.applied.load();
+  const Reading reading = ReadDisks();
+  const int64_t spare = SetBudgets(reading);
+  LimitWal(reading, spare - reading.wanted);
+  // The budgets are renewed even if the files cannot be listed. The limit then stays as it is.
+  MS_RETURN_IF_ERROR(reading.listed);
+  const int64_t growth = SetLimits(reading, now);
+  RequestCollection(reading, growth);
+  return RefillBallast(reading);
+}
+
+int64_t DiskMonitor::Reading::BesideCopy() const {
+  return free - unflushed - std::max<int64_t>(needs.copy - files.temporary, 0);
+}
+
+DiskMonitor::Reading DiskMonitor::ReadDisks() {
   const std::shared_ptr<backend::Backend> backend = stores_.backend();
-  const auto unflushed = static_cast<int64_t>(backend->unflushed_bytes());
+  Reading out;
+  out.apply_wanted = disk_.apply_wanted.load();
+  out.wanted = disk_.wanted.exchange(0);
+  // Read these two before the free space, so that no write is missing from both.
+  out.applied = disk_.applied.load();
+  out.unflushed = static_cast<int64_t>(backend->unflushed_bytes());
   // List the files twice, so that the space of a new or a deleted file does not also count as free.
   const StatusOr<Files> before = ListFiles();
-  const int64_t free = FreeBytesOf(c_.files, c_.member_dir);
-  const int64_t wal_free = FreeBytesOf(c_.files, wal_dir_);
+  out.free = FreeBytesOf(c_.files, c_.member_dir);
+  out.wal_free = FreeBytesOf(c_.files, wal_dir_);
   const StatusOr<Files> after = ListFiles();
-  const Files files = after.value_or(Files());
-  const Needs needs = NeedsOf(files);
+  out.listed = before.ok() ? after.status() : before.status();
+  if (out.listed.ok()) {
+    out.files = *after;
+    const int64_t wal = std::min(before->wal, after->wal);
+    out.wal_capacity = out.wal_free + wal;
+    out.capacity = out.free + std::min(before->store(), after->store()) + after->ballast +
+                   static_cast<int64_t>(backend->PinnedBytes()) + (one_disk_ ? wal : 0);
+  }
+  out.needs = NeedsOf(out.files);
+  return out;
+}
 
-  const int64_t room = std::min(free - unflushed, wal_free);
-  const int64_t copy = std::min(needs.values, CopyBytes(needs.values));
-  const int64_t beside_copy = free - unflushed - std::max<int64_t>(copy - files.temporary, 0);
+int64_t DiskMonitor::SetBudgets(const Reading& reading) {
+  const int64_t room = std::min(reading.free - reading.unflushed, reading.wal_free);
+  const int64_t beside_copy = reading.BesideCopy();
   const int64_t spare =
-      std::min(beside_copy - needs.tombstones, wal_free) - kKeptFromPutsUnits * unit_;
-  disk_.tombstone_bytes = needs.tombstones;
-  disk_.budget = applied + room;
-  disk_.put_budget = applied + spare;
-  disk_.measure_at = applied + std::max(kWalUnitsMin * unit_, spare / 4);
+      std::min(beside_copy - reading.needs.tombstones - reading.apply_wanted, reading.wal_free) -
+      kKeptFromPutsUnits * unit_;
+  disk_.tombstone_bytes = reading.needs.tombstones;
+  disk_.budget = reading.applied + room;
+  disk_.put_budget = reading.applied + spare;
+  disk_.measure_at = reading.applied + std::max(kWalUnitsMin * unit_, spare / 4);
   disk_.critical = room < kKeptFromPutsUnits * unit_;
   // Entries must not take the space of a running collection, unless it has already lost that space.
-  const bool protects_copy = disk_.collecting.load() && beside_copy + unflushed > 0;
-  disk_.entry_budget = applied + (protects_copy ? std::min(room, beside_copy) : room) - unit_;
-  const int64_t wanted = disk_.wanted.exchange(0);
-  LimitWal(spare - wanted);
+  const bool protects_copy = disk_.collecting.load() && beside_copy + reading.unflushed > 0;
+  disk_.entry_budget = reading.applied + (protects_copy ? std::min(room, beside_copy) : room) -
+                       reading.apply_wanted - unit_;
+  return spare;
+}
 
-  // The budgets are renewed even if the files cannot be listed. The limit then stays as it is.
-  MS_RETURN_IF_ERROR(before.status());
-  MS_RETURN_IF_ERROR(after.status());
-  const int64_t wal = std::min(before->wal, files.wal);
-  const int64_t capacity =
-      capacity_.Add(free + std::min(before->store(), files.store()) + files.ballast +
-                        static_cast<int64_t>(backend->PinnedBytes()) + (one_disk_ ? wal : 0),
-                    now);
-  const int64_t wal_spare = one_disk_ ? kUnlimitedDisk
-                                      : wal_capacity_.Add(wal_free + wal, now) -
-                                            (kKeptFromPutsUnits + kWalUnitsMin) * unit_;
+int64_t DiskMonitor::SetLimits(const Reading& reading, MonoTime now) {
+  const Needs& needs = reading.needs;
+  const int64_t kept = (kKeptFromPutsUnits + kWalUnitsMin) * unit_;
+  const int64_t capacity = capacity_.Add(reading.capacity, now);
+  const int64_t wal_spare =
+      one_disk_ ? kUnlimitedDisk : wal_capacity_.Add(reading.wal_capacity, now) - kept;
   if (snapshots_.busy()) {
-    lasting_capacity_.period_end =
-        now + lasting_capacity_.period;  // One of the two stores will go.
+    // One of the two stores will go.
+    lasting_capacity_.period_end = now + lasting_capacity_.period;
   }
   const int64_t logical = space_.fill().bytes;
   const int64_t growth = GrowthMax(lasting_capacity_.Add(capacity, now), needs);
   c_.shared.disk_limit_bytes = wal_spare < 0 ? 0 : std::max<int64_t>(logical + growth, 0);
-  disk_.put_cost_max =
-      std::min(wal_spare, capacity - files.ballast - needs.values - needs.rest - needs.tombstones -
-                              copy - (kKeptFromPutsUnits + kWalUnitsMin) * unit_);
-  disk_.should_hand_over = std::min(GrowthMax(capacity, needs), wal_spare) <= 0 &&
-                           space_.quorum_disk_limit() > logical + kWorkingUnits * unit_;
+  disk_.current_limit =
+      !one_disk_ && reading.wal_capacity <= kept ? 0 : logical + GrowthMax(reading.capacity, needs);
+  disk_.put_cost_max = std::min(wal_spare, capacity - kBallastUnits * unit_ - needs.values -
+                                               needs.rest - needs.tombstones - needs.copy - kept);
+  disk_.exhausted =
+      std::min(GrowthMax(capacity, needs), wal_spare) <= 0 || reading.apply_wanted > 0;
+  return growth;
+}
 
-  // Collect once that would at least double the space that is left.
+void DiskMonitor::RequestCollection(const Reading& reading, int64_t growth) {
+  const Needs& needs = reading.needs;
+  // Collect once that could double the space that is left.
   const int64_t left =
-      std::min(growth, beside_copy - needs.tombstones - kWorkingUnits * unit_ - wanted);
-  if (needs.garbage >= std::max(left, (disk_.critical.load() ? 1 : kGarbageUnitsMin) * unit_) &&
-      !disk_.collecting.exchange(true)) {
+      std::min(growth, reading.BesideCopy() - needs.tombstones - kWorkingUnits * unit_ -
+                           std::max(reading.wanted, reading.apply_wanted));
+  const bool due =
+      needs.garbage >= std::max(left, (disk_.critical.load() ? 1 : kGarbageUnitsMin) * unit_);
+  disk_.limit_may_rise =
+      due && needs.hidden_garbage >= kGarbageUnitsMin * unit_ && !disk_.collection_failed.load();
+  if (due && !disk_.collecting.exchange(true)) {
     requested_collection_ = true;
     residue_compactions_ = c_.shared.compactions.load();
   }
+}
+
+Status DiskMonitor::RefillBallast(const Reading& reading) {
   const auto refill = [&](const std::string& dir, int64_t size, int64_t available) {
     const int64_t missing = kBallastUnits * unit_ - size;
     return missing > 0 && available > missing + kWorkingUnits * unit_
                ? FillBallast(c_.files, c_.options, dir)
                : Status();
   };
-  MS_RETURN_IF_ERROR(refill(c_.member_dir, files.ballast,
-                            disk_.collecting.load() ? beside_copy : free - unflushed));
-  return one_disk_ ? Status() : refill(wal_dir_, files.wal_ballast, wal_free);
+  const int64_t free =
+      disk_.collecting.load() ? reading.BesideCopy() : reading.free - reading.unflushed;
+  MS_RETURN_IF_ERROR(refill(c_.member_dir, reading.files.ballast, free - reading.apply_wanted));
+  return one_disk_ ? Status() : refill(wal_dir_, reading.files.wal_ballast, reading.wal_free);
 }
 
-void DiskMonitor::LimitWal(int64_t spare) {
+void DiskMonitor::LimitWal(const Reading& reading, int64_t spare) {
+  // Btrfs subvolumes and ZFS datasets look like separate disks with equal free space. The WAL then
+  // lowers the disk limit, so it must go before any history does.
+  if (!one_disk_ && std::abs(reading.free - reading.wal_free) < kWalUnitsMin * unit_ &&
+      Fill{space_.fill().bytes, c_.shared.disk_limit_bytes.load()}.almost_full()) {
+    spare = std::min(spare, kShortageBeginUnits / 2 * unit_);
+  }
+  disk_.has_old_wal = reading.files.wal_segments > 1;
   const bool was_short = disk_.short_of_space();
   const bool is_short = spare < (was_short ? kShortageEndUnits : kShortageBeginUnits) * unit_;
   disk_.catch_up_bytes_max =

@@ -48,24 +48,47 @@ class DiskMonitor : public Task {
     int64_t store() const { return values + tables + temporary + other; }
     int64_t values = 0, tables = 0, temporary = 0, other = 0;
     int64_t wal = 0, ballast = 0, wal_ballast = 0;
+    int wal_segments = 0;
   };
   // What the store needs on the disk.
   struct Needs {
-    int64_t values = 0;      // The value log without its garbage.
-    int64_t rest = 0;        // RocksDB and the index checkpoint, without their garbage.
-    int64_t tombstones = 0;  // The space to delete and compact all keys.
-    int64_t garbage = 0;
+    int64_t values = 0;          // The value log without its garbage.
+    int64_t rest = 0;            // RocksDB and the index checkpoint, without their garbage.
+    int64_t tombstones = 0;      // The space to delete and compact all keys.
+    int64_t copy = 0;            // The space to collect garbage.
+    int64_t garbage = 0;         // The most that a collection can free.
+    int64_t hidden_garbage = 0;  // The part of `garbage` that also counts in `values`.
+  };
+  // One look at the disks.
+  struct Reading {
+    // Returns the free space of the store's disk after a flush and beside a garbage collection.
+    int64_t BesideCopy() const;
+    int64_t applied = 0, wanted = 0, apply_wanted = 0;  // From DiskState.
+    int64_t free = 0, wal_free = 0, unflushed = 0;
+    Status listed;  // After an error, the fields below count no files.
+    int64_t capacity = 0, wal_capacity = 0;
+    Files files;
+    Needs needs;
   };
 
   StatusOr<Files> ListFiles() const;
+  // Runs the next six steps in order.
   Status Measure(MonoTime now);
+  Reading ReadDisks();
+  // Returns the space that is spare for ordinary puts.
+  int64_t SetBudgets(const Reading& reading);
+  // Decides how much WAL to keep.
+  void LimitWal(const Reading& reading, int64_t spare);
+  // Returns how much the store can grow until it reaches the disk limit.
+  int64_t SetLimits(const Reading& reading, MonoTime now);
+  void RequestCollection(const Reading& reading, int64_t growth);
+  Status RefillBallast(const Reading& reading);
+
   Needs NeedsOf(const Files& files);
   // Returns the space that garbage collection needs for a value log of `bytes`.
   int64_t CopyBytes(int64_t bytes) const;
   // Returns how much the store can grow on a disk with `capacity`. The result may be negative.
   int64_t GrowthMax(int64_t capacity, const Needs& needs) const;
-  // Decides how much WAL to keep, given the space that is `spare` for ordinary puts.
-  void LimitWal(int64_t spare);
   void WarnIfFailed(const Status& status);
 
   const Context& c_;

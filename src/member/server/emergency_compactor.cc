@@ -31,6 +31,8 @@ constexpr int64_t kRefilledPercent = kAlmostFullPercent - 5;
 constexpr int64_t kSimilarLimitPercent = 90;
 // The pause after a search that found no useful compaction, as a multiple of its duration.
 constexpr int kPlanRest = 4;
+// A new leader must have this much disk space to spare, in multiples of Options::disk_unit().
+constexpr int64_t kSuccessorUnitsMin = 16;
 
 std::string_view ObjectionOf(const Options& options) {
   if (!options.emergency_compaction) {
@@ -55,6 +57,10 @@ std::string OwnSpaceReport(const Context& context) {
   report.set_disk_limit_bytes(context.shared.disk_limit_bytes.load());
   report.set_retention_ms(options.emergency_retention / std::chrono::milliseconds(1));
   report.set_objection(std::string(ObjectionOf(options)));
+  const DiskState& disk = context.shared.disk;
+  report.set_current_disk_limit_bytes(
+      disk.full.load() || disk.apply_wanted.load() > 0 ? 0 : disk.current_limit.load());
+  report.set_put_cost_max(disk.put_cost_max.load());
   return report.SerializeAsString();
 }
 
@@ -89,7 +95,8 @@ void EmergencyCompactor::Tick(MonoTime now) {
   const auto unheard = [this](MemberId id) {
     return c_.peers.ActiveSince(id) != kNever && !(reports_.contains(id) && reports_[id].current);
   };
-  if (demand != SpaceDemand() || now >= next_poll_ || std::ranges::any_of(c_.Others(), unheard)) {
+  if (c_.shared.disk.needs_reports.exchange(false) || demand != SpaceDemand() ||
+      now >= next_poll_ || std::ranges::any_of(c_.Others(), unheard)) {
     next_poll_ = now + kSpacePollInterval;
     round_ = Run(demand, now);
   }
@@ -101,6 +108,10 @@ Round EmergencyCompactor::Run(SpaceDemand demand, MonoTime now) {
   Pending polled = c_.Ask(connected, CallOf(transport::kSpaceRoute), kSpacePollTimeout);
   const MemberResponses responses = co_await polled;
   OnReports(responses);
+  if (c_.shared.disk.limit_may_rise.load() &&
+      PercentOf(c_.shared.disk_limit_bytes.load(), kSimilarLimitPercent) <= space_.fill().limit) {
+    demand.free_bytes = 0;  // Garbage goes before history.
+  }
   if (demand == SpaceDemand() || !space_.compaction_policy().objection.empty() ||
       now < next_compaction_ || c_.cluster.migrating()) {
     co_return;
@@ -144,8 +155,12 @@ void EmergencyCompactor::Record(MemberId member, std::string_view body) {
   if (SpaceReport report; wire::Parse(body, &report)) {
     const int64_t retention =
         std::clamp<int64_t>(report.retention_ms(), 0, kRetentionMillisecondsMax);
-    reports_[member] = {report.quota_bytes(), std::max<int64_t>(report.disk_limit_bytes(), 0),
-                        std::chrono::milliseconds(retention), report.objection()};
+    reports_[member] = {report.quota_bytes(),
+                        std::max<int64_t>(report.disk_limit_bytes(), 0),
+                        std::chrono::milliseconds(retention),
+                        report.objection(),
+                        report.current_disk_limit_bytes(),
+                        report.put_cost_max()};
   }
 }
 
@@ -168,19 +183,41 @@ void EmergencyCompactor::OnReports(const MemberResponses& responses) {
     retention_ = std::max(retention_, report.retention);
   }
   // A write commits only if a quorum has the disk space for it. One small disk limits nobody else.
-  std::vector<int64_t> disks;
-  for (const MemberId id : cluster->Voters()) {
-    if (const auto found = reports_.find(id); found != reports_.end() && found->second.current) {
-      disks.push_back(id == c_.self ? kNoLimit : found->second.disk_limit_bytes);
-    }
-  }
-  std::ranges::sort(disks, std::greater());
-  const auto quorum = static_cast<size_t>(membership::QuorumOf(std::ssize(cluster->Voters())));
-  const int64_t quorum_disk_limit = disks.size() < quorum ? kNoLimit : disks[quorum - 1];
+  DiskState& disk = c_.shared.disk;
+  disk.quorum_put_cost_max = QuorumAmount(*cluster, &Report::put_cost_max);
+  disk.successor = disk.exhausted.load() ? RoomiestVoter(*cluster).value() : 0;
+  const int64_t quorum_disk_limit = QuorumAmount(*cluster, &Report::disk_limit_bytes);
   space_.SetQuorumDiskLimit(quorum_disk_limit);
   const bool starting = samples_.empty() || (samples_.front().almost_full &&
                                              samples_.front().time > c_.clock.Now() - retention_);
   space_.SetCompactionPolicy({retention_, Objection(*cluster, quorum_disk_limit), starting});
+}
+
+int64_t EmergencyCompactor::QuorumAmount(const membership::View& cluster,
+                                         int64_t Report::* amount) const {
+  std::vector<int64_t> amounts;
+  for (const MemberId id : cluster.Voters()) {
+    if (const auto found = reports_.find(id); found != reports_.end() && found->second.current) {
+      amounts.push_back(id == c_.self ? kNoLimit : found->second.*amount);
+    }
+  }
+  std::ranges::sort(amounts, std::greater());
+  const auto quorum = static_cast<size_t>(membership::QuorumOf(std::ssize(cluster.Voters())));
+  return amounts.size() < quorum ? kNoLimit : amounts[quorum - 1];
+}
+
+MemberId EmergencyCompactor::RoomiestVoter(const membership::View& cluster) const {
+  MemberId best = raft::kNoMember;
+  int64_t limit = space_.fill().bytes + kSuccessorUnitsMin * c_.options.disk_unit();
+  for (const MemberId id : cluster.Voters()) {
+    const auto found = reports_.find(id);
+    if (id != c_.self && found != reports_.end() && found->second.current &&
+        found->second.current_disk_limit_bytes > limit) {
+      best = id;
+      limit = found->second.current_disk_limit_bytes;
+    }
+  }
+  return best;
 }
 
 std::string EmergencyCompactor::Objection(const membership::View& cluster,

@@ -45,6 +45,8 @@ class EmergencyCompactor {
     int64_t disk_limit_bytes = kNoLimit;
     std::chrono::nanoseconds retention{0};
     std::string objection;
+    int64_t current_disk_limit_bytes = kNoLimit;
+    int64_t put_cost_max = kUnlimitedDisk;
     bool current = true;  // False if the member did not respond to the last poll.
   };
 
@@ -52,6 +54,11 @@ class EmergencyCompactor {
   Round Run(SpaceDemand demand, MonoTime now);
   void Record(MemberId member, std::string_view body);
   void OnReports(const MemberResponses& responses);
+  // Returns the highest `amount` that enough other voters have reported to form a quorum with this
+  // member, or kNoLimit if too few have responded.
+  int64_t QuorumAmount(const membership::View& cluster, int64_t Report::* amount) const;
+  // Returns the other voter with the most disk space, or kNoMember if none has space to spare.
+  MemberId RoomiestVoter(const membership::View& cluster) const;
   // Returns why this member must not compact, or an empty string if it may.
   std::string Objection(const membership::View& cluster, int64_t quorum_disk_limit) const;
   // Returns the revision to compact, which is at most `newest`, or 0 if no compaction helps. Blocks

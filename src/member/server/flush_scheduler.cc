@@ -115,10 +115,13 @@ void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
   if (replayed) {
     long_replay_end_.reset();
   }
+  // Each flush adds a table file, which RocksDB may have no space to merge.
+  const bool frees_space = (c_.shared.disk.has_old_wal.load() && released_ >= flushed) ||
+                           std::cmp_greater(backend->unflushed_bytes(), c_.options.disk_unit() / 4);
   // Flush if the store has many unflushed bytes, or if the WAL has grown by a whole segment since
   // the last flush. The second test is needed because rejected and no-op requests fill the WAL
   // without writing to the store, and the WAL cannot shrink without a flush.
-  const bool much = forced || backend->unflushed_bytes() >= kUnflushedBytesMax ||
+  const bool much = (forced && frees_space) || backend->unflushed_bytes() >= kUnflushedBytesMax ||
                     IndexBefore(c_.options.wal_segment_bytes) > flushed;
   if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
     flush_at_ = now;

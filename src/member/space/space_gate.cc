@@ -81,17 +81,32 @@ bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
   return false;
 }
 
+SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
+  const bool fits = FitsDisk(cost, disk_.put_budget.load());
+  if (!fits && cost > disk_.put_cost_max.load()) {
+    return {.action = Action::kRefuse,
+            .error = Error::kNoSpace,
+            .detail = "the disk is full; free some space or enlarge the disk"};
+  }
+  if (cost > disk_.quorum_put_cost_max.load()) {
+    disk_.needs_reports.store(true);
+    return {.action = Action::kRefuse,
+            .error = Error::kNoSpace,
+            .detail = "the disks of other members are full; free some space or enlarge them"};
+  }
+  // A stall can mean that the others have no space. Deletes would queue behind any further puts.
+  return fits && !disk_.commit_stalled.load()
+             ? Verdict()
+             : Verdict{.action = Action::kWait, .queue = kPutQueue};
+}
+
 SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now) {
   const Fill fill = space_.fill();
   Verdict verdict = DecideOrdinary(claim, fill, now);
   const bool renews =
       claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
-  if (verdict.action == Action::kPass && !renews && !FitsDisk(disk_cost, disk_.put_budget.load())) {
-    verdict = disk_cost <= disk_.put_cost_max.load()
-                  ? Verdict{.action = Action::kWait, .queue = kPutQueue}
-                  : Verdict{.action = Action::kRefuse,
-                            .error = Error::kNoSpace,
-                            .detail = "the disk is full; free some space or enlarge the disk"};
+  if (verdict.action == Action::kPass && !renews) {
+    verdict = DecideByDisks(disk_cost);
   }
   // Other vital writes obey their margins at first. A flood of them would use up those of others.
   const bool may_use_reserve =

@@ -70,6 +70,8 @@ class SpaceGate {
 
   // Returns true if a write with `cost` stays within `budget`. Otherwise asks for more disk space.
   bool FitsDisk(int64_t cost, int64_t budget);
+  // Decides whether this member and a quorum have the disk space for a put with `cost`.
+  Verdict DecideByDisks(int64_t cost);
   Verdict DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now);
   Verdict DecideOrdinary(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns the free space that a write must leave to others, and asks for a compaction if that

@@ -7,6 +7,7 @@
 #include "absl/container/inlined_vector.h"
 
 #include "base/common/coding.h"
+#include "member/space/tombstone_size.h"
 #include "store/mvcc/key_record.h"
 
 namespace mainstay::server {
@@ -52,24 +53,16 @@ PutList PutsOf(RequestKind kind, std::string_view request) {
   return puts;
 }
 
-// Estimates the disk space for the tombstones of a range. Those of all keys take `all_bytes`.
-int64_t TombstoneBytes(const mvcc::ReadView& view,
-                       const mvcc::DeleteRangeRequest& range,
-                       int64_t all_bytes) {
-  constexpr int64_t kOverheadBytes = 64;
-  const int64_t key_bytes = std::ssize(view.FirstKeyFrom(range.key).value_or(""));
-  return view.UsageOf({range.key, range.range_end}).keys *
-         std::min(kOverheadBytes + 2 * key_bytes, all_bytes / (view.UsageOfPrefix("").keys + 1));
-}
-
-int64_t TombstoneBytes(const mvcc::ReadView& view, const mvcc::TxnRequest& txn, int64_t all_bytes) {
+int64_t TxnTombstoneBytes(const mvcc::ReadView& view,
+                          const mvcc::TxnRequest& txn,
+                          int64_t all_bytes) {
   int64_t bytes = 0;
   for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
     for (const mvcc::Op& op : *branch) {
       if (const auto* range = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
         bytes += TombstoneBytes(view, *range, all_bytes);
       } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
-        bytes += TombstoneBytes(view, **nested, all_bytes);
+        bytes += TxnTombstoneBytes(view, **nested, all_bytes);
       }
     }
   }
@@ -106,7 +99,7 @@ Admission WriteExaminer::Examine(RequestKind kind,
         kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
       claim->tombstone_bytes = TombstoneBytes(store_.View(), range, all_bytes);
     } else if (mvcc::TxnRequest txn; kind == RequestKind::kTxn && mvcc::DecodeTxn(request, &txn)) {
-      claim->tombstone_bytes = TombstoneBytes(store_.View(), txn, all_bytes);
+      claim->tombstone_bytes = TxnTombstoneBytes(store_.View(), txn, all_bytes);
     }
   }
   switch (kind) {

@@ -29,8 +29,10 @@ struct DiskState {
   std::atomic<int64_t> logged{0}, applied{0};
   // The highest cost of a write that has had to wait since the last measurement.
   std::atomic<int64_t> wanted{0};
-  // True while this follower takes no entries for lack of space.
+  // True while this member takes or applies no entries for lack of space.
   std::atomic<bool> full{false};
+  // True while many bytes of entries wait for a commit index that does not move.
+  std::atomic<bool> commit_stalled{false};
   // On a leader that is short of space, the log index of the slowest follower that makes progress.
   std::atomic<uint64_t> followers_index{UINT64_MAX};
 
@@ -49,12 +51,32 @@ struct DiskState {
   std::atomic<int64_t> catch_up_bytes_max{kUnlimitedDisk};
   // True if no WAL may be kept even for active followers.
   std::atomic<bool> critical{false};
-  // True if this member has run out of space and the other members have not.
-  std::atomic<bool> should_hand_over{false};
+  // True if the WAL has a segment besides the current one.
+  std::atomic<bool> has_old_wal{false};
+  // True if the store has no space to grow.
+  std::atomic<bool> exhausted{false};
+  // Like SharedState::disk_limit_bytes, but follows a loss of space at once.
+  std::atomic<int64_t> current_limit{kUnlimitedDisk};
+  // True if the requested garbage collection may raise the disk limit.
+  std::atomic<bool> limit_may_rise{false};
+
+  // ---- Written by EmergencyCompactor, from the other members' reports
+  // The highest `put_cost_max` that enough other voters have to form a quorum.
+  std::atomic<int64_t> quorum_put_cost_max{kUnlimitedDisk};
+  // The ID of a voter that had space while this member was `exhausted`, or 0.
+  std::atomic<uint64_t> successor{0};
+
+  // ---- Written by the apply thread
+  // The free space that the next committed entry waits for, or 0.
+  std::atomic<int64_t> apply_wanted{0};
 
   // ---- Written by several threads
   // DiskMonitor sets this to request a collection of all garbage. StoreJobs clears it afterward.
   std::atomic<bool> collecting{false};
+  // True if the last such collection has failed.
+  std::atomic<bool> collection_failed{false};
+  // Set when the other members' reports may be out of date.
+  std::atomic<bool> needs_reports{false};
   // Set when work that frees space, or that the cluster waits for, does not fit.
   std::atomic<bool> needs_ballast{false};
 };

@@ -329,6 +329,8 @@ class Backend {
   virtual uint64_t ValueLogBytes() const { return 0; }
   // Returns the disk space of the deleted value log files that snapshots still keep open.
   virtual uint64_t PinnedBytes() const { return 0; }
+  // Returns the size of RocksDB's table files, without the obsolete and the unfinished ones.
+  virtual uint64_t LiveTableBytes() const { return 0; }
   // Frees the disk space of the value log records that no backend entry points to any more. This
   // can take long, so call it on a background thread. Fails if job.control cancels the work, if the
   // disk fails, or with DataLoss if the store is corrupt. After an error the store is still usable,

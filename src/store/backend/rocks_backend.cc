@@ -236,10 +236,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.target_file_size_base = 8 << 20;
     o.level_compaction_dynamic_level_bytes = true;
     o.level0_file_num_compaction_trigger = options_.tables_per_compaction;
-    // RocksDB slows down writes, and then stops them, when too many files pile up in level 0. Set
-    // both limits high, because the slowdown can cut the write rate to a few MB/s.
+    // RocksDB slows down writes when too many files pile up in level 0. Set that limit high, because
+    // the slowdown can cut the write rate to a few MB/s. Never stop writes, because a compaction may
+    // be waiting for the space that deletes would free.
     o.level0_slowdown_writes_trigger = 240;
-    o.level0_stop_writes_trigger = 320;
+    o.level0_stop_writes_trigger = 1 << 20;
     o.file_checksum_gen_factory = NewFileChecksums();  // CheckFiles() verifies these checksums.
     // Keep RocksDB's compactions off during startup, when loading the key index needs all cores.
     // The first Write() turns them on.
@@ -486,6 +487,11 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return files + memory + value_log_->stored_bytes();
   }
   uint64_t ValueLogBytes() const override { return value_log_->bytes(); }
+  uint64_t LiveTableBytes() const override {
+    uint64_t bytes = 0;
+    db_->GetIntProperty("rocksdb.live-sst-files-size", &bytes);
+    return bytes;
+  }
   uint64_t PinnedBytes() const override { return value_log_->pinned_bytes(); }
   Status CollectGarbage(const GarbageCollectionJob& job) override {
     const Status collected = CollectValueLogGarbage(job);

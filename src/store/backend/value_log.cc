@@ -467,7 +467,10 @@ Status ValueLog::Sync() {
 
 std::shared_ptr<const Segments> ValueLog::Pin() const {
   MutexLock lock(mu_);
-  return segments_;
+  std::erase_if(pins_, [](const auto& pin) { return pin.expired(); });
+  auto pinned = std::make_shared<const Segments>(*segments_);
+  pins_.push_back(pinned);
+  return pinned;
 }
 
 Buffer ValueLog::FindPending(RecordRef ref) const {
@@ -617,6 +620,38 @@ Status ValueLog::Replace(Extent addresses,
   return absl::OkStatus();
 }
 
+Status ValueLog::CheckCopyHelps(Extent addresses, uint64_t live_bytes, uint64_t free) const {
+  // Declared before the lock, because dropping the last reference to a segment closes its file.
+  std::vector<std::shared_ptr<const Segments>> pins;
+  MutexLock lock(mu_);
+  for (const std::weak_ptr<const Segments>& pin : pins_) {
+    pins.push_back(pin.lock());
+  }
+  uint64_t saved = 0;  // The most that compression can save.
+  bool pinned = false;
+  for (auto at = SegmentOf(*segments_, addresses.begin); (*at)->begin() < addresses.end; ++at) {
+    const uint64_t end = at[1]->begin();
+    const uint64_t size = (*at)->BytesUpTo(end);
+    saved += size - ((*at)->compressed() ? std::min(size, (*at)->StoredBytesUpTo(end)) : 0);
+    pinned |= size > 0 && std::ranges::any_of(pins, [&](const auto& pin) {
+                return pin && std::ranges::count(*pin, *at) > 0;
+              });
+  }
+  if (pinned && free < live_bytes + 2 * segment_bytes_min_) {
+    return absl::UnavailableError(
+        "disk space is short and a snapshot still reads the garbage; try again after it ends");
+  }
+  const auto failed = failed_copies_.find(addresses.begin);
+  if (live_bytes - std::min(live_bytes, saved) > free ||
+      (failed != failed_copies_.end() && live_bytes >= failed->second.live_bytes &&
+       free <= failed->second.free && free < live_bytes)) {
+    return absl::ResourceExhaustedError(fmt::format(
+        "no space left in {} to copy {} bytes of values; free some space or enlarge the disk",
+        dir_.path, live_bytes));
+  }
+  return absl::OkStatus();
+}
+
 Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
                                 Iterator& entries,
                                 uint64_t end,
@@ -648,16 +683,31 @@ Status ValueLog::CollectGarbage(const GarbageCollectionJob& job,
   for (std::span<const SegmentUsage> remaining = segments; !remaining.empty();) {
     const std::span<const SegmentUsage> group = NextMergeGroup(job, remaining, bytes_max);
     remaining = remaining.subspan(group.size());
-    if (group.size() > 1 || NeedsRewrite(job, group.front())) {
-      MS_ASSIGN_OR_RETURN(const std::vector<Extent> live, FindLiveExtents(job, entries, group));
-      const Extent addresses{group.front().addresses.begin, group.back().addresses.end};
-      const Status replaced = Replace(addresses, live, flushed, control);
-      // If this copy was stopped for lack of space, a smaller one may still fit and free some.
-      if (!absl::IsResourceExhausted(replaced) || CauseOf(replaced) != Cause::kNone) {
-        MS_RETURN_IF_ERROR(replaced);
-      }
-      result.Update(replaced);
+    if (group.size() == 1 && !NeedsRewrite(job, group.front())) {
+      continue;
     }
+    const Extent addresses{group.front().addresses.begin, group.back().addresses.end};
+    uint64_t live_bytes = 0;
+    for (const SegmentUsage& segment : group) {
+      live_bytes += segment.live_bytes;
+    }
+    const uint64_t free = dir_.files.FreeBytes(dir_.path).value_or(UINT64_MAX);
+    if (const Status helps = CheckCopyHelps(addresses, live_bytes, free); !helps.ok()) {
+      result.Update(helps);
+      continue;
+    }
+    MS_ASSIGN_OR_RETURN(const std::vector<Extent> live, FindLiveExtents(job, entries, group));
+    const Status replaced = Replace(addresses, live, flushed, control);
+    if (absl::IsResourceExhausted(replaced) && CauseOf(replaced) == Cause::kNone) {
+      // This copy was stopped for lack of space. A smaller one may still fit and free some.
+      failed_copies_[addresses.begin] = {live_bytes, free};
+      result.Update(replaced);
+    } else {
+      MS_RETURN_IF_ERROR(replaced);
+    }
+  }
+  if (result.ok()) {
+    failed_copies_.clear();
   }
   return result;
 }

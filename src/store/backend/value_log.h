@@ -21,6 +21,7 @@
 #include <atomic>
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <span>
 #include <string>
@@ -105,6 +106,9 @@ class ValueLog {
                  std::span<const Extent> live,
                  Index flushed,
                  const WorkControl& control);
+  // Returns ResourceExhausted if a copy of the `live_bytes` in `addresses` is known not to fit into
+  // `free` bytes. Returns Unavailable if space is short and a snapshot would keep the originals.
+  Status CheckCopyHelps(Extent addresses, uint64_t live_bytes, uint64_t free) const;
 
   const ValueLogDir dir_;
   const uint64_t segment_bytes_min_;
@@ -112,6 +116,11 @@ class ValueLog {
   // crash. Open() finds them, and RemoveCoveredSegments() deletes them.
   std::vector<std::string> covered_paths_;
   std::atomic<bool> collecting_ = false;  // True while CollectGarbage() runs.
+  struct FailedCopy {
+    uint64_t live_bytes, free;
+  };
+  // The copies that have run out of space since the last complete collection, by first address.
+  std::map<uint64_t, FailedCopy> failed_copies_;
 
   // Serializes writes and syncs. Unlike mu_, it is held during disk I/O.
   Mutex write_mu_ ABSL_ACQUIRED_BEFORE(mu_);
@@ -124,6 +133,7 @@ class ValueLog {
 
   mutable Mutex mu_;
   std::shared_ptr<const Segments> segments_ ABSL_GUARDED_BY(mu_);
+  mutable std::vector<std::weak_ptr<const Segments>> pins_ ABSL_GUARDED_BY(mu_);  // From Pin().
   // The segments that garbage collection has deleted, with their disk space.
   std::vector<std::pair<std::weak_ptr<ValueLogSegment>, uint64_t>> deleted_ ABSL_GUARDED_BY(mu_);
   std::deque<NewRecord> pending_ ABSL_GUARDED_BY(mu_);

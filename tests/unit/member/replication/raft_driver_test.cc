@@ -418,7 +418,7 @@ TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
   }
   EXPECT_EQ(taken, 256) << "in the inbox";
   Run();
-  EXPECT_EQ(driver_->proposals().size(), 64U) << "held while there is no leader";
+  EXPECT_EQ(driver_->pending_count(), 64U) << "held while there is no leader";
   EXPECT_TRUE(driver_->Step(forwarded));
 }
 

@@ -400,6 +400,18 @@ TEST_F(RocksBackendTest, GarbageCollectionStopsBeforeItFillsTheDisk) {
   EXPECT_EQ(store->failure(), absl::OkStatus());
 }
 
+TEST_F(RocksBackendTest, ASmallDiskGetsNoCopyOfWhatASnapshotKeeps) {
+  ASSERT_EQ(Put(), absl::OkStatus());
+  ASSERT_EQ(Delete(last), absl::OkStatus());
+  ASSERT_EQ(Put(600 << 10), absl::OkStatus());
+  disk.SetCapacity(10 << 20);
+  std::shared_ptr<const Snapshot> snapshot = store->NewSnapshot();
+  EXPECT_TRUE(absl::IsUnavailable(CollectAll()));
+  EXPECT_EQ(store->PinnedBytes(), 0U);
+  snapshot.reset();
+  EXPECT_EQ(CollectAll(), absl::OkStatus());
+}
+
 TEST_F(RocksBackendTest, ASnapshotKeepsACollectedRecordReadable) {
   ASSERT_EQ(Put(), absl::OkStatus());
   const std::shared_ptr<const Snapshot> snapshot = store->NewSnapshot();

@@ -1,0 +1,61 @@
+// ExpansionGuard makes the applier wait for disk space before a request that writes more than its
+// own size: a put with ignore_value, a range delete or a lease revocation. DiskGuard cannot charge
+// that "expansion", because it depends on the store.
+//
+// Invariants  I1 The estimates do not exceed what SpaceGate charges for the same store. So a member
+//                does not wait for a request that it has admitted, unless it has since lost space.
+// Threads     The class runs on the apply thread. It reads the free space only for such requests.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+
+#include "base/common/log_limit.h"
+#include "member/context/context.h"
+#include "member/datadir/store_registry.h"
+#include "store/lease/lessor.h"
+#include "store/mvcc/store.h"
+
+namespace mainstay::server {
+
+class ExpansionGuard {
+ public:
+  ExpansionGuard(const Context& context,
+                 const StoreRegistry& stores,
+                 const mvcc::Store& store,
+                 const lease::Lessor& lessor)
+      : c_(context), stores_(stores), store_(store), lessor_(lessor) {}
+
+  // Returns true if there is space to apply `request`. A LeaseId stands for its revocation.
+  template <class Request>
+  bool Admit(const Request& request) {
+    const Expansion expansion = Of(request);
+    return (expansion.values + expansion.tombstones == 0 && !waiting()) || Fits(expansion);
+  }
+  // Returns true if the last request was not admitted.
+  bool waiting() const { return retry_at_ != kNever; }
+  // Returns when to try that request again, or kNever.
+  MonoTime retry_at() const { return retry_at_; }
+  void StopWaiting();
+
+ private:
+  struct Expansion {
+    int64_t values = 0, tombstones = 0;
+  };
+  Expansion Of(const mvcc::PutRequest& put) const;
+  Expansion Of(const mvcc::DeleteRangeRequest& range) const;
+  Expansion Of(const mvcc::TxnRequest& txn) const;
+  Expansion Of(LeaseId lease) const;
+  bool Fits(Expansion expansion);
+
+  const Context& c_;
+  DiskState& disk_ = c_.shared.disk;
+  const StoreRegistry& stores_;
+  const mvcc::Store& store_;
+  const lease::Lessor& lessor_;
+  int64_t unchecked_bytes_ = 0;  // The expansion since the free space was last read.
+  MonoTime retry_at_ = kNever;
+  LogLimit warnings_{std::chrono::seconds(30)};
+};
+
+}  // namespace mainstay::server
