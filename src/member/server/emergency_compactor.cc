@@ -88,6 +88,7 @@ void EmergencyCompactor::Tick(MonoTime now) {
   while (samples_.size() > 1 && samples_[1].time <= now - retention_) {
     samples_.pop_front();
   }
+  UpdatePolicy();
   if (round_.running()) {
     return;
   }
@@ -186,11 +187,16 @@ void EmergencyCompactor::OnReports(const MemberResponses& responses) {
   DiskState& disk = c_.shared.disk;
   disk.quorum_put_cost_max = QuorumAmount(*cluster, &Report::put_cost_max);
   disk.successor = disk.exhausted.load() ? RoomiestVoter(*cluster).value() : 0;
-  const int64_t quorum_disk_limit = QuorumAmount(*cluster, &Report::disk_limit_bytes);
-  space_.SetQuorumDiskLimit(quorum_disk_limit);
+  quorum_disk_limit_ = QuorumAmount(*cluster, &Report::disk_limit_bytes);
+  space_.SetQuorumDiskLimit(quorum_disk_limit_);
+  UpdatePolicy();
+}
+
+void EmergencyCompactor::UpdatePolicy() {
+  Record(c_.self, OwnSpaceReport(c_));
   const bool starting = samples_.empty() || (samples_.front().almost_full &&
                                              samples_.front().time > c_.clock.Now() - retention_);
-  space_.SetCompactionPolicy({retention_, Objection(*cluster, quorum_disk_limit), starting});
+  space_.SetCompactionPolicy({retention_, Objection(*c_.cluster.view()), starting});
 }
 
 int64_t EmergencyCompactor::QuorumAmount(const membership::View& cluster,
@@ -220,8 +226,7 @@ MemberId EmergencyCompactor::RoomiestVoter(const membership::View& cluster) cons
   return best;
 }
 
-std::string EmergencyCompactor::Objection(const membership::View& cluster,
-                                          int64_t quorum_disk_limit) const {
+std::string EmergencyCompactor::Objection(const membership::View& cluster) const {
   int64_t voters = 0;
   int64_t as_small = 0;
   for (const auto& [id, member] : cluster.members) {
@@ -235,7 +240,7 @@ std::string EmergencyCompactor::Objection(const membership::View& cluster,
       return fmt::format("member {} {}", name, report.objection);
     } else if (!member.is_learner) {
       const int64_t limit =
-          std::min({report.quota_bytes, report.disk_limit_bytes, quorum_disk_limit});
+          std::min({report.quota_bytes, report.disk_limit_bytes, quorum_disk_limit_});
       ++voters;
       as_small += PercentOf(limit, kSimilarLimitPercent) <= space_.fill().limit ? 1 : 0;
     }

@@ -59,8 +59,10 @@ class EmergencyCompactor {
   int64_t QuorumAmount(const membership::View& cluster, int64_t Report::* amount) const;
   // Returns the other voter with the most disk space, or kNoMember if none has space to spare.
   MemberId RoomiestVoter(const membership::View& cluster) const;
+  // Derives the CompactionPolicy from the last reports and the current members.
+  void UpdatePolicy();
   // Returns why this member must not compact, or an empty string if it may.
-  std::string Objection(const membership::View& cluster, int64_t quorum_disk_limit) const;
+  std::string Objection(const membership::View& cluster) const;
   // Returns the revision to compact, which is at most `newest`, or 0 if no compaction helps. Blocks
   // on the disk.
   StatusOr<int64_t> Plan(const SpaceDemand& demand, int64_t newest) const;
@@ -74,6 +76,7 @@ class EmergencyCompactor {
 
   std::map<MemberId, Report> reports_;  // Includes this member.
   std::chrono::nanoseconds retention_;
+  int64_t quorum_disk_limit_ = kNoLimit;
   std::deque<Sample> samples_;  // The store's revision during the retention period, oldest first.
   MonoTime next_poll_{0}, next_compaction_{0};
   Round round_;

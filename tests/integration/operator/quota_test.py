@@ -2,7 +2,6 @@
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
 import concurrent.futures
 import json
-import re
 import shutil
 
 from harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
@@ -131,7 +130,7 @@ class QuotaTest(FastTestCase):
     def test_a_retention_turns_emergency_compaction_off_unless_the_flag_is_set(self):
         for flags, state in ([], 'off, because .*--auto-compaction-retention'), (['--emergency-compaction=true'], 'on'):
             member = self.member('--auto-compaction-retention=72h', *flags)
-            wait_until(lambda: re.search(f'Emergency compaction: +{state}', member.ctl('quota', 'status')))
+            self.assertRegex(member.ctl('quota', 'status'), f'Emergency compaction: +{state}')
 
     def test_a_user_without_a_role_cannot_raise_the_alarm(self):
         member = self.member('--quota-backend-bytes=100000', '--bcrypt-cost=4')

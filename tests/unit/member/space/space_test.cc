@@ -156,6 +156,11 @@ TEST_F(SpaceBudgetTest, DisguisedPrivateAlarmIsStoredButHasNoEffect) {
   EXPECT_EQ(Put("key", "v").error, Error::kOk);
 }
 
+TEST_F(SpaceBudgetTest, MarginsApplyAsSoonAsANewMemberIsReady) {
+  EXPECT_EQ(server_->space().compaction_policy().objection, "");
+  EXPECT_TRUE(server_->space().MayCompactAt(Revision()));
+}
+
 TEST_F(SpaceBudgetTest, RolesHaveABudget) {
   etcdserverpb::AuthRoleAddRequest role;
   role.set_name(std::string(4000, 'a'));
