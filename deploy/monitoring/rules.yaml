@@ -95,7 +95,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: >-
-        The store was almost full, so the leader compacted its history. The server log names the
+        The store was almost full, so the member compacted the history. The server log names the
         largest prefixes.
         See docs/operations/space-details.md.
   - alert: MainstayPrefixQuotaNearlyUsed
@@ -105,7 +105,7 @@ groups:
     annotations:
       summary: >-
         A key prefix uses more than 80% of its quota. Delete keys or raise the quota.
-        See docs/operations/overload.md.
+        See docs/operations/prefix-quotas.md.
   - alert: MainstayWritesRefusedForOverload
     expr: increase(mainstay_writes_refused_for_overload_total[10m]) > 0
     labels: {severity: warning}
