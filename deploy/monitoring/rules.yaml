@@ -90,6 +90,14 @@ groups:
       summary: >-
         The member ended watch streams because their clients stopped reading.
         See docs/operations/client-limits.md.
+  - alert: MainstayStoreAlmostFull
+    expr: mainstay_store_used_ratio > 0.8
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The store uses more than 80% of its quota, or of what the disks can hold.
+        See docs/operations/full-store.md.
   - alert: MainstayEmergencyCompaction
     expr: increase(mainstay_emergency_compactions_total[1h]) > 0
     labels: {severity: warning}

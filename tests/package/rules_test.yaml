@@ -15,6 +15,7 @@ tests:
   - {series: 'mainstay_network_memory_refusals_total', values: 3x70 3+1x70}
   - {series: 'mainstay_network_connections_refused_total', values: 3x70 3+1x70}
   - {series: 'mainstay_watch_streams_ended_unread_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_store_used_ratio', values: 0.7x70 0.9x70}
   - {series: 'mainstay_emergency_compactions_total', values: 3x70 3+1x70}
   - {series: 'mainstay_prefix_quota_used_ratio', values: 0.7x70 0.9x70}
   - {series: 'mainstay_writes_refused_for_overload_total', values: 3x70 3+1x70}
@@ -38,4 +39,4 @@ tests:
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 24}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 25}]}

@@ -43,7 +43,7 @@ WriteScheduler::WriteScheduler(DriverContext& context,
     : c_(context),
       gate_(gate),
       ready_(ready),
-      paced_total_(
+      delayed_total_(
           metrics.AddCounter("mainstay_writes_delayed_for_space_total",
                              "Writes that were delayed because the store was almost full.")),
       overload_refusals_(metrics.AddCounter("mainstay_writes_refused_for_overload_total",
@@ -141,7 +141,7 @@ void WriteScheduler::Dispatch(PendingProposal write,
       ready_.push_back(std::move(write));
       break;
     case GateAction::kWait:
-      paced_total_.Add();
+      delayed_total_.Add();
       Enqueue(delayed_[verdict.queue], std::move(write));
       break;
     case GateAction::kRefuse:

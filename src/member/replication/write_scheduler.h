@@ -86,7 +86,7 @@ class WriteScheduler {
   DriverContext& c_;
   SpaceGate* const gate_;
   std::vector<PendingProposal>& ready_;
-  Counter& paced_total_;
+  Counter& delayed_total_;
   Counter& overload_refusals_;
   Histogram& wait_seconds_;
   Gauge& window_bytes_;

@@ -35,6 +35,9 @@ SpaceMonitor::SpaceMonitor(const Context& context,
       history_bytes_(c_.metrics.AddGauge(
           "mainstay_store_history_bytes",
           "Size of the old versions and deleted keys, which a compaction can free.")),
+      used_ratio_(c_.metrics.AddGauge("mainstay_store_used_ratio",
+                                      "Size of the store as a fraction of the quota, or of what "
+                                      "the disks can hold if that is less.")),
       unsupported_members_(
           c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
                               "Members that run etcd or an older Mainstay. The reserve and "
@@ -49,6 +52,8 @@ void SpaceMonitor::Tick(MonoTime now) {
   const mvcc::Usage total = view.UsageOfPrefix("");
   live_bytes_.Set(static_cast<double>(total.live_bytes));
   history_bytes_.Set(static_cast<double>(total.history_bytes));
+  const Fill fill = space_.fill_within_quota();
+  used_ratio_.Set(static_cast<double>(fill.bytes) / std::max(static_cast<double>(fill.limit), 1.0));
   WarnIfAlmostFull(view, total, now);
   ReportIfFull();
   if (now >= next_export_ && !exporting_.load() &&
@@ -79,8 +84,8 @@ void SpaceMonitor::NoticeUnsupportedMembers() {
 void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                     const mvcc::Usage& total,
                                     MonoTime now) {
-  const int64_t quota = c_.options.quota_bytes();
-  if (quota < 0 || total.bytes() <= PercentOf(quota, kAlmostFullPercent) || !warnings_.Allow(now)) {
+  const Fill fill = space_.fill_within_quota();
+  if (!fill.almost_full() || total.bytes() == 0 || !warnings_.Allow(now)) {
     return;
   }
   const std::string objection = space_.compaction_policy().objection;
@@ -91,9 +96,13 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                   HumanBytes(static_cast<uint64_t>(usage.live_bytes)),
                                   HumanBytes(static_cast<uint64_t>(usage.history_bytes))));
   }
-  MS_LOG(kWarn, "the store is almost full; compact it, delete keys or raise --quota-backend-bytes")
+  MS_LOG(kWarn,
+         fill.limit == c_.options.quota_bytes()
+             ? "the store is almost full; compact it, delete keys or raise --quota-backend-bytes"
+             : "the store is almost full; compact it, delete keys or enlarge the disk")
       .Num("store-used-bytes", total.bytes())
-      .Num("quota-size-bytes", quota)
+      .Num("quota-size-bytes", c_.options.quota_bytes())
+      .Num("limit-bytes", fill.limit)
       .Num("history-percent", total.history_bytes * 100 / total.bytes())
       .Str("emergency-compaction", objection.empty() ? "on" : "off, because " + objection)
       .Str("largest-prefixes", Join(largest, ", "));

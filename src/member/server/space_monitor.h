@@ -43,6 +43,7 @@ class SpaceMonitor {
   const PeerFeatures& features_;
   Gauge& live_bytes_;
   Gauge& history_bytes_;
+  Gauge& used_ratio_;
   Gauge& unsupported_members_;
   // True while ExportQuotas() is outstanding.
   std::atomic<bool> exporting_{false};

@@ -126,7 +126,11 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                        options_.max_request_bytes)) {
     // Such a transaction would jump over the margins. It must not cause a compaction either, because
     // ordinary writes may still fit.
-    return {.action = Action::kRefuse, .error = Error::kNoSpace};
+    return {.action = Action::kRefuse,
+            .error = Error::kNoSpace,
+            .detail =
+                "the request would write too much for the space that is left; split it, or free "
+                "some space"};
   }
   const int64_t margin = fill.almost_full() ? MarginOf(claim, fill, now) : 0;
   if (fill.free() - margin > kFreeToInFlightRatio * bytes_in_flight_) {

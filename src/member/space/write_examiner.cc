@@ -122,16 +122,20 @@ Admission WriteExaminer::Examine(RequestKind kind,
 
 // Any user may grant leases. Those who cannot attach a key to one get only half of the budget, so
 // that they can neither fill the store nor take the leases of others away. The last quarter is for
-// root and for short leases, such as the API servers' own.
+// root and for short leases, such as the API servers' own. Half of that is only for root.
 Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_view grant) const {
   int64_t budget = space_.side_budget_bytes();
   if (users_.enabled()) {
     const std::shared_ptr<const auth::View> users = users_.view();
     const auth::Account* const account = users->Find(user);
     if (account == nullptr || (!account->is_root && account->write.empty())) {
-      budget = space_.fill().almost_full() ? 0 : budget / 2;
-    } else if (!account->is_root && TtlOf(grant) > kShortLeaseSeconds) {
-      budget -= budget / 4;
+      if (space_.fill().almost_full()) {
+        return {Error::kNoSpace,
+                "the store is almost full, so only users who may write keys get leases"};
+      }
+      budget /= 2;
+    } else if (!account->is_root) {
+      budget -= budget / (TtlOf(grant) > kShortLeaseSeconds ? 4 : 8);
     }
   }
   return space_.lease_bytes() + kLeaseBytes * grants_.use_count() <= budget
