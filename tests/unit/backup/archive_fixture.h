@@ -12,6 +12,7 @@
 #include "base/common/coding.h"
 #include "base/common/sha256.h"
 #include "base/env/file_system.h"
+#include "store/snapshot/bolt_writer.h"
 #include "tests/support/bucket.h"
 #include "tests/support/test_dir.h"
 
@@ -37,12 +38,16 @@ class BackupArchiveTest : public ::testing::Test, public Clock {
   Label AddBackup(uint64_t index, WallTime time) { return AddBackup({1, index, time, 1}); }
   Label AddBackup(const Label& label) {
     const std::string name = archive_.SnapshotName(label);
-    const std::string frame = codec_.Encode(name, 0, "x");
+    std::string database;
+    const snapshot::BoltWriter::Layout empty = snapshot::BoltWriter(&database).Finish();
+    database.insert(0, snapshot::BoltWriter::MetaPages(empty));
+    const std::string frame = codec_.Encode(name, 0, database);
     EXPECT_EQ(target_->Put(name, frame), Status());
-    EXPECT_EQ(
-        archive_.WriteManifest(
-            {.label = label, .size = 1, .packed_size = frame.size(), .sha256 = Hex(Sha256Of("x"))}),
-        Status());
+    EXPECT_EQ(archive_.WriteManifest({.label = label,
+                                      .size = database.size(),
+                                      .packed_size = frame.size(),
+                                      .sha256 = Hex(Sha256Of(database))}),
+              Status());
     return label;
   }
   // Advances the clock by 2 seconds, and lets `member` try once to acquire or renew the backup
