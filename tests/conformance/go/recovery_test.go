@@ -387,7 +387,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 			t.Fatalf("the alarm must survive a restart: %v", err)
 		}
 	})
-	emptied := func(t *testing.T) (*member, *clientv3.Client) {
+	emptied := func(t *testing.T, quota string) (*member, *clientv3.Client) {
 		m := startMember(t, "--quota-backend-bytes", quota)
 		c := m.newClient()
 		fill(t, c)
@@ -406,7 +406,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		}
 	}
 	t.Run("compact and disarm", func(t *testing.T) {
-		m, c := emptied(t)
+		m, c := emptied(t, quota)
 		// etcd 3.7.1 needs a defragmentation first. It compares its file size with the quota, and a
 		// compaction alone does not shrink the file.
 		if !isMainstay(t) {
@@ -425,17 +425,15 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		want(t, "alarms", len(a.Alarms), 0)
 	})
 	t.Run("the alarm clears automatically", func(t *testing.T) {
-		_, c := emptied(t)
+		_, c := emptied(t, "16777216")
 		if !isMainstay(t) {
 			t.Skip("etcd 3.7.1 keeps the alarm until it is disarmed")
 		}
-		// Mainstay clears the alarm only after the store has stayed below 90% of the quota for a minute.
 		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", func() bool {
 			a, err := c.AlarmList(ctx(t))
 			if err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(500 * time.Millisecond)
 			return len(a.Alarms) == 0
 		})
 		mustPut(t, c, "a", "v")
