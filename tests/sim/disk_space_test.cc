@@ -127,6 +127,19 @@ TEST_F(DiskSpaceTest, RequestsThatStoreNothingCostNoHistory) {
   EXPECT_EQ(At(0).server().GetActivity().compactions, 0);
 }
 
+TEST_F(DiskSpaceTest, OneSmallDiskCostsTheOthersNoHistory) {
+  Start({kLarge, kLarge, kSmall}, /*compacts=*/true);
+  for (int i = 0; i < 100 && Put(2, 0) == Error::kOk; ++i) {
+    Pass(1);
+  }
+  Pass(5);
+  EXPECT_EQ(Put(2, 0), Error::kNoSpace);
+  EXPECT_EQ(Put(0, 0), Error::kOk);
+  EXPECT_EQ(At(0).server().GetActivity().compactions, 0);
+  DeleteAllAndCompact();
+  EXPECT_EQ(Put(2, 0), Error::kOk);
+}
+
 TEST_F(DiskSpaceTest, AFullStoreStartsWithNoFreeByteAndRecovers) {
   Start({kSmall});
   int keys = 0;

@@ -16,6 +16,32 @@
 #include "tests/sim/requests.h"
 
 namespace mainstay::sim {
+namespace {
+
+bool HasSmallerDiskThanMajority(const Cluster& cluster, Node& node) {
+  const auto larger = std::ranges::count_if(cluster.nodes, [&](const std::unique_ptr<Node>& other) {
+    return other->disk().volume_bytes() > node.disk().volume_bytes();
+  });
+  return 2 * larger >= std::ssize(cluster.nodes);
+}
+
+// Returns the state of each running member, for the end of a violation's message.
+std::string DescribeSpace(const Cluster& cluster) {
+  std::string out;
+  for (const std::unique_ptr<Node>& node : cluster.nodes) {
+    if (node->running()) {
+      const server::SpaceState& space = node->server().space();
+      out += fmt::format(
+          "; member {}: index {}, {} of {} bytes, {} of history, a disk of {}, objection \"{}\"",
+          node->number(), node->server().GetStatus().raft_applied_index, space.fill().bytes,
+          space.fill().limit, node->server().View().UsageOfPrefix("").history_bytes,
+          node->disk().volume_bytes(), space.compaction_policy().objection);
+    }
+  }
+  return out;
+}
+
+}  // namespace
 
 HostileRun::HostileRun(Cluster& cluster, const Conditions& conditions, const ClientContext& context)
     : cluster_(cluster),
@@ -134,8 +160,9 @@ void HostileRun::FreeSpace(bool as_operator) {
   // A round takes at least a second. A few good rounds show that the space has come back for good.
   for (int round = 0, good = 0; good < 3 && !world_.failed(); ++round) {
     if (round == 150) {
-      return world_.Violation(fmt::format("writes do not return after a mass delete{}",
-                                          as_operator ? " and a compaction" : ""));
+      return world_.Violation(fmt::format("writes do not return after a mass delete{}{}",
+                                          as_operator ? " and a compaction" : "",
+                                          DescribeSpace(cluster_)));
     }
     if (round % 10 == 9) {
       EnlargeDisksOfLaggingMembers();
@@ -156,8 +183,13 @@ void HostileRun::FreeSpace(bool as_operator) {
     }
     const auto results = std::make_shared<std::multiset<bool>>();
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
-      space_.Write(node->number(), server::RequestKind::kPut, PutBytes("/flood/probe", ""),
-                   [results](const Response& response) { results->insert(response.ok()); });
+      // Such a member must not delete history for which the others have space.
+      const bool may_stay_full = !as_operator && HasSmallerDiskThanMajority(cluster_, *node);
+      space_.Write(
+          node->number(), server::RequestKind::kPut, PutBytes("/flood/probe", ""),
+          [results, may_stay_full](const Response& response) {
+            results->insert(response.ok() || (may_stay_full && response.error == Error::kNoSpace));
+          });
     }
     while (results->size() < cluster_.nodes.size() && !world_.failed()) {
       pause();
