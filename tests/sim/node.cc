@@ -1,6 +1,8 @@
 #include "tests/sim/node.h"
 
+#include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "fmt/format.h"
 
@@ -9,6 +11,18 @@
 #include "tests/support/block_counts.h"
 
 namespace mainstay::sim {
+namespace {
+
+// Returns true if the member has marked a store as faulty and has emptied one of its segments.
+bool HasShrunkFaultyStore(const Disk& disk, const std::string& member_dir) {
+  const std::vector<std::string> paths = disk.FilesBelow(member_dir);
+  return std::ranges::count(paths, member_dir + "/store.faulty") > 0 &&
+         std::ranges::any_of(paths, [&disk](const std::string& path) {
+           return path.ends_with(".rec") && disk.Content(path).empty();
+         });
+}
+
+}  // namespace
 
 Node::Node(Params params) : p_(std::move(params)), clock_(p_.world, p_.drift_ppm) {
   disk_.OnNewPath([this](const std::string& path, bool renamed) { CountNewPath(path, renamed); });
@@ -53,7 +67,8 @@ StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& d
 }
 
 void Node::OnDataLoss(const Status& status) {
-  if (!store_damaged_) {
+  // A member that is short of space gives up an unreadable store for the arriving snapshot.
+  if (!store_damaged_ && !(store_unreadable_ && HasShrunkFaultyStore(disk_, member_dir()))) {
     p_.world.Violation(
         fmt::format("member {} has lost data although no fault damaged its store: {}", p_.number,
                     Message(status)));
