@@ -40,6 +40,15 @@ void EraseTree(Map* paths, const std::string& root) {
   });
 }
 
+template <class Map>
+uint64_t BytesOf(const Map& files) {
+  uint64_t out = 0;
+  for (const auto& [name, inode] : files) {
+    out += inode->current.size();
+  }
+  return out;
+}
+
 }  // namespace
 
 struct Disk::Inode {
@@ -300,11 +309,7 @@ Status Disk::Step(DiskStep::Kind kind, std::string_view path) {
 }
 
 uint64_t Disk::Used() const {
-  uint64_t out = 0;
-  for (const auto& [name, inode] : names_) {
-    out += inode->current.size();
-  }
-  return out;
+  return BytesOf(names_);
 }
 
 void Disk::Change(std::string dir, std::string from, std::string to, std::shared_ptr<Inode> inode) {
@@ -519,7 +524,15 @@ std::vector<bool> Disk::ChooseSurvivors(Survival survival, Random& random) const
       survives[i] = survives[i] && (survives[earlier] || !changes_[i].DependsOn(changes_[earlier]));
     }
   }
-  return survives;
+  // A file system commits its journal before it reuses the space of a deleted file. So deleted
+  // files cannot come back if the volume has no space for them.
+  auto names = durable_names_;
+  for (size_t i = 0; i < changes_.size(); ++i) {
+    if (survives[i]) {
+      changes_[i].Apply(&names);
+    }
+  }
+  return BytesOf(names) <= volume_bytes_ ? survives : std::vector<bool>(changes_.size(), true);
 }
 
 void Disk::PowerOn(Survival survival, Random& random) {

@@ -164,8 +164,12 @@ Status Node::Start() {
 
 void Node::CheckVolume(const Status& status) {
   if (disk_.volume_bytes() != UINT64_MAX && absl::IsResourceExhausted(status)) {
-    p_.world.Violation(fmt::format("member {} is down because it has filled its {} bytes: {}",
-                                   p_.number, disk_.volume_bytes(), Message(status)));
+    std::string files;
+    for (const std::string& path : disk_.FilesBelow(member_dir())) {
+      files += fmt::format("; {} has {}", path, disk_.Content(path).size());
+    }
+    p_.world.Violation(fmt::format("member {} is down because it has filled its {} bytes: {}{}",
+                                   p_.number, disk_.volume_bytes(), Message(status), files));
   }
 }
 
