@@ -112,7 +112,7 @@ void History::OnWrite(const backend::WriteBatch& batch,
   }
   if (replica->loads) {
     for (const auto& [revision, commit] : commits) {
-      CheckLoaded(revision, commit, replica->node);
+      CheckLoaded(revision, commit, replica);
       for (const Change& change : commit.changes) {
         int64_t& newest = replica->loaded[change.key];
         newest = std::max(newest, revision);
@@ -162,20 +162,25 @@ void History::TakeCommit(int64_t revision, Commit&& commit, Index index, Replica
   }
 }
 
-void History::CheckLoaded(int64_t revision, const Commit& loaded, int node) {
+void History::CheckLoaded(int64_t revision, const Commit& loaded, Replica* replica) {
   const auto is_known = [&](const Change& change) {
     const auto& known = commit(revision).changes;
     return std::find(known.begin(), known.end(), change) != known.end();
   };
   if (revision > this->revision() ||
       !std::all_of(loaded.changes.begin(), loaded.changes.end(), is_known)) {
-    world_.Violation(fmt::format(
-        "member {} loads a snapshot that differs from the history at revision {}", node, revision));
+    replica->differs_at = revision;
   }
 }
 
 void History::FinishLoading(backend::AppliedPosition position, Replica* replica) {
   replica->loads = false;
+  // Until now, the member could still have rejected a damaged snapshot by its checksum.
+  if (replica->differs_at) {
+    return world_.Violation(
+        fmt::format("member {} loads a snapshot that differs from the history at revision {}",
+                    replica->node, *replica->differs_at));
+  }
   const auto loaded = std::exchange(replica->loaded, {});
   const auto known = applied_.find(position.index.value());
   if (known == applied_.end()) {

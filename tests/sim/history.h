@@ -52,6 +52,7 @@ class History {
     bool loads = false;  // True while the store is loading a snapshot.
     // For each key that has been loaded from the snapshot so far, its newest revision.
     std::unordered_map<std::string, int64_t> loaded;
+    std::optional<int64_t> differs_at{};  // A loaded revision that contradicts the history.
     int64_t revision = 1;
     backend::AppliedPosition position;
     // The hash of each backend entry outside the key-value history, such as leases and members.
@@ -137,7 +138,7 @@ class History {
   void TakeCommit(int64_t revision, Commit&& commit, Index index, Replica* replica);
   // Checks one revision that member `node` has loaded from a snapshot. It must match the recorded
   // revision, apart from changes that a compaction has removed.
-  void CheckLoaded(int64_t revision, const Commit& loaded, int node);
+  void CheckLoaded(int64_t revision, const Commit& loaded, Replica* replica);
   // Checks that a fully loaded snapshot contains the current version of every live key.
   void FinishLoading(backend::AppliedPosition position, Replica* replica);
 
