@@ -82,12 +82,12 @@ class Suite:
         text = log.read_text(errors='replace')
         failed = [name for name, result in results.items() if result == 'FAIL' and '/ConsistentList/' in name]
         revisions = [(int(expected), int(actual)) for expected, actual in re.findall(r'expected: (\d+)\s+actual +: (\d+)', text)]
-        # The test writes once between the consistent read and this list, so the cache can be one revision ahead.
-        if (len(failed) != len(revisions) or any(actual != expected + 1 for expected, actual in revisions)
+        # The test writes up to twice between the read that it takes the expected revision from and this list.
+        if (len(failed) != len(revisions) or any(actual - expected not in (1, 2) for expected, actual in revisions)
                 or any(not name.endswith('/Non-consistent_request_after_consistent_read') for name in failed)
                 or ('FAIL' in results.values() and not failed)):
             sys.exit(f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. The log is {log}.')
-        print(f'Lists in ConsistentList that follow-up notifications moved to the newest revision: {len(failed)}')
+        print(f'Lists in ConsistentList that follow-up notifications moved to a newer revision: {len(failed)}')
 
 
 def check_package(suite, args):
