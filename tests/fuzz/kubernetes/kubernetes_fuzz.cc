@@ -168,7 +168,8 @@ void CheckFrames(const std::string& plain, Input& in) {
   const std::string body = in.Edited(testing::DeflatedBody(padded, padded.size()));
   const std::string damaged = testing::KubeFrame(in.OneIn(8) ? '\2' : '\1', body);
   MS_CHECK(kube::PlainValue(damaged).encoding() != kube::Encoding::kOther);
-  MS_CHECK_LE(kube::PlainValue(damaged, limit).bytes().size(), std::max(limit, damaged.size()));
+  const size_t size_max = std::max(limit, damaged.size());
+  MS_CHECK_LE(kube::PlainValue(damaged, limit).bytes().size(), size_max);
   CheckValue(damaged);
 }
 
