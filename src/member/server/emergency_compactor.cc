@@ -27,8 +27,11 @@ constexpr int64_t kRetentionMillisecondsMax = 3'600'000;
 constexpr int64_t kFreedPercent = 15;
 // A compaction for the reserve stops at this share of the limit.
 constexpr int64_t kRefilledPercent = kAlmostFullPercent - 5;
-// The limits of equal disks differ a little. A limit with this share of another counts as equal.
+// A limit with this share of another counts as equal.
 constexpr int64_t kSimilarLimitPercent = 90;
+// The same for the disks of two members. Equal disks have unequal limits, because each member
+// collects its garbage and merges its tables at other times.
+constexpr int64_t kSimilarDiskPercent = 75;
 // The pause after a search that found no useful compaction, as a multiple of its duration.
 constexpr int kPlanRest = 4;
 // A new leader must have this much disk space to spare, in multiples of Options::disk_unit().
@@ -239,10 +242,11 @@ std::string EmergencyCompactor::Objection(const membership::View& cluster) const
     } else if (const Report& report = found->second; !report.objection.empty()) {
       return fmt::format("member {} {}", name, report.objection);
     } else if (!member.is_learner) {
-      const int64_t limit =
-          std::min({report.quota_bytes, report.disk_limit_bytes, quorum_disk_limit_});
+      const int64_t limit = std::min(
+          PercentOf(report.quota_bytes, kSimilarLimitPercent),
+          PercentOf(std::min(report.disk_limit_bytes, quorum_disk_limit_), kSimilarDiskPercent));
       ++voters;
-      as_small += PercentOf(limit, kSimilarLimitPercent) <= space_.fill().limit ? 1 : 0;
+      as_small += limit <= space_.fill().limit ? 1 : 0;
     }
   }
   return as_small >= membership::QuorumOf(voters)
