@@ -14,6 +14,7 @@
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "member/state/disk_state.h"
+#include "member/state/health.h"
 #include "member/state/leadership.h"
 #include "member/state/queues.h"
 #include "member/state/repair_state.h"
@@ -146,6 +147,7 @@ struct SharedState {
   Waker timer;
   Waker disk_monitor;
   DiskState disk;
+  Health health;
   RepairState repair;
   Fatal fatal;
 };

@@ -21,6 +21,7 @@
 #include <chrono>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -159,6 +160,14 @@ struct Members {
   std::vector<MemberId> removed;
 };
 
+// What a member knows about the way to one peer.
+struct Path {
+  // The recent round-trip time, or nullopt if it is unknown or the peer is unreachable.
+  std::optional<std::chrono::nanoseconds> round_trip{};
+  bool lossy = false;  // Messages on the direct link have repeatedly been late or lost.
+  MemberId via{};      // The member that relays the messages, or kNoMember for the direct link.
+};
+
 // The interface through which a member sends Raft messages, snapshots and HTTP requests to the
 // other members. Only the owner of this object calls Start() and Stop(). All other methods are
 // thread-safe and do not block.
@@ -202,6 +211,8 @@ class Peers {
   // A Mainstay peer that goes silent becomes inactive within one election timeout. For an etcd
   // peer, this takes up to --raft-read-timeout (5 s by default).
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
+  // Returns what is known about the way to the peer. By default, nothing is known.
+  virtual Path PathTo(MemberId) const { return {}; }
 };
 
 }  // namespace mainstay::transport

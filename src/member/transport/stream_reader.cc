@@ -19,7 +19,7 @@ namespace {
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
 
-std::string_view Path(StreamType type) {
+std::string_view StreamPath(StreamType type) {
   return type == StreamType::kMessage ? "/raft/stream/message/" : "/raft/stream/msgapp/";
 }
 
@@ -51,7 +51,7 @@ void StreamReader::Dial() {
   status_ = 0;
   refusal_.clear();
   net::ClientRequest request;
-  request.path = std::string(Path(type_)) + HexId(context_.identity.self.value());
+  request.path = std::string(StreamPath(type_)) + HexId(context_.identity.self.value());
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   request.headers.emplace_back(kCompressionHeader, kZstd);
