@@ -23,6 +23,17 @@ bool HasNoTerm(MessageType type) {
   return type == MessageType::kProp || type == MessageType::kReadIndex;
 }
 
+// Makes the queued message `earlier` stand for `later` too, and returns true, if that is possible.
+// Acknowledging an index also acknowledges all lower indexes.
+bool Absorb(Message& earlier, const Message& later) {
+  if (later.type != MessageType::kAppResp || earlier.type != later.type || earlier.to != later.to ||
+      earlier.term != later.term) {
+    return earlier == later;
+  }
+  earlier.index = std::max(earlier.index, later.index);
+  return true;
+}
+
 }  // namespace
 
 Core::Core(const CoreOptions& options, InitialState initial)
@@ -100,8 +111,8 @@ bool Core::InLease() const {
 }
 
 bool Core::DiskStalled() const {
-  return options_.disk_stall_ticks > 0 && !syncs_.empty() &&
-         ticks_ - syncs_.front().since_tick >= static_cast<uint64_t>(options_.disk_stall_ticks);
+  return options_.disk_stall_ticks > 0 &&
+         sync_wait_ticks() >= static_cast<uint64_t>(options_.disk_stall_ticks);
 }
 
 void Core::Tick() {
@@ -118,6 +129,13 @@ void Core::StepDown() {
   if (role_ == Role::kLeader) {
     BecomeFollower(term_, kNoMember);
   }
+}
+
+void Core::Abdicate(MemberId successor) {
+  if (role_ == Role::kLeader && successor != options_.id && config_.IsVoter(successor)) {
+    Send(Make(MessageType::kTimeoutNow, successor));
+  }
+  StepDown();
 }
 
 void Core::SetMayLead(bool may_lead) {
@@ -312,16 +330,20 @@ void Core::SendAfterPersist(Message message) {
        message.to != options_.id)) {
     return Send(std::move(message));
   }
-  // If the previous queued message is an acknowledgment to the same leader, update it instead of
-  // queuing a second one. Acknowledging an index also acknowledges all lower indexes.
-  if (message.type == MessageType::kAppResp && !after_persist_.empty()) {
-    Message& before = after_persist_.back();
-    if (before.type == message.type && before.to == message.to && before.term == message.term) {
-      before.index = std::max(before.index, message.index);
+  if (after_persist_.empty() || !Absorb(after_persist_.back(), message)) {
+    after_persist_.push_back(std::move(message));
+  }
+}
+
+// Keeps `message` until the latest WAL sync ends. The responses to repeated requests are merged, so
+// that they do not pile up behind a hung disk.
+void Core::Hold(Message&& message) {
+  for (auto it = held_.rbegin(); it != held_.rend() && it->seq == last_sync_seq_; ++it) {
+    if (Absorb(it->message, message)) {
       return;
     }
   }
-  after_persist_.push_back(std::move(message));
+  held_.push_back({last_sync_seq_, std::move(message)});
 }
 
 // ---- Reports from the WAL and the store
@@ -444,7 +466,7 @@ void Core::CollectPersist(Output* out) {
   }
   for (Message& message : std::exchange(after_persist_, {})) {
     if (last_sync_seq_ > persisted_seq_) {
-      held_.push_back({last_sync_seq_, std::move(message)});
+      Hold(std::move(message));
     } else {
       MS_CHECK(message.to != options_.id);
       Send(std::move(message));
@@ -454,8 +476,7 @@ void Core::CollectPersist(Output* out) {
 
 bool Core::HasOutput() const {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
-  const bool reads_to_start =
-      reads_.waiting() && !reads_.round() && (role_ != Role::kLeader || CommittedInOwnTerm());
+  const bool reads_to_start = reads_.ready() && (role_ != Role::kLeader || CommittedInOwnTerm());
   const bool sends_pending = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.pending_send != PendingSend::kNone;
   });

@@ -70,6 +70,9 @@ class Core {
   // until the store has applied ReadResult::index, and may then read from the store. The read can
   // fail with kNoLeader or kLeaderChanged.
   void ReadIndex(uint64_t token);
+  // Lets one more ReadIndex round start while others are in progress. Without this call, new reads
+  // wait until those rounds have ended.
+  void AllowReadOverlap() { reads_.AllowOverlap(); }
   // Starts an election now (Raft paper 5.2), beginning with a pre-vote if that is enabled (Raft
   // thesis 9.6). Does nothing if this member is the leader already or is not eligible to lead. For
   // example, learners and members with an unapplied configuration change are not eligible.
@@ -85,6 +88,13 @@ class Core {
   void TransferLeader(MemberId to);
   // Makes a leader become a follower without choosing a successor. Does nothing in other roles.
   void StepDown();
+  // Makes a leader step down, and tells the voter `successor` to campaign at once. Unlike a
+  // transfer, this needs no response from any follower, but uncommitted entries may be lost. Does
+  // nothing in other roles.
+  void Abdicate(MemberId successor);
+  // Makes a follower wait `ticks` longer before it campaigns, so that other members go first. A
+  // leadership transfer is not delayed.
+  void SetCampaignDelay(int ticks) { campaign_delay_ = ticks; }
   // Sets whether this member may become leader. Pass false when the member's key-value store may be
   // corrupt but its Raft log is intact. If the member is the leader, it then steps down. It can
   // still vote and receive entries.
@@ -150,7 +160,7 @@ class Core {
   void ReportUnreachable(MemberId peer);
   // Reports a new connection to `peer`. If this member is the leader and is still probing how much
   // of the log the peer has, it sends the next probe now. Normally the next probe would wait for a
-  // heartbeat response.
+  // heartbeat response. If `peer` is the leader, this member repeats its ReadIndex request.
   void ReportConnected(MemberId peer);
   // Reports that the connection to `peer` was reset or refused. If `peer` is the leader, this
   // member assumes that the leader is down. It then accepts vote requests at once, and campaigns
@@ -175,6 +185,12 @@ class Core {
   MemberId leader() const { return leader_; }
   // Returns true if a WAL sync has been pending for at least CoreOptions::disk_stall_ticks.
   bool disk_stalled() const { return DiskStalled(); }
+  // Returns the number of ticks for which the oldest pending WAL sync has waited, or 0.
+  uint64_t sync_wait_ticks() const {
+    return syncs_.empty() ? 0 : ticks_ - syncs_.front().since_tick;
+  }
+  // Returns the linearizable reads that are queued or in progress.
+  const ReadRounds& reads() const { return reads_; }
   // Returns the target of the leadership transfer in progress, or kNoMember if there is none.
   MemberId transferee() const { return transferee_; }
   // Returns the current term, which may not be durable yet.
@@ -185,7 +201,7 @@ class Core {
   // Aborts the process if an invariant does not hold.
   void CheckInvariants() const;
 
-  // The maximum number of queued kReadIndex requests from other members. Further requests are
+  // The maximum number of pending kReadIndex requests from other members. Further requests are
   // dropped, and their senders retry.
   static constexpr size_t kRemoteReadsMax = 4096;
 
@@ -223,14 +239,19 @@ class Core {
   // Queues a message that is sent only after the current term, vote and entries are durable.
   void SendAfterPersist(Message message);
   void CollectPersist(Output* out);
+  void Hold(Message&& message);
   void ReleaseHeld(uint64_t seq);
   bool DiskStalled() const;
+  // Returns the time after which an unanswered request for a vote or a read index is repeated.
+  int RetryTicks() const { return 3 * options_.heartbeat_ticks; }
 
   // ---- Elections (election.cc)
   bool Promotable() const;
   void CampaignWithin(int ticks, const Voters& rivals);
   void StartCampaign(bool transfer);
   void StartElection(bool pre_vote, bool transfer);
+  void RequestVotes();
+  void ResolveSplitVote(const Message& rival);
   void BecomeLeader();
   void HandleVoteRequest(const Message& message);
   void HandleVoteResponse(const Message& message);
@@ -241,6 +262,7 @@ class Core {
   void TickLeader();
   void BroadcastHeartbeat();
   bool QuorumActive() const;
+  MemberId MostUpToDateVoter() const;
   void AppendOwn(std::vector<Entry>&& entries);
   ProposeResult AppendProposals(std::vector<Proposal>&& proposals);
   bool ConfChangeFits(const Entry& entry) const;
@@ -282,6 +304,7 @@ class Core {
   bool CommittedInOwnTerm() const { return log_.TermAt(log_.committed()) == term_; }
   void StartLeaderRound();
   void RequestReadIndex();
+  void RepeatReadIndex();
   void MaybeFinishRound();
   void FinishRound();
   void FailReads(ReadOutcome outcome);
@@ -314,11 +337,13 @@ class Core {
   int heartbeat_elapsed_ = 0;
   // The randomized election timeout in ticks, normally in [election_ticks, 2 * election_ticks).
   int election_timeout_ = 0;
+  int campaign_delay_ = 0;
   uint64_t ticks_ = 0;
 
   // The responses to this member's current vote or pre-vote request. True means that the vote was
   // granted.
   std::map<MemberId, bool> votes_;
+  bool campaign_is_transfer_ = false;
 
   // State that is used only while this member is the leader.
   std::map<MemberId, Progress> progress_;

@@ -11,11 +11,17 @@
 namespace mainstay::raft {
 
 void Core::TickFollower() {
+  const int delay = role_ == Role::kFollower ? campaign_delay_ : 0;
   // Cap the counter at the longest possible timeout, so that it cannot overflow.
-  election_elapsed_ = std::min(election_elapsed_ + 1, 2 * options_.election_ticks);
-  if (election_elapsed_ >= election_timeout_ && Promotable()) {
+  election_elapsed_ = std::min(election_elapsed_ + 1, 2 * options_.election_ticks + delay);
+  if (!Promotable()) {
+    return;
+  }
+  if (election_elapsed_ >= election_timeout_ + delay) {
     election_elapsed_ = 0;
     Campaign();
+  } else if (role_ != Role::kFollower && election_elapsed_ % RetryTicks() == 0) {
+    RequestVotes();
   }
 }
 
@@ -60,16 +66,29 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     election_timeout_ = std::min(election_timeout_, soon);
   }
   votes_.clear();
+  campaign_is_transfer_ = transfer;
+  RequestVotes();
+  if (pre_vote) {
+    votes_[options_.id] = true;
+    TallyVotes();
+  } else {
+    SendAfterPersist(Make(MessageType::kVoteResp, options_.id));
+  }
+}
+
+// Sends the request of the current campaign to each voter that has not responded.
+void Core::RequestVotes() {
+  const bool pre_vote = role_ == Role::kPreCandidate;
   const EntryId last = log_.last_id();
   for (MemberId id : config_.voters.All()) {
-    if (id == options_.id) {
+    if (id == options_.id || votes_.contains(id)) {
       continue;
     }
     Message request = Make(pre_vote ? MessageType::kPreVote : MessageType::kVote, id);
     request.term = pre_vote ? term_.Next() : term_;
     request.index = last.index;
     request.log_term = last.term;
-    if (transfer) {
+    if (campaign_is_transfer_) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
     // Send a vote request only after the new term and this member's own vote are durable. Otherwise
@@ -79,11 +98,15 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     // while grants for the request are in flight.
     SendAfterPersist(std::move(request));
   }
-  if (pre_vote) {
-    votes_[options_.id] = true;
-    TallyVotes();
-  } else {
-    SendAfterPersist(Make(MessageType::kVoteResp, options_.id));
+}
+
+// Handles the vote request of another candidate of the same term. If the remaining voters are down,
+// neither candidate can win. The one with the better log, or else the lower ID, tries again soon. Its
+// pre-vote does no harm if the rival has won after all.
+void Core::ResolveSplitVote(const Message& rival) {
+  const EntryId theirs{rival.log_term, rival.index};
+  if (theirs == log_.last_id() ? options_.id < rival.from : !log_.IsUpToDate(theirs)) {
+    CampaignWithin(RetryTicks() + campaign_delay_, {});
   }
 }
 
@@ -111,6 +134,8 @@ void Core::HandleVoteRequest(const Message& message) {
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);
       CampaignWithin(1, rivals);
+    } else if (role_ == Role::kCandidate && !pre_vote && options_.pre_vote) {
+      ResolveSplitVote(message);
     }
     return;
   }
@@ -118,8 +143,10 @@ void Core::HandleVoteRequest(const Message& message) {
   // in a pre-vote, and the candidate counts only grants for the term that it requested.
   response.term = message.term;
   if (!pre_vote) {
-    election_elapsed_ = 0;
-    vote_ = message.from;
+    // A candidate that hears no responses must not hold this member back by repeating its request.
+    if (std::exchange(vote_, message.from) != message.from) {
+      election_elapsed_ = 0;
+    }
   } else if (message.term > term_.Next()) {
     // Adopt the candidate's current term, which is one below the term that it proposes. The grant
     // waits until that term is durable. A candidate that wins the pre-vote is thus at most one term

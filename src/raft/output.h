@@ -186,8 +186,8 @@ struct CoreOptions {
   // store's last applied entry, passes no entries, and restarts the WAL after that entry.
   bool apply_before_persisted = false;
   // The disk counts as stalled once a WAL sync has been pending for this many ticks. A member with
-  // a stalled disk does not campaign. A leader with a stalled disk steps down, unless it is the
-  // only voter. 0 disables the check.
+  // a stalled disk does not campaign. Whether a leader with a stalled disk hands over is up to the
+  // driver. 0 disables the check.
   int disk_stall_ticks = 0;
 };
 

@@ -48,6 +48,7 @@ void Progress::Enter(ProgressState state) {
   state_ = state;
   paused_ = false;
   pending_snapshot_ = Index(0);
+  probe_last_ = Index(0);
   window_.Clear();
 }
 
@@ -94,11 +95,12 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
     return true;
   }
   // Ignore a rejection of an outdated append message. In the probe state, the leader waits for the
-  // response to one message only, whose previous log index is next_ - 1.
-  if (next_.Prev() != rejected) {
+  // response to the probe, or to the question whether the probe has arrived.
+  if (rejected != next_.Prev() && rejected != previous()) {
     return false;
   }
-  next_ = std::max(std::min(rejected, hint.Next()), match_.Next());
+  next_ = std::max(std::min({next_, rejected, hint.Next()}), match_.Next());
+  probe_last_ = Index(0);
   commit_sent_ = std::min(commit_sent_, match_);
   paused_ = false;
   return true;
@@ -109,6 +111,7 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
   const Index last = next_.Prev() + count;
   commit_sent_ = std::max(commit_sent_, std::min(commit, last));
   if (state_ == ProgressState::kProbe) {
+    probe_last_ = std::max(probe_last_, last);
     paused_ = true;
     return;
   }

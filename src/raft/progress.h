@@ -2,7 +2,8 @@
 // entries to that follower, which is in one of three states:
 //
 // - Probe: the leader does not know where the two logs match. It sends one append message, and then
-//   waits for a response to that message or to a heartbeat.
+//   waits for a response to that message or to a heartbeat. After a heartbeat, it only asks
+//   whether the entries have arrived. It sends them again if the follower says no.
 // - Replicate: the logs are known to match. Appends are pipelined, up to the in-flight window.
 // - Snapshot: a snapshot is being sent, and appends are paused.
 //
@@ -74,6 +75,10 @@ class Progress {
   Index next() const { return next_; }
   // Returns the commit index that the follower will have once all messages sent so far arrive.
   Index commit_sent() const { return commit_sent_; }
+  // Returns true if a probe with entries is unanswered.
+  bool probe_in_flight() const { return probe_last_ >= next_; }
+  // Returns the index of the entry that the next append message follows.
+  Index previous() const { return probe_in_flight() ? probe_last_ : next_.Prev(); }
   const InflightWindow& window() const { return window_; }
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
 
@@ -106,6 +111,8 @@ class Progress {
   // Flags that Core reads and writes directly.
   bool recent_active = false;  // The follower has responded since the last quorum check.
   bool was_active = false;     // The value of `recent_active` at the last quorum check.
+  // A heartbeat response has triggered an append message in the current heartbeat interval.
+  bool retried = false;
   bool log_requested = false;  // True while entries for this follower are being read from the WAL.
   // True while a snapshot for this follower has been requested but not yet passed to
   // Core::SendSnapshot().
@@ -120,6 +127,7 @@ class Progress {
   Index next_;
   Index commit_sent_;
   Index pending_snapshot_;
+  Index probe_last_;  // The last entry of the unanswered probe, or 0.
   bool paused_ = false;
   InflightWindow window_;
 };

@@ -2,7 +2,6 @@
 // leader notes its commit index, and then confirms with a round of heartbeats that it is still the
 // leader. If a quorum responds, no newer leader can have committed anything before the round began.
 // The noted index therefore covers every write that completed before the read.
-#include <algorithm>
 #include <utility>
 
 #include "base/common/fault_injection.h"
@@ -15,12 +14,13 @@ void Core::ReadIndex(uint64_t token) {
 }
 
 void Core::FlushReads() {
-  if (!reads_.waiting() || reads_.round()) {
+  if (!reads_.ready()) {
     return;
   }
   if (role_ == Role::kLeader) {
     StartLeaderRound();
   } else if (leader_ != kNoMember) {
+    reads_.Start(Index(0));
     RequestReadIndex();
   } else {
     FailReads(ReadOutcome::kNoLeader);
@@ -42,12 +42,12 @@ void Core::StartLeaderRound() {
 }
 
 void Core::MaybeFinishRound() {
-  if (!reads_.round()) {
-    return;
-  }
-  std::map<MemberId, bool> acks = reads_.round()->acks;
-  acks[options_.id] = true;
-  if (config_.voters.Vote(acks) == VoteResult::kWon) {
+  while (!reads_.rounds().empty()) {
+    std::map<MemberId, bool> acks = reads_.rounds().front().acks;
+    acks[options_.id] = true;
+    if (config_.voters.Vote(acks) != VoteResult::kWon) {
+      return;
+    }
     FinishRound();
   }
 }
@@ -64,26 +64,28 @@ void Core::FinishRound() {
     response.entries[0].data = std::move(remote.context);
     Send(std::move(response));
   }
-  // Start another ReadIndex round if more reads were queued while this round was in progress.
-  FlushReads();
 }
 
 void Core::RequestReadIndex() {
-  const uint64_t id = (reads_.round() ? reads_.Restart() : reads_.Start(Index(0))).id;
   Message request = Make(MessageType::kReadIndex, leader_);
   request.entries.resize(1);
-  request.entries[0].data = ReadRounds::ContextOf(id);
+  request.entries[0].data = ReadRounds::ContextOf(reads_.last_id());
   Send(std::move(request));
+}
+
+// Repeats a follower's request, because the request or its response may have been lost. The ID must
+// be new. An etcd leader may use it in heartbeats, and would take old responses for new ones.
+void Core::RepeatReadIndex() {
+  if (role_ == Role::kFollower && leader_ != kNoMember && !reads_.rounds().empty()) {
+    reads_.NextId();
+    RequestReadIndex();
+  }
 }
 
 void Core::TickReads() {
   reads_.Tick();
-  // A follower repeats its ReadIndex request if the leader has not responded within `retry_ticks`,
-  // because the request or the response may have been lost.
-  const int retry_ticks = std::max(options_.heartbeat_ticks, options_.election_ticks / 2);
-  const bool awaits_leader = role_ == Role::kFollower && leader_ != kNoMember && reads_.round();
-  if (awaits_leader && reads_.round()->age_ticks >= retry_ticks) {
-    RequestReadIndex();
+  if (reads_.age_ticks() >= RetryTicks()) {
+    RepeatReadIndex();
   }
 }
 
@@ -100,11 +102,14 @@ void Core::HandleReadIndex(Message&& message) {
 }
 
 void Core::HandleReadIndexResponse(const Message& message) {
-  if (message.entries.empty() || !reads_.IsOpen(message.entries[0].data)) {
+  if (message.entries.empty()) {
     return;
   }
-  for (uint64_t token : reads_.Finish().tokens) {
-    read_results_.push_back({.token = token, .outcome = ReadOutcome::kOk, .index = message.index});
+  for (size_t count = reads_.CoveredBy(message.entries[0].data); count > 0; --count) {
+    for (uint64_t token : reads_.Finish().tokens) {
+      read_results_.push_back(
+          {.token = token, .outcome = ReadOutcome::kOk, .index = message.index});
+    }
   }
 }
 

@@ -9,61 +9,71 @@
 namespace mainstay::raft {
 
 bool ReadRounds::AddRemote(RemoteRead read, size_t count_max) {
-  if (remotes_.size() >= count_max) {
+  if (remote_count_ >= count_max) {
     return false;
   }
+  ++remote_count_;
   remotes_.push_back(std::move(read));
   return true;
 }
 
-const ReadRound& ReadRounds::Start(Index index) {
-  MS_CHECK(!round_);
-  round_.emplace();
-  round_->id = MS_FAULT(kReuseReadId) ? 1 : next_id_++;
-  round_->index = index;
-  round_->tokens = std::exchange(tokens_, {});
-  round_->remotes = std::exchange(remotes_, {});
-  return *round_;
+size_t ReadRounds::pending() const {
+  size_t count = tokens_.size() + remote_count_;
+  for (const ReadRound& round : rounds_) {
+    count += round.tokens.size();
+  }
+  return count;
 }
 
-const ReadRound& ReadRounds::Restart() {
-  MS_CHECK(round_);
-  round_->id = next_id_++;
-  round_->age_ticks = 0;
-  // Add the queued reads to the ReadIndex request that is about to be resent. A read index is valid
-  // for a read only if the leader chose it after the read began. That holds here, because the
-  // request has a new ID, and a late response with the old ID is ignored.
-  round_->tokens.insert(round_->tokens.end(), tokens_.begin(), tokens_.end());
-  tokens_.clear();
-  return *round_;
+void ReadRounds::Start(Index index) {
+  MS_CHECK(ready());
+  NextId();
+  may_overlap_ = false;
+  rounds_.push_back({last_id_, index, std::exchange(tokens_, {}), std::exchange(remotes_, {}), {}});
 }
 
-bool ReadRounds::IsOpen(const Buffer& context) const {
-  return round_ && context == ContextOf(round_->id);
+void ReadRounds::NextId() {
+  last_id_ = MS_FAULT(kReuseReadId) ? 1 : last_id_ + 1;
+  age_ticks_ = 0;
+}
+
+size_t ReadRounds::CoveredBy(const Buffer& context) const {
+  if (context.size() != sizeof last_id_) {
+    return 0;
+  }
+  // Compare distances from the newest ID, because IDs may wrap around. An ID that was never issued
+  // then counts as older than all rounds.
+  const uint64_t distance = last_id_ - LoadBE64(context.view().data());
+  size_t count = 0;
+  while (count < rounds_.size() && last_id_ - rounds_[count].id >= distance) {
+    ++count;
+  }
+  return count;
 }
 
 bool ReadRounds::Ack(MemberId from, const Buffer& context) {
-  if (!IsOpen(context)) {
-    return false;
+  const size_t count = CoveredBy(context);
+  for (size_t i = 0; i < count; ++i) {
+    rounds_[i].acks[from] = true;
   }
-  round_->acks[from] = true;
-  return true;
+  return count > 0;
 }
 
 ReadRound ReadRounds::Finish() {
-  MS_CHECK(round_);
-  ReadRound done = std::move(*round_);
-  round_.reset();
+  MS_CHECK(!rounds_.empty());
+  ReadRound done = std::move(rounds_.front());
+  rounds_.pop_front();
+  remote_count_ -= done.remotes.size();
   return done;
 }
 
 std::vector<uint64_t> ReadRounds::Abandon() {
   std::vector<uint64_t> tokens = std::exchange(tokens_, {});
-  if (round_) {
-    tokens.insert(tokens.begin(), round_->tokens.begin(), round_->tokens.end());
-    round_.reset();
+  for (; !rounds_.empty(); rounds_.pop_back()) {
+    tokens.insert(tokens.begin(), rounds_.back().tokens.begin(), rounds_.back().tokens.end());
   }
   remotes_.clear();
+  remote_count_ = 0;
   return tokens;
 }
 

@@ -1,9 +1,9 @@
-// ReadRounds batches linearizable reads into ReadIndex rounds, and tracks the round in progress.
+// ReadRounds batches linearizable reads into ReadIndex rounds, and tracks the rounds in progress.
 //
-// A leader runs one round at a time. It notes its commit index and sends heartbeats with a new
-// round ID, which a quorum must echo. Reads that arrive during a round wait for the next one,
-// because the current round's index may be too old for them. Likewise, a follower has at most one
-// request to its leader outstanding.
+// In a round, a leader notes its commit index and sends heartbeats with a new ID, which a quorum
+// must echo. A follower sends the ID to its leader. A read cannot join a round that has begun,
+// because that round's index may be too old for it. A response counts for its own round and for all
+// earlier rounds, because their reads began before its request was sent.
 //
 // Invariants  Round IDs are never reused. They start at a random number, so that a response from
 //             before a restart is not mistaken for a new one. Each local read gets exactly one
@@ -13,8 +13,8 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <map>
-#include <optional>
 #include <vector>
 
 #include "raft/types.h"
@@ -37,46 +37,49 @@ struct ReadRound {
   // This member's own reads, each identified by the token that was passed to Core::ReadIndex().
   std::vector<uint64_t> tokens;
   std::vector<RemoteRead> remotes;
-  // The members whose heartbeat responses have echoed this round's ID.
+  // The members whose heartbeat responses have echoed this round's ID or a later one.
   std::map<MemberId, bool> acks;
-  int age_ticks = 0;
 };
 
 class ReadRounds {
  public:
-  explicit ReadRounds(uint64_t first_id) : next_id_(first_id) {}
+  static constexpr size_t kRoundsMax = 64;
+
+  explicit ReadRounds(uint64_t first_id) : last_id_(first_id - 1) {}
 
   // Queues a linearizable read from this member for the next ReadIndex round. `token` is the
   // caller's ID for the read.
   void Add(uint64_t token) { tokens_.push_back(token); }
   // Queues a read that another member has forwarded, for the next ReadIndex round. Returns false,
-  // and drops the read, if `count_max` forwarded reads are already queued.
+  // and drops the read, if `count_max` forwarded reads are already pending.
   bool AddRemote(RemoteRead read, size_t count_max);
 
   bool waiting() const { return !tokens_.empty() || !remotes_.empty(); }
-  const std::optional<ReadRound>& round() const { return round_; }
-  size_t pending() const {
-    return tokens_.size() + remotes_.size() +
-           (round_ ? round_->tokens.size() + round_->remotes.size() : 0);
-  }
+  // Returns the rounds in progress, oldest first.
+  const std::deque<ReadRound>& rounds() const { return rounds_; }
+  size_t pending() const;
+  // Returns the newest ID, and the number of ticks since it was issued.
+  uint64_t last_id() const { return last_id_; }
+  int64_t age_ticks() const { return age_ticks_; }
+  void Tick() { ++age_ticks_; }
 
-  // Starts a ReadIndex round for all queued reads, and returns the round. On a leader, `index` is
-  // the current commit index. REQUIRES: no round is in progress.
-  const ReadRound& Start(Index index);
-  // Prepares a follower to resend a ReadIndex request that got no response. The request gets a new
-  // ID, and also covers the reads that were queued in the meantime. REQUIRES: round() is set.
-  const ReadRound& Restart();
-  void Tick() {
-    if (round_) {
-      ++round_->age_ticks;
-    }
-  }
-  // Counts a heartbeat response from member `from` toward the quorum of the current ReadIndex
-  // round. Returns false, and ignores the response, if `context` is not the current round's ID.
+  // Lets the next round start before the rounds in progress have ended.
+  void AllowOverlap() { may_overlap_ = true; }
+  // Returns true if reads are queued, and wait for AllowOverlap() or for the end of all rounds.
+  bool held() const { return waiting() && !rounds_.empty() && !may_overlap_; }
+  // Returns true if reads are queued and their round may start.
+  bool ready() const { return waiting() && !held() && rounds_.size() < kRoundsMax; }
+  // Starts a round with a new ID for all queued reads. On a leader, `index` is the current commit
+  // index. REQUIRES: ready().
+  void Start(Index index);
+  // Issues a new ID without a new round. Earlier IDs stay valid.
+  void NextId();
+  // Returns for how many of the oldest rounds a response with `context` counts.
+  size_t CoveredBy(const Buffer& context) const;
+  // Counts a heartbeat response from member `from` toward the quorums of the rounds that `context`
+  // covers. Returns false if there are none.
   bool Ack(MemberId from, const Buffer& context);
-  // Returns true if `context` is the ID of the ReadIndex round in progress.
-  bool IsOpen(const Buffer& context) const;
-  // Ends the ReadIndex round in progress and returns it. REQUIRES: a round is in progress.
+  // Ends the oldest round and returns it. REQUIRES: a round is in progress.
   ReadRound Finish();
   // Cancels all queued and running reads. Returns the IDs (tokens) of this member's own reads, so
   // that the caller can fail them. Reads from other members are dropped, and their senders retry.
@@ -86,10 +89,13 @@ class ReadRounds {
   static Buffer ContextOf(uint64_t id);
 
  private:
-  uint64_t next_id_;
+  uint64_t last_id_;
+  int64_t age_ticks_ = 0;
+  bool may_overlap_ = false;
   std::vector<uint64_t> tokens_;
   std::vector<RemoteRead> remotes_;
-  std::optional<ReadRound> round_;
+  size_t remote_count_ = 0;  // The forwarded reads in `remotes_` and in `rounds_`.
+  std::deque<ReadRound> rounds_;
 };
 
 }  // namespace mainstay::raft

@@ -48,9 +48,9 @@ void Core::TickLeader() {
     election_elapsed_ = 0;
     // Step down if the leader has not heard from a majority within the last election timeout. The
     // other members may have elected a new leader, which clients should use instead (Raft thesis
-    // 6.2).
+    // 6.2). If they still hear this member, they need not wait for their election timeouts.
     if (options_.check_quorum && !QuorumActive()) {
-      BecomeFollower(term_, kNoMember);
+      Abdicate(MostUpToDateVoter());
       return;
     }
     for (auto& [id, progress] : progress_) {
@@ -58,14 +58,21 @@ void Core::TickLeader() {
     }
     transferee_ = kNoMember;
   }
-  if (DiskStalled() && !config_.voters.IsSole(options_.id)) {
-    BecomeFollower(term_, kNoMember);
-    return;
-  }
   if (heartbeat_elapsed_ >= options_.heartbeat_ticks) {
     heartbeat_elapsed_ = 0;
     BroadcastHeartbeat();
+    for (auto& [id, progress] : progress_) {
+      progress.retried = false;
+      MaybeFinishTransfer(id, progress);  // An earlier kTimeoutNow may have been lost.
+    }
   }
+}
+
+MemberId Core::MostUpToDateVoter() const {
+  Voters others = config_.voters.All();
+  EraseMember(&others, options_.id);
+  MS_CHECK(!others.empty());
+  return std::ranges::max(others, {}, [this](MemberId id) { return FindMatch(id); });
 }
 
 bool Core::QuorumActive() const {
@@ -85,8 +92,8 @@ void Core::BroadcastHeartbeat() {
     // Cap the heartbeat's commit index at the follower's match index. Beyond the match index, the
     // follower may hold stale entries from an old leader, which must not be committed.
     heartbeat.commit = std::min(progress.match(), log_.committed());
-    if (reads_.round()) {
-      heartbeat.context = ReadRounds::ContextOf(reads_.round()->id);
+    if (!reads_.rounds().empty()) {
+      heartbeat.context = ReadRounds::ContextOf(reads_.last_id());
     }
     Send(std::move(heartbeat));
   }
@@ -211,7 +218,8 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
     return false;
   }
   const bool replicating = progress->state() == ProgressState::kReplicate;
-  bool entries_ready = progress->next() <= log_.last_index() && !progress->window().full();
+  bool entries_ready = progress->next() <= log_.last_index() && !progress->window().full() &&
+                       !progress->probe_in_flight();
   if (entries_ready && progress->next() < log_.memory_begin()) {
     if (replicating) {
       RequestLogRead(id, progress);
@@ -236,7 +244,7 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
 
 void Core::SendEntries(MemberId id, Progress* progress, std::vector<Entry>&& entries) {
   Message append = Make(MessageType::kApp, id);
-  append.index = progress->next().Prev();
+  append.index = progress->previous();
   append.log_term = *log_.TermAt(append.index);
   append.commit = log_.committed();
   append.entries = std::move(entries);
@@ -367,11 +375,13 @@ void Core::HandleHeartbeatResponse(const Message& message) {
     return;
   }
   progress->recent_active = true;
-  progress->Resume();
-  if (progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe) {
+  const bool behind =
+      progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe;
+  if (behind && !std::exchange(progress->retried, true)) {
     // Send another append message, even an empty one, because the follower may be behind and
     // earlier messages may have been lost. If the follower lacks entries, its rejection makes the
-    // leader resend them.
+    // leader resend them. Once per heartbeat interval is enough, however many reads there are.
+    progress->Resume();
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
   if (reads_.Ack(message.from, message.context)) {
@@ -468,6 +478,9 @@ void Core::ReportUnreachable(MemberId peer) {
 }
 
 void Core::ReportConnected(MemberId peer) {
+  if (peer == leader_) {
+    RepeatReadIndex();
+  }
   Progress* progress = FindProgress(peer);
   if (progress != nullptr && progress->state() == ProgressState::kProbe) {
     progress->Resume();

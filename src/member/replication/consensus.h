@@ -41,7 +41,7 @@ class Consensus {
                                  Index checked_at,
                                  Responder responder) = 0;
   // Moves leadership to `to` (Raft thesis 3.10), and replies with kOk once that member is the
-  // leader. If `to` is kNoMember, the most up-to-date connected voter is chosen. Errors:
+  // leader. If `to` is kNoMember, the fittest connected voter is chosen. Errors:
   //   - kNotLeader: this member is a follower, and may request leadership only for itself.
   //   - kUnhealthy: `to` is kNoMember, and no other voter is connected.
   //   - kBadLeaderTransferee: `to` is not a voter.

@@ -9,10 +9,7 @@ namespace {
 
 constexpr size_t kHeldForDiskBytesMax = 64 << 20;
 constexpr size_t kHeldTakenMax = 2048;
-// These times are in election timeouts.
-constexpr int kHandoverPauseAfterElection = 2;
-constexpr int kFullDiskHandoverPause = 10;
-constexpr int kDiskWaitMax = 3;
+constexpr int kDiskWaitMax = 3;  // In election timeouts.
 
 }  // namespace
 
@@ -150,9 +147,7 @@ void DiskGuard::Tick(MonoTime now) {
     rejecting_since_ = kNever;  // No leader needs the rejected entries any more.
   }
   disk_.full.store(rejecting_since_ <= long_ago || disk_.apply_wanted.load() > 0);
-  if (c_.core.role() != raft::Role::kLeader) {
-    next_handover_ = now + kHandoverPauseAfterElection * c_.options.election_timeout;
-  } else if (disk_.exhausted.load()) {
+  if (c_.core.role() == raft::Role::kLeader && disk_.exhausted.load()) {
     disk_.needs_reports.store(true);
   }
   TrackCommit(now);
@@ -160,16 +155,6 @@ void DiskGuard::Tick(MonoTime now) {
   while (!held_.empty() && held_.front().deadline <= now) {
     PopHeld();  // Its client gets a timeout.
   }
-}
-
-MemberId DiskGuard::TakeSuccessor() {
-  if (!disk_.exhausted.load() || disk_.successor.load() == 0 ||
-      c_.core.role() != raft::Role::kLeader || c_.core.transferee() != raft::kNoMember ||
-      c_.clock.Now() < next_handover_) {
-    return raft::kNoMember;
-  }
-  next_handover_ = c_.clock.Now() + kFullDiskHandoverPause * c_.options.election_timeout;
-  return MemberId(disk_.successor.exchange(0));
 }
 
 void DiskGuard::TrackCommit(MonoTime now) {

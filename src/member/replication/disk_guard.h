@@ -35,8 +35,8 @@ class DiskGuard {
   void OnLogged(std::span<const raft::Entry> entries);
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index);
-  // Returns the member that should take over leadership now, or kNoMember.
-  MemberId TakeSuccessor();
+  // Returns true if the leader's latest entries did not fit.
+  bool rejecting() const { return rejecting_since_ != kNever; }
   // Updates DiskState. Call it on every Raft tick.
   void Tick(MonoTime now);
 
@@ -74,7 +74,6 @@ class DiskGuard {
   // This member's commit index, and when it last moved or covered the whole log.
   Index commit_;
   MonoTime commit_moved_{0};
-  MonoTime next_handover_{0};
   LogLimit warnings_{std::chrono::seconds(30)};
 };
 

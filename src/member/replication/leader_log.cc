@@ -28,6 +28,16 @@ std::string_view Describe(LeaderChangeCause cause) {
       return "the leader's disk was slow";
     case LeaderChangeCause::kFullDisk:
       return "the leader's disk was full";
+    case LeaderChangeCause::kRelayed:
+      return "the leader had no direct link to a member";
+    case LeaderChangeCause::kDistant:
+      return "the leader was far from the majority";
+    case LeaderChangeCause::kLossy:
+      return "the leader's links lost packets";
+    case LeaderChangeCause::kCannotCommit:
+      return "the leader's entries did not reach the majority";
+    case LeaderChangeCause::kApplyStalled:
+      return "the leader's applier or watches stalled";
   }
   return "unknown, because no responding member saw the cause";
 }

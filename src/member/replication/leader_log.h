@@ -18,6 +18,7 @@
 namespace mainstay::server {
 
 // Why a leadership ended. A later value is a more direct observation than an earlier one.
+// Members send these numbers to each other.
 enum class LeaderChangeCause : uint8_t {
   kUnknown,
   kStartup,
@@ -30,6 +31,12 @@ enum class LeaderChangeCause : uint8_t {
   kStoreFaulty,
   kSlowDisk,
   kFullDisk,
+  kRelayed,
+  kDistant,
+  kLossy,
+  kCannotCommit,
+  kApplyStalled,
+  kLast = kApplyStalled,
 };
 // Returns a clause for operators, such as "the leader's disk was slow".
 std::string_view Describe(LeaderChangeCause cause);

@@ -1,6 +1,5 @@
 #include "member/replication/leader_transfers.h"
 
-#include <tuple>
 #include <utility>
 
 #include "base/common/log.h"
@@ -16,11 +15,20 @@ void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Resp
 }
 
 bool LeaderTransfers::Run() {
-  return inbox_.Drain([this](Transfer& transfer) { Begin(transfer); });
+  return inbox_.Drain([this](Transfer& transfer) {
+    using enum LeaderChangeCause;
+    Begin(transfer, !c_.shared.repair.store_ok()     ? kStoreFaulty
+                    : transfer.to == raft::kNoMember ? kHandedOver
+                                                     : kRequested);
+  });
 }
 
-void LeaderTransfers::Begin(Transfer& transfer) {
-  const MemberId wanted = transfer.to;
+void LeaderTransfers::Start(LeaderPolicy::Decision decision) {
+  Transfer transfer{decision.successor, {}, c_.clock.Now() + 2 * c_.options.election_timeout};
+  Begin(transfer, decision.cause);
+}
+
+void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
   // A follower may request a transfer only to itself, and only if there is a leader. Reject any
   // other request on a follower.
   if (c_.core.role() != raft::Role::kLeader &&
@@ -28,7 +36,7 @@ void LeaderTransfers::Begin(Transfer& transfer) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
   }
   if (transfer.to == raft::kNoMember) {
-    transfer.to = BestTransferee();
+    transfer.to = policy_.BestSuccessor();
   }
   if (transfer.to == raft::kNoMember) {
     return c_.replies.Add(transfer.responder, Error::kUnhealthy);
@@ -46,12 +54,9 @@ void LeaderTransfers::Begin(Transfer& transfer) {
       .Hex("local-member-id", c_.self.value())
       .Hex("current-leader-member-id", c_.core.leader().value())
       .Hex("transferee-member-id", transfer.to.value())
-      .Bool("chosen-here", wanted == raft::kNoMember);
+      .Bool("chosen-here", cause != LeaderChangeCause::kRequested);
   transfer.from = c_.core.leader();
-  c_.leader_log.Note(!c_.shared.repair.store_ok() ? LeaderChangeCause::kStoreFaulty
-                     : wanted == raft::kNoMember  ? LeaderChangeCause::kHandedOver
-                                                  : LeaderChangeCause::kRequested,
-                     c_.clock.Now());
+  policy_.OnLeaving(cause);
   running_.push_back(std::move(transfer));
 }
 
@@ -82,7 +87,9 @@ bool LeaderTransfers::Settle(MonoTime now) {
 
 std::optional<Term> LeaderTransfers::PollHandedOver() {
   if (c_.core.role() == raft::Role::kLeader) {
-    if (c_.core.transferee() != raft::kNoMember) {
+    if (policy_.leaving_urgently()) {
+      handover_.reset();
+    } else if (c_.core.transferee() != raft::kNoMember) {
       handover_ = Handover{c_.core.transferee(), c_.shared.leadership.term(), c_.clock.Now()};
     }
     return std::nullopt;
@@ -94,29 +101,6 @@ std::optional<Term> LeaderTransfers::PollHandedOver() {
   handover_.reset();
   const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
   return in_time && c_.core.leader() == last.to ? std::optional(last.term) : std::nullopt;
-}
-
-// Returns the connected voter whose Raft log is most up to date, or kNoMember if no voter is
-// connected. Ties go to the voter that has been connected longest.
-MemberId LeaderTransfers::BestTransferee() const {
-  MemberId best = raft::kNoMember;
-  std::tuple<uint64_t, MonoTime> best_rank{};
-  const raft::CoreStatus status = c_.core.GetStatus();
-  for (const raft::PeerStatus& peer : status.peers) {
-    if (peer.id == c_.self || peer.is_learner || !peer.recent_active) {
-      continue;
-    }
-    const MonoTime since = c_.peers.ActiveSince(peer.id);
-    if (since == kNever) {
-      continue;
-    }
-    const std::tuple rank{status.last.index.value() - peer.match.value(), since};
-    if (best == raft::kNoMember || rank < best_rank) {
-      best = peer.id;
-      best_rank = rank;
-    }
-  }
-  return best;
 }
 
 void LeaderTransfers::FailAll(Error error) {

@@ -17,23 +17,27 @@
 #include <vector>
 
 #include "member/replication/driver_context.h"
+#include "member/replication/leader_policy.h"
 
 namespace mainstay::server {
 
 class LeaderTransfers {
  public:
-  explicit LeaderTransfers(DriverContext& context) : c_(context) {}
+  LeaderTransfers(DriverContext& context, LeaderPolicy& policy) : c_(context), policy_(policy) {}
 
-  // Queues a request to transfer leadership to the member `to`. If `to` is kNoMember, the most
-  // up-to-date connected voter is chosen.
+  // Queues a request to transfer leadership to the member `to`. If `to` is kNoMember, LeaderPolicy
+  // chooses the member.
   void Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder);
+  // Starts a transfer that LeaderPolicy has decided on.
+  void Start(LeaderPolicy::Decision decision);
   // Starts the queued transfers. Returns true if there were any.
   bool Run();
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
   // if there were any.
   bool Settle(MonoTime now);
   // Returns the term in which this member led, once, if its transferee has just taken over in time.
-  // Covers every transfer, whoever started it. Call this method after each round of the Raft core.
+  // Covers every transfer, whoever started it, unless a fault may have kept clients from renewing
+  // their leases. Call this method after each round of the Raft core.
   std::optional<Term> PollHandedOver();
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);
@@ -45,10 +49,10 @@ class LeaderTransfers {
     MonoTime deadline;
     MemberId from = {};  // The leader at the time the transfer started.
   };
-  void Begin(Transfer& transfer);
-  MemberId BestTransferee() const;
+  void Begin(Transfer& transfer, LeaderChangeCause cause);
 
   DriverContext& c_;
+  LeaderPolicy& policy_;
   Inbox<Transfer> inbox_{c_, 64};
   std::vector<Transfer> running_;
   // The Raft core's latest transfer from this member, until another member leads.

@@ -49,9 +49,6 @@ RaftDriver::RaftDriver(const Context& context,
                                    "The total number of consensus proposals committed."),
           context.metrics.AddGauge("etcd_server_proposals_pending",
                                    "The current number of pending proposals to commit."),
-          context.metrics.AddCounter(
-              "mainstay_leader_slow_disk_handovers_total",
-              "Times that this member began to hand over leadership because its disk was slow."),
           context.metrics.AddGauge(
               "mainstay_raft_last_entry_index",
               "The index of the last entry in this member's Raft log, committed or not."),
@@ -66,6 +63,7 @@ RaftDriver::RaftDriver(const Context& context,
          .conf_state = initial.conf_state},
       proposals_(c_, context.metrics, space_gate),
       reads_(c_, context.metrics),
+      policy_(c_, context.metrics),
       snapshots_(c_, [this] { HandleAllOutput(); }),
       next_tick_(context.clock.Now()),
       last_applied_(initial.applied.value()),
@@ -127,7 +125,9 @@ bool RaftDriver::RunOnce() {
   if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
     c_.core.BeginRecovery();
   }
-  bool any = Tick(c_.clock.Now());
+  const MonoTime now = c_.clock.Now();
+  read_pacer_.BeginRound(now);
+  bool any = Tick(now);
   any |= PollPersisted();
   any |= snapshots_.FinishSwitch();
   any |= PollApplied();
@@ -137,11 +137,8 @@ bool RaftDriver::RunOnce() {
   any |= snapshots_.RunIncoming();
   any |= snapshots_.RunOutgoing(Index(last_applied_));
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
-  HandOverIfDiskIsSlow();
-  if (const MemberId successor = disk_guard_.TakeSuccessor(); successor != raft::kNoMember) {
-    c_.leader_log.Note(LeaderChangeCause::kFullDisk, c_.clock.Now());
-    MS_LOG(kWarn, "handing over leadership because this member's disk is full");
-    transfers_.Submit(successor, 2 * c_.options.election_timeout, {});
+  if (const auto decision = policy_.Run(last_persisted_seq_)) {
+    transfers_.Start(*decision);
   }
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
@@ -155,6 +152,7 @@ bool RaftDriver::RunOnce() {
   FlushToApply();
   snapshots_.EndRound();
   disk_guard_.EndRound();
+  read_pacer_.EndRound(now);
   if (const std::optional<Term> term = transfers_.PollHandedOver()) {
     host_.OnHandedOver(*term);
     any = true;
@@ -199,6 +197,7 @@ bool RaftDriver::Tick(MonoTime now) {
   reads_.Tick(now, leaderless);
   snapshots_.Tick(now);
   disk_guard_.Tick(now);
+  policy_.Tick(now, disk_guard_.rejecting());
   return true;
 }
 
@@ -224,26 +223,6 @@ void RaftDriver::MaybeShortenElectionTimeout() {
       c_.QuorumConnectedSince(c_.clock.Now())) {
     c_.core.ShortenElectionTimeout();
   }
-}
-
-void RaftDriver::HandOverIfDiskIsSlow() {
-  if (!slow_disk_.measuring()) {
-    return;
-  }
-  const auto finding =
-      slow_disk_.Observe(last_persisted_seq_, c_.core.commit_index(), c_.clock.Now());
-  if (!finding || c_.core.transferee() != raft::kNoMember) {
-    return;
-  }
-  metrics_.slow_disk_handovers.Add();
-  c_.leader_log.Note(LeaderChangeCause::kSlowDisk, c_.clock.Now());
-  MS_LOG(kWarn,
-         "handing over leadership because this member's disk is much slower than the others; check "
-         "the disk of the WAL")
-      .Duration("wal-sync-took", finding->own_sync)
-      .Duration("followers-took", finding->followers_commit);
-  // LeaderTransfers logs the outcome.
-  transfers_.Submit(raft::kNoMember, 2 * c_.options.election_timeout, {});
 }
 
 bool RaftDriver::PollPersisted() {
@@ -311,9 +290,8 @@ void RaftDriver::OnMessage(raft::Message& message) {
       return;
     }
   }
-  if (message.type == raft::MessageType::kTimeoutNow) {
-    c_.leader_log.Note(LeaderChangeCause::kHandedOver, c_.clock.Now());
-  } else if (message.type == raft::MessageType::kVote && !seen_leader_) {
+  policy_.OnMessage(message);
+  if (message.type == raft::MessageType::kVote && !seen_leader_) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
   }
   c_.core.Step(std::move(message));
@@ -403,6 +381,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);
+  policy_.Annotate(output.messages);
   host_.BeforeSend(output.messages);
   if (!output.messages.empty()) {
     c_.peers.Send(std::move(output.messages));
@@ -452,7 +431,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
     item.term = state.term;
   }
   leadership.Set(state.leader, state.term, leads, now);
-  slow_disk_.Reset();
+  policy_.OnRoleChange();
   metrics_.has_leader.Set(has_leader ? 1 : 0);
   metrics_.is_leader.Set(leads ? 1 : 0);
   c_.shared.timer.Wake();
@@ -466,10 +445,7 @@ void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) 
   const Leadership& before = c_.shared.leadership;
   if (before.leads() && state.role != raft::Role::kLeader && state.term == before.term()) {
     // The leader has stepped down by itself, and not because of a higher term.
-    c_.leader_log.Note(!c_.shared.repair.store_ok() ? kStoreFaulty
-                       : c_.core.disk_stalled()     ? kDiskStalled
-                                                    : kLostQuorum,
-                       now);
+    policy_.OnSteppedDown();
   } else if (state.role != raft::Role::kFollower && !before.leads()) {
     c_.leader_log.Note(seen_leader_ ? kNoHeartbeat : kStartup, now);
   }
@@ -499,7 +475,7 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
   }
   if (!item.entries.empty() && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
-    slow_disk_.OnWrite(item.seq, item.entries.back().index, c_.clock.Now());
+    policy_.OnWrite(item.seq, item.entries.back().index);
   }
   c_.shared.wal_queue.Push(std::move(item));
   // Wake the wal thread only if the write needs a sync. Any other write stays in the queue until

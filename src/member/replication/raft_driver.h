@@ -15,6 +15,7 @@
 //             classes have their own limits.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -28,10 +29,11 @@
 #include "member/replication/disk_guard.h"
 #include "member/replication/driver_context.h"
 #include "member/replication/host.h"
+#include "member/replication/leader_policy.h"
 #include "member/replication/leader_transfers.h"
 #include "member/replication/pending_proposals.h"
 #include "member/replication/pending_reads.h"
-#include "member/replication/slow_disk.h"
+#include "member/replication/read_pacer.h"
 #include "member/replication/snapshot_traffic.h"
 
 namespace mainstay::server {
@@ -61,7 +63,7 @@ class RaftDriver : public Task {
              SpaceGate* space_gate);
 
   bool RunOnce() override;
-  MonoTime NextWake() const override { return next_tick_; }
+  MonoTime NextWake() const override { return std::min(next_tick_, read_pacer_.NextWake()); }
   bool MayRunInline() const override;
 
   PendingProposals& proposals() { return proposals_; }
@@ -104,7 +106,6 @@ class RaftDriver : public Task {
     Counter& leader_changes;
     Gauge& committed;
     Gauge& pending;
-    Counter& slow_disk_handovers;
     Gauge& last_index;
     Gauge& last_term;
     void SetLastEntry(raft::EntryId last) const {
@@ -123,7 +124,6 @@ class RaftDriver : public Task {
   void OnLogRead(LogRead& read);
   void CampaignIfAlone();
   void MaybeShortenElectionTimeout();
-  void HandOverIfDiskIsSlow();
 
   // ---- Output of the Raft core
   bool HandleAllOutput();
@@ -147,7 +147,9 @@ class RaftDriver : public Task {
   DriverContext c_;
   PendingProposals proposals_;
   PendingReads reads_;
-  LeaderTransfers transfers_{c_};
+  ReadPacer read_pacer_{c_.core, c_.options.heartbeat};
+  LeaderPolicy policy_;
+  LeaderTransfers transfers_{c_, policy_};
   SnapshotTraffic snapshots_;
 
   // ---- Shared with other threads
@@ -164,7 +166,6 @@ class RaftDriver : public Task {
 
   // ---- Used only on the raft thread
   MonoTime next_tick_;
-  SlowDiskDetector slow_disk_;
   DiskGuard disk_guard_{c_};
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;

@@ -10,7 +10,6 @@ constexpr int kSlowerBy = 4;
 // stall is not worth a leader change.
 constexpr int kSlowWritesMin = 4;
 constexpr std::chrono::seconds kSlowDiskSpan{1};
-constexpr std::chrono::minutes kHandoverInterval{1};
 
 }  // namespace
 
@@ -42,10 +41,9 @@ std::optional<SlowDiskDetector::Finding> SlowDiskDetector::Observe(uint64_t pers
   if (slow_writes_++ == 0) {
     slow_since_ = probe.started;
   }
-  if (slow_writes_ < kSlowWritesMin || now - slow_since_ < kSlowDiskSpan || now < next_handover_) {
+  if (slow_writes_ < kSlowWritesMin || now - slow_since_ < kSlowDiskSpan) {
     return std::nullopt;
   }
-  next_handover_ = now + kHandoverInterval;
   return finding;
 }
 

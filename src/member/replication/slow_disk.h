@@ -6,7 +6,6 @@
 // both cases another leader would be no faster.
 //
 // Threads     The class is not thread-safe.
-// Limits      A member hands over for this reason at most once per minute.
 // Sources     Decision D109.
 #pragma once
 
@@ -29,8 +28,8 @@ class SlowDiskDetector {
 
   // Reports that the leader has queued WAL write number `seq`, whose last entry is `last`.
   void OnWrite(uint64_t seq, Index last, MonoTime now);
-  // Reports the progress of the WAL and of the commit index. Returns a Finding if the leader should
-  // hand over now.
+  // Reports the progress of the WAL and of the commit index. Returns a Finding if a write has just
+  // shown that the disk is slow.
   std::optional<Finding> Observe(uint64_t persisted_seq, Index committed, MonoTime now);
   // Discards the measurements. Call this method when the member's role changes.
   void Reset();
@@ -47,7 +46,6 @@ class SlowDiskDetector {
   std::optional<Probe> probe_;
   int slow_writes_ = 0;  // The number of consecutive slow writes.
   MonoTime slow_since_{0};
-  MonoTime next_handover_ = MonoTime::min();
 };
 
 }  // namespace mainstay::server

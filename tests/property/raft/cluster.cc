@@ -93,6 +93,9 @@ void RandomCluster::StepClient(TestMember& member) {
     const uint64_t token = next_token_++;
     reads_[token] = Index(states_.size() - 1);
     core.ReadIndex(token);
+    if (Chance(50)) {
+      core.AllowReadOverlap();
+    }
   } else if (plan_.change_configs) {
     ProposeChange(member);
   }
@@ -149,7 +152,9 @@ void RandomCluster::StepFaults(TestMember& member) {
   } else if (dice < 95) {
     core.Campaign();
   } else if (dice < 97) {
-    core.StepDown();
+    core.Abdicate(other);
+  } else {
+    core.SetCampaignDelay(static_cast<int>(random_.Below(6)));
   }
 }
 

@@ -403,7 +403,7 @@ TEST(CoreNetworkTest, DisconnectedLeaderLosesItsLeaseProtection) {
   EXPECT_FALSE(member.Sent(MessageType::kPreVoteResp).at(0).reject);
 }
 
-TEST(CoreDiskTest, StalledDiskEndsLeadershipAndPreventsCampaigning) {
+TEST(CoreDiskTest, StalledDiskPreventsCampaigning) {
   CoreSetup setup = Leading();
   setup.options.check_quorum = false;
   setup.options.disk_stall_ticks = 10;
@@ -412,9 +412,10 @@ TEST(CoreDiskTest, StalledDiskEndsLeadershipAndPreventsCampaigning) {
   leader.auto_persist = false;
   leader.Propose("x");
   leader.Tick(9);
-  EXPECT_EQ(leader.core().role(), Role::kLeader);
+  EXPECT_FALSE(leader.core().disk_stalled());
   leader.Tick(1);
-  EXPECT_EQ(leader.core().role(), Role::kFollower);
+  EXPECT_TRUE(leader.core().disk_stalled());
+  leader.core().StepDown();
   leader.Tick(50);
   EXPECT_EQ(leader.core().role(), Role::kFollower);
   EXPECT_TRUE(leader.core().GetStatus().disk_stalled);
@@ -451,6 +452,7 @@ TEST(CoreSnapshotTest, IsRequestedOnceUntilItIsSentOrFails) {
   leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 3, Term(2)));
   EXPECT_EQ(leader.snapshot_requests.size(), 1u);
   leader.core().ReportSnapshot(MemberId(3), false);
+  leader.Tick();
   leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 3, Term(2)));
   EXPECT_EQ(leader.snapshot_requests.size(), 2u);
   leader.core().SendSnapshot(MemberId(3), {.meta = {.index = Index(3), .term = Term(1)}});

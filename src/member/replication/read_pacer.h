@@ -1,0 +1,54 @@
+// ReadPacer decides when a ReadIndex round may overlap the rounds in progress. It allows that once
+// the newest round has taken a fiftieth of the heartbeat interval. On a fast network, rounds end
+// sooner, so they run one at a time and serve large batches.
+//
+// Threads     The class is not thread-safe. It runs on the raft thread.
+// Sources     Decision D154.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <utility>
+
+#include "base/env/clock.h"
+#include "raft/core.h"
+
+namespace mainstay::server {
+
+class ReadPacer {
+ public:
+  ReadPacer(raft::Core& core, std::chrono::nanoseconds heartbeat)
+      : core_(core), spacing_(heartbeat / 50) {}
+
+  // The driver calls these before it passes input to the core, and after it has taken the output.
+  void BeginRound(MonoTime now) {
+    overdue_ = now >= overlap_at_;
+    if (overdue_ && !core_.reads().rounds().empty()) {
+      core_.AllowReadOverlap();
+      slow_ = true;
+    }
+  }
+  void EndRound(MonoTime now) {
+    const bool started =
+        std::exchange(last_id_, core_.reads().last_id()) != core_.reads().last_id();
+    if (!overdue_ && (started || core_.reads().rounds().empty())) {
+      slow_ = false;
+    }
+    if (started) {
+      overlap_at_ = now + spacing_;
+    }
+  }
+  // Returns when the driver must run to start a round, or kNever. A fast network needs no timer,
+  // because a response comes first.
+  MonoTime NextWake() const { return slow_ && core_.reads().held() ? overlap_at_ : kNever; }
+
+ private:
+  raft::Core& core_;
+  const std::chrono::nanoseconds spacing_;
+  uint64_t last_id_ = 0;
+  MonoTime overlap_at_{0};
+  bool overdue_ = false;  // The driver's current round began after `overlap_at_`.
+  bool slow_ = false;     // The latest ReadIndex round took longer than `spacing_`.
+};
+
+}  // namespace mainstay::server
