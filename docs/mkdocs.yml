@@ -148,6 +148,7 @@ nav:
       - internals/kubeadm-tests.md
       - internals/kubernetes-benchmark.md
       - internals/rejoin-model.md
+      - internals/repeated-proposals.md
       - internals/dependencies.md
       - Design decisions:
           - internals/decisions/index.md

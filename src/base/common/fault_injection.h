@@ -46,6 +46,10 @@
   FAULT(kCompactTooMuch, "an emergency compaction frees three times the needed space")       \
   FAULT(kIgnoreDisk, "writes are accepted although the disk is almost full")                 \
   FAULT(kReservePerKey, "each key has a reserve of its own")                                 \
+  FAULT(kAppendDuplicate, "a leader appends a repeated proposal again")                      \
+  FAULT(kIgnoreStampTerm, "a proposal is appended after the term of its stamp")              \
+  FAULT(kReproposeEarly, "a proposal is repeated as soon as there is a new leader")          \
+  FAULT(kReproposeAfterSnapshot, "a proposal is repeated although a snapshot may hold it")   \
   FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
 
 namespace mainstay {

@@ -1,7 +1,7 @@
 // DiskGuard keeps the entries of other members from filling this member's disk. It charges every
 // entry against the budgets in DiskState, and rejects the messages that exceed them. To Raft, such a
 // message is lost. The leader sends it again, so the member catches up once there is space.
-// Nobody sends a forwarded proposal again, so it is held until a leader can take it.
+// A forwarded proposal that has arrived is not sent again, so it is held until a leader can take it.
 //
 // Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
 // Limits      Held proposals take at most 64 MiB, for at most the request timeout.

@@ -1,8 +1,10 @@
 #include "member/replication/pending_proposals.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
+#include "base/common/fault_injection.h"
 #include "member/request/entry_codec.h"
 #include "raft/codec.h"
 
@@ -17,11 +19,15 @@ constexpr size_t kForwardedHeldBytesMax = 64 << 20;
 
 }  // namespace
 
-PendingProposals::PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate)
+PendingProposals::PendingProposals(DriverContext& context,
+                                   MetricRegistry& metrics,
+                                   SpaceGate* gate,
+                                   uint64_t seed)
     : c_(context),
       failed_total_(metrics.AddCounter("etcd_server_proposals_failed_total",
                                        "The total number of failed proposals seen.")),
-      scheduler_(context, metrics, gate, held_) {}
+      scheduler_(context, metrics, gate, held_),
+      stamps_(context, metrics, waiters_, seed) {}
 
 void PendingProposals::Submit(std::span<PendingProposal> proposals) {
   bool first = false;
@@ -49,6 +55,7 @@ void PendingProposals::AddForwarded(std::vector<raft::Entry> entries) {
       held_.push_back({.type = entry.type,
                        .data = std::move(entry.data),
                        .waiter = {.deadline = deadline},
+                       .only_term = entry.term,
                        .checked_at = entry.index});
     }
   }
@@ -86,16 +93,10 @@ bool PendingProposals::Run() {
   std::span<PendingProposal> rest = held_;
   while (!rest.empty()) {
     const std::span<PendingProposal> next = rest.first(std::min(rest.size(), kProposeBatchMax));
-    std::vector<raft::Proposal> batch;
-    batch.reserve(next.size());
-    for (const PendingProposal& proposal : next) {
-      batch.push_back({proposal.type, proposal.data, proposal.checked_at});
-    }
-    const raft::ProposeOutcome outcome = c_.core.Propose(std::move(batch)).outcome;
-    if (outcome != raft::ProposeOutcome::kAccepted && outcome != raft::ProposeOutcome::kForwarded) {
+    const MonoTime now = c_.clock.Now();
+    if (!stamps_.Propose(next, now)) {
       break;
     }
-    const MonoTime now = c_.clock.Now();
     for (PendingProposal& proposal : next) {
       proposal.waiter.appended = now;
       Await(proposal);
@@ -135,7 +136,12 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
   } else if (entry.index != last_committed_.Next()) {
     last_conf_change_ = entry.index.Prev();  // A snapshot may hide a change.
   }
-  last_committed_ = entry.index;
+  if (std::exchange(last_committed_, entry.index).Next() != entry.index) {
+    stamps_.OnEntriesSkipped(entry.term);
+  }
+  if (opens_term) {
+    ProposeLostAgain(entry.term);
+  }
   if (entry.data.empty()) {
     // A leader drops a configuration change if another change has come first, and appends an
     // empty entry in its place. So an empty entry that is not the first of its term means that a
@@ -154,6 +160,7 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
     std::optional<Waiter> waiter = waiters_.Take(PeekRequestId(entry.data.view()));
     if (waiter) {
       scheduler_.OnCommitted(*waiter, entry.index, now);
+      stamps_.Trim();
     } else {
       scheduler_.OnForeignWrite(now);
     }
@@ -167,28 +174,48 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
   return waiters_.Take(change->id);
 }
 
+void PendingProposals::ProposeLostAgain(Term term) {
+  std::vector<PendingProposal> again;
+  for (StampSender::Stamped& lost : stamps_.TakeLost(term)) {
+    if (lost.proposal.type != raft::EntryType::kNormal) {
+      repeat_conf_change_ = true;  // Its safety check may be out of date.
+    } else {
+      again.push_back({.data = std::move(lost.proposal.data),
+                       .waiter = *waiters_.Take(lost.id),
+                       .only_term = lost.only_term});
+    }
+  }
+  held_.insert(held_.begin(), std::move_iterator(again.begin()), std::move_iterator(again.end()));
+}
+
 void PendingProposals::OnNewLeader(MonoTime now) {
+  if (std::exchange(last_leader_term_, c_.core.term()) == c_.core.term()) {
+    return stamps_.OnReconnected();
+  }
   unsettled_leader_since_ = now;
-  scheduler_.OnNewLeader();
+  if (MS_FAULT(kReproposeEarly)) {
+    ProposeLostAgain(c_.core.term());
+  }
+  if (!stamps_.awaits_proof()) {
+    scheduler_.Abandon(kNever);
+  }
 }
 
 void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
-  // Fail the proposed requests whose deadline has passed. After two election timeouts without a
-  // leader, fail all proposed requests, so that their clients can try another member. A shorter gap
-  // is tolerated, because the requests may still commit after a normal election.
-  if (leaderless >= 2 * c_.options.election_timeout) {
-    waiters_.TakeAll(&expired);
-  } else {
-    waiters_.TakeExpired(now, &expired);
-  }
+  waiters_.TakeExpired(now, &expired);
   for (Waiter& waiter : expired) {
     Fail(waiter, TimeoutError(waiter));
   }
   const bool cut_off = leaderless >= c_.options.election_timeout;
   if (cut_off) {
     scheduler_.FailAll(Error::kNoLeader);
+  }
+  stamps_.Tick(now);
+  if (undelivered_since() == kNever && !stamps_.awaits_proof()) {
+    // A leader can drop a proposal without notice. It must not keep the write window closed.
+    scheduler_.Abandon(now - c_.options.election_timeout);
   }
   scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
@@ -227,7 +254,7 @@ void PendingProposals::RepeatConfChanges() {
 }
 
 // Fails the requests that were probably lost in a leader change, so that their clients do not wait
-// for the full timeout.
+// for the full timeout. These are the requests without a stamp, and those that a snapshot may hold.
 //
 // The old leader may have dropped a forwarded proposal without notice. Any proposal that was not
 // dropped is committed before the first entry of the new term. So this function waits until an
@@ -256,10 +283,9 @@ Error PendingProposals::TimeoutError(const Waiter& waiter) const {
     return Error::kTimeoutDueToLeaderFail;
   }
   const Leadership& leadership = c_.shared.leadership;
-  const bool connected =
-
-      leadership.leads() ? c_.QuorumConnectedSince(waiter.started)
-                         : c_.peers.ActiveSince(leadership.leader()) <= waiter.started;
+  const bool connected = leadership.leads()
+                             ? c_.QuorumConnectedSince(waiter.started)
+                             : c_.peers.ActiveSince(leadership.leader()) <= waiter.started;
   return connected ? Error::kTimeout : Error::kTimeoutDueToConnectionLost;
 }
 

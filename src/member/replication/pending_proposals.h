@@ -4,14 +4,16 @@
 //   2. `scheduler_`, where a client's write waits for its turn.
 //   3. `held_`, where it stays until the Raft core accepts it.
 //   4. `waiters_`, where its request waits for the entry to commit.
+// A proposal that a leader change has provably lost returns to `held_` (see proposal_stamps.h).
 //
 // Invariants  I1 Proposals reach the Raft core in the order in which they entered `held_`.
+//                They can commit in another order if messages are lost.
 //             I2 This class replies only to requests that fail. When an entry commits, the request
 //                is passed to the applier, which replies.
 // Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
 //             thread.
 // Errors      kTooManyRequests, kNotLeader, kNoLeader and kContextDeadlineExceeded mean that the
-//             request was never proposed. After kTimeout, kTimeoutDueToLeaderFail or
+//             request will never be applied. After kTimeout, kTimeoutDueToLeaderFail or
 //             kTimeoutDueToConnectionLost, the request may still be applied.
 // Limits      The inbox takes at most kProposalsPendingMax proposals. Proposals that other members
 //             forward are buffered while there is no leader, up to 4,096 proposals or 64 MiB.
@@ -24,20 +26,23 @@
 
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
+#include "member/replication/proposal_stamps.h"
 #include "member/replication/write_scheduler.h"
 
 namespace mainstay::server {
 
 class PendingProposals {
  public:
-  // If `gate` is null, the space for clients' writes is not checked.
-  PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate);
+  // If `gate` is null, the space for clients' writes is not checked. `seed` must differ at each
+  // startup.
+  PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate, uint64_t seed);
 
   // Queues `proposals` for the raft thread. Proposals that do not fit in the queue fail with
   // kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
   // Buffers proposals that another member forwarded, until Run() can pass them to the Raft core.
   // DiskGuard must have admitted them. If the buffer is full, the new proposals are dropped.
+  // An entry that has a term is appended only by the leader of that term.
   void AddForwarded(std::vector<raft::Entry> entries);
   // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
   // `held_`. Returns true if there were any proposals to pass.
@@ -48,19 +53,22 @@ class PendingProposals {
   // Looks up the local request that is waiting for the committed `entry`. Removes and returns that
   // request, or returns nullopt if there is none.
   std::optional<Waiter> OnCommitted(const raft::Entry& entry, MonoTime now);
-  // Records that the leader has changed.
+  // Records that a leader is known again, or that it has changed.
   void OnNewLeader(MonoTime now);
   // Records that this member has applied all entries up to `index`.
   void OnApplied(Index index) { scheduler_.OnApplied(index, c_.clock.Now()); }
   // Records that this member has become the leader.
   void OnElected(MonoTime now) { elected_at_ = now; }
   // Fails the proposals that have timed out. `leaderless` is how long this member has had no
-  // leader, or 0 if it has one. After a long time without a leader, proposals fail before their
-  // deadlines.
+  // leader, or 0 if it has one. After a long time without a leader, the proposals that Raft has not
+  // taken fail before their deadlines.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
   // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);
 
+  StampSender& stamps() { return stamps_; }
+  // See StampSender::undelivered_since().
+  MonoTime undelivered_since() const { return stamps_.undelivered_since(); }
   size_t size() const { return waiters_.size() + held_.size() + scheduler_.backlog(); }
   // Returns the number of proposals that the next Run() may have to handle.
   size_t inbox_size() const { return inbox_.size() + scheduler_.backlog(); }
@@ -81,6 +89,8 @@ class PendingProposals {
   // Called when the Raft core has accepted `proposal`. Moves the proposal's waiting request into
   // `waiters_`, where it stays until the entry commits.
   void Await(PendingProposal& proposal);
+  // Moves the proposals that the leaders before `term` have lost back to `held_`.
+  void ProposeLostAgain(Term term);
   void FailLostWithLeader(MonoTime now);
   // Proposes the uncommitted configuration changes again. A change whose safety check is out of
   // date fails with kCanceled instead.
@@ -97,10 +107,12 @@ class PendingProposals {
   WriteScheduler scheduler_;
   bool retry_ = false;
   WaitTable waiters_;
+  StampSender stamps_;
   // The configuration changes that this member has proposed and that are not committed yet, oldest
   // first.
   std::vector<ProposedConfChange> conf_changes_;
   bool repeat_conf_change_ = false;
+  Term last_leader_term_;
   Term last_committed_term_;
   Index last_committed_;
   Index last_conf_change_;  // The configuration is the same from here to `last_committed_`.

@@ -51,19 +51,17 @@ void PendingReads::OnResult(const raft::ReadResult& result) {
     return;  // All reads that waited for this ReadIndex result have already timed out.
   }
   Group& group = found->second;
-  if (result.outcome == raft::ReadOutcome::kNoLeader) {
-    group.requested = false;
+  if (result.outcome != raft::ReadOutcome::kOk) {
+    // Any index that a leader confirms later is valid for these reads too.
+    group.requested = c_.core.leader() != raft::kNoMember;
+    if (group.requested) {
+      c_.core.ReadIndex(result.token);
+    }
     return;
   }
-  if (result.outcome == raft::ReadOutcome::kLeaderChanged) {
-    for (PendingRead& read : group.reads) {
-      Fail(read, Error::kLeaderChanged, failed_total_);
-    }
-  } else {
-    ApplyItem& item = c_.to_apply.emplace_back();
-    item.kind = ApplyItem::Kind::kReads;
-    item.reads = std::make_unique<ReadBatch>(ReadBatch{result.index, std::move(group.reads)});
-  }
+  ApplyItem& item = c_.to_apply.emplace_back();
+  item.kind = ApplyItem::Kind::kReads;
+  item.reads = std::make_unique<ReadBatch>(ReadBatch{result.index, std::move(group.reads)});
   groups_.erase(found);
 }
 
@@ -74,7 +72,8 @@ void PendingReads::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
       if (read.deadline > now && !cut_off) {
         return false;
       }
-      Fail(read, cut_off ? Error::kNoLeader : Error::kTimeout, slow_total_);
+      Fail(read, cut_off ? Error::kNoLeader : Error::kTimeout,
+           cut_off ? failed_total_ : slow_total_);
       return true;
     });
     it = it->second.reads.empty() ? groups_.erase(it) : std::next(it);

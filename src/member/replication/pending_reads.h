@@ -4,7 +4,7 @@
 //
 // Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
 //             thread.
-// Errors      A read can fail with kTooManyRequests, kTimeout, kNoLeader or kLeaderChanged.
+// Errors      A read can fail with kTooManyRequests, kTimeout or kNoLeader.
 // Limits      At most kReadsPendingMax reads wait, in this class and in the applier together.
 // Sources     Raft thesis, section 6.4.
 #pragma once
@@ -32,7 +32,7 @@ class PendingReads {
   // flight yet. Does nothing if there is no leader.
   void RequestReadIndexes();
   // Handles the result of a ReadIndex request. On success, the reads that shared the request are
-  // passed to the applier.
+  // passed to the applier. Otherwise they ask the next leader.
   void OnResult(const raft::ReadResult& result);
   // Fails the reads that have timed out. `leaderless` is how long this member has had no leader, or
   // 0 if it has one. Once it reaches an election timeout, all waiting reads fail with kNoLeader.

@@ -61,7 +61,7 @@ RaftDriver::RaftDriver(const Context& context,
          .self = core.id,
          .core = raft::Core(core, initial),
          .conf_state = initial.conf_state},
-      proposals_(c_, context.metrics, space_gate),
+      proposals_(c_, context.metrics, space_gate, core.seed),
       reads_(c_, context.metrics),
       policy_(c_, context.metrics),
       snapshots_(c_, [this] { HandleAllOutput(); }),
@@ -286,10 +286,12 @@ void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
     message_bytes_ -= bytes;
-    if (!disk_guard_.Admit(message, bytes)) {
+    if ((message.type == raft::MessageType::kProp && !stamp_receiver_.Admit(message)) ||
+        !disk_guard_.Admit(message, bytes)) {
       return;
     }
   }
+  proposals_.stamps().OnMessage(message);
   policy_.OnMessage(message);
   if (message.type == raft::MessageType::kVote && !seen_leader_) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
@@ -314,6 +316,9 @@ void RaftDriver::OnReport(const PeerReport& report) {
       break;
     case kConnected:
       c_.core.ReportConnected(report.peer);
+      if (report.peer == c_.core.leader()) {
+        proposals_.stamps().OnReconnected();
+      }
       MaybeShortenElectionTimeout();
       break;
     case kDisconnected:
@@ -382,6 +387,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
   }
   snapshots_.SendSnapshots(&output.messages);
   policy_.Annotate(output.messages);
+  stamp_receiver_.Annotate(output.messages);
   host_.BeforeSend(output.messages);
   if (!output.messages.empty()) {
     c_.peers.Send(std::move(output.messages));
@@ -418,8 +424,10 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
     if (has_leader) {
       seen_leader_ = true;
       metrics_.leader_changes.Add();
-      proposals_.OnNewLeader(now);
     }
+  }
+  if (has_leader) {
+    proposals_.OnNewLeader(now);
   }
   if (leads != leadership.leads() || (leads && state.term != leadership.term())) {
     if (leads) {

@@ -167,6 +167,7 @@ class RaftDriver : public Task {
   // ---- Used only on the raft thread
   MonoTime next_tick_;
   DiskGuard disk_guard_{c_};
+  StampReceiver stamp_receiver_{c_};
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;

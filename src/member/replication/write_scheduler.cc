@@ -193,8 +193,8 @@ void WriteScheduler::OnApplied(Index index, MonoTime now) {
   OnWindowMoved();
 }
 
-void WriteScheduler::OnNewLeader() {
-  window_.Abandon(kNever);
+void WriteScheduler::Abandon(MonoTime time) {
+  window_.Abandon(time);
   OnWindowMoved();
 }
 
@@ -206,8 +206,6 @@ void WriteScheduler::OnWindowMoved() {
 }
 
 void WriteScheduler::Tick(MonoTime now) {
-  // A forwarded proposal can be lost without notice. It must not keep the window closed.
-  window_.Abandon(now - c_.options.election_timeout);
   OnWindowMoved();
   if (gate_ != nullptr) {
     gate_->Tick();

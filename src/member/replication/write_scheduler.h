@@ -45,8 +45,8 @@ class WriteScheduler {
   void OnForeignWrite(MonoTime now) { window_.OnQuietClient(now); }
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index, MonoTime now);
-  // Reports a leader change, in which the released writes may have been lost.
-  void OnNewLeader();
+  // Stops counting the writes that were proposed before `time`, because they may be lost.
+  void Abandon(MonoTime time);
   // Fails the writes that have waited too long, and warns about overload. Call it on every Raft tick.
   void Tick(MonoTime now);
   // Fails all queued writes with `error`.

@@ -43,6 +43,7 @@ class WaitTable {
   void Add(Waiter waiter);
   // Removes and returns the waiter with this request ID, or nullopt if there is none.
   std::optional<Waiter> Take(uint64_t id);
+  bool Contains(uint64_t id) const { return by_id_.contains(id); }
   // Removes the waiters whose deadline has passed and appends them to `out`, earliest deadline
   // first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);

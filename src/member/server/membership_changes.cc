@@ -269,7 +269,7 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
     // list up to date.
     consensus_.ReadBarrier(step.responder());
     Error own_read = (co_await step).error;
-    if (own_read == Error::kLeaderChanged || own_read == Error::kNoLeader) {
+    if (own_read == Error::kNoLeader) {
       // Retry once, because an election may be about to finish.
       consensus_.ReadBarrier(step.responder());
       own_read = (co_await step).error;

@@ -122,8 +122,9 @@ Status CheckPeerMessage(const raft::Message& message) {
   }
   const bool forwarded =
       message.type == raft::MessageType::kProp || message.type == raft::MessageType::kReadIndex;
-  if (forwarded && (message.entries.empty() || message.term != Term(0))) {
-    return InvalidArgument("a forwarded request has a term, or no entry");
+  const bool stamped = message.type == raft::MessageType::kProp && message.log_term != Term(0);
+  if (forwarded && (message.entries.empty() || (message.term != Term(0) && !stamped))) {
+    return InvalidArgument("a forwarded request has a term without a stamp, or no entry");
   }
   for (const raft::Entry& entry : message.entries) {
     if (entry.data.size() > kPeerEntryBytesMax) {

@@ -235,8 +235,7 @@ class Server {
   bool ReadBarrierInline() const;
   // Responds with kOk once this member has applied every write that was committed before the call.
   // A read from a View() taken after that is linearizable. Fails with kTooManyRequests, kTimeout,
-  // kNoLeader, kLeaderChanged, kStoreFault or kStopped. This is the ReadIndex protocol (Raft thesis
-  // 6.4).
+  // kNoLeader, kStoreFault or kStopped. This is the ReadIndex protocol (Raft thesis 6.4).
   void ReadBarrier(Responder responder);
 
   // ---- Authentication and authorization

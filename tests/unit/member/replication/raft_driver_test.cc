@@ -40,6 +40,12 @@ class RecordingSink : public ReplySink {
 class ConnectedPeers : public testing::SilentPeers {
  public:
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
+  void Send(std::vector<raft::Message> messages) override {
+    for (raft::Message& message : messages) {
+      by_type[message.type].push_back(std::move(message));
+    }
+  }
+  std::map<raft::MessageType, std::vector<raft::Message>> by_type;
 };
 
 class RaftDriverTest : public ContextFixture<ConnectedPeers>, public ReplicationHost {
@@ -420,6 +426,180 @@ TEST_F(RaftDriverTest, LargeForwardedProposalsAreLimitedInBytes) {
   Run();
   EXPECT_EQ(driver_->pending_count(), 64U) << "held while there is no leader";
   EXPECT_TRUE(driver_->Step(forwarded));
+}
+
+class StampTest : public RaftDriverTest {
+ protected:
+  using Type = raft::MessageType;
+  static constexpr MemberId kPeer{8};
+
+  StampTest() { Make({kDriven, kPeer, MemberId(9)}); }
+  ~StampTest() override { driver_->FailAll(Error::kStopped); }
+  void Receive(raft::Message message) {
+    message.from = kPeer;
+    message.to = kDriven;
+    EXPECT_TRUE(driver_->Step(std::move(message)));
+    Run();
+    Persist();
+  }
+  // Returns the batches that the member has forwarded since the last call.
+  std::vector<raft::Message> Forwarded() {
+    Run();
+    return std::exchange(peers_.by_type[Type::kProp], {});
+  }
+  // Lets `count` ticks pass, each after `heartbeat_`.
+  void Follow(int count) {
+    for (int i = 0; i < count; ++i) {
+      Receive(heartbeat_);
+      Pass(options_.heartbeat);
+    }
+  }
+  // Appends an empty entry of the term of `heartbeat_` after `previous`.
+  void Append(raft::EntryId previous, bool commits) {
+    Receive({.type = Type::kApp,
+             .term = heartbeat_.term,
+             .log_term = previous.term,
+             .index = previous.index,
+             .entries = {{heartbeat_.term, previous.index.Next()}},
+             .commit = commits ? previous.index.Next() : Index(0)});
+  }
+  void WinElection() {
+    Follow(1);
+    Receive({.type = Type::kTimeoutNow, .term = heartbeat_.term});
+    Receive({.type = Type::kVoteResp, .term = heartbeat_.term.Next()});
+    ASSERT_TRUE(shared_.leadership.leads());
+  }
+  // Sends the member a stamped proposal, and returns true if it appends an entry.
+  bool Appends(uint64_t term, uint64_t session, uint64_t sequence, uint64_t settled_below = 1) {
+    const uint64_t before = shared_.persisted_seq.load();
+    Receive({.type = Type::kProp,
+             .term = Term(term),
+             .log_term = Term(session),
+             .index = Index(sequence),
+             .entries = {{.data = Buffer::Static("x")}},
+             .commit = Index(settled_below)});
+    return shared_.persisted_seq.load() != before;
+  }
+
+  raft::Message heartbeat_{.type = Type::kHeartbeat, .term = Term(1), .reject_hint = Index(1)};
+};
+
+TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
+  Follow(1);
+  Propose(1);
+  const std::vector<raft::Message> first = Forwarded();
+  EXPECT_EQ(first.at(0).term, Term(1));
+  heartbeat_.log_term = first[0].log_term.Next();  // An acknowledgment for another session.
+  heartbeat_.index = first[0].index.Next();
+  Follow(5);
+  EXPECT_EQ(Forwarded(), first);
+  EXPECT_NE(driver_->proposals().undelivered_since(), kNever);
+  heartbeat_.log_term = first[0].log_term;
+  Follow(30);
+  EXPECT_TRUE(Forwarded().empty());
+  EXPECT_EQ(driver_->proposals().undelivered_since(), kNever);
+}
+
+TEST_F(StampTest, BatchIsNotRepeatedAfterItsDeadline) {
+  Follow(1);
+  Propose(1);
+  Follow(72);
+  EXPECT_EQ(replies_.by_call.at(1), Error::kTimeout);
+  EXPECT_LE(Forwarded().size(), 10U);
+  Follow(30);
+  EXPECT_TRUE(Forwarded().empty());
+}
+
+TEST_F(StampTest, ProposalToALeaderThatIgnoresStampsIsNeverRepeated) {
+  Follow(1);
+  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(2)};
+  Follow(1);
+  Propose(1);
+  EXPECT_EQ(Forwarded().at(0).term, Term(0));
+  Follow(20);
+  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(3), .reject_hint = Index(1)};
+  Append({}, /*commits=*/true);
+  Follow(12);
+  EXPECT_TRUE(Forwarded().empty());
+  EXPECT_EQ(replies_.by_call.at(1), Error::kTimeoutDueToLeaderFail);
+}
+
+TEST_F(StampTest, ProposalGetsANewStampOnlyAfterALaterTermHasCommitted) {
+  Follow(1);
+  Propose(1);
+  const raft::Message first = Forwarded().at(0);
+  heartbeat_.term = Term(2);
+  Append({}, /*commits=*/false);
+  Follow(20);
+  EXPECT_TRUE(Forwarded().empty());
+  Append({}, /*commits=*/true);
+  const raft::Message second = Forwarded().at(0);
+  EXPECT_EQ(second.term, Term(2));
+  EXPECT_EQ(second.entries, first.entries);
+  Follow(20);
+  EXPECT_TRUE(replies_.by_call.empty());
+}
+
+TEST_F(StampTest, ProposalThatASnapshotMayHoldTimesOut) {
+  Follow(1);
+  Propose(1);
+  EXPECT_EQ(Forwarded().size(), 1U);
+  Follow(1);
+  heartbeat_.term = Term(2);
+  IncomingSnapshot incoming;
+  incoming.prepared = std::make_shared<PreparedStore>();
+  incoming.prepared->meta = {{.voters = {kDriven, kPeer, MemberId(9)}}, Index(50), Term(1)};
+  incoming.message = {.type = Type::kSnap,
+                      .to = kDriven,
+                      .from = kPeer,
+                      .term = Term(2),
+                      .snapshot = raft::Snapshot{incoming.prepared->meta}};
+  incoming.decided = [](const std::shared_ptr<PreparedStore>&) {};
+  driver_->snapshots().Install(std::move(incoming));
+  Follow(1);
+  shared_.applied_index.store(50);
+  Append({Term(1), Index(50)}, /*commits=*/true);
+  Follow(12);
+  EXPECT_TRUE(Forwarded().empty());
+  EXPECT_EQ(replies_.by_call.at(1), Error::kTimeoutDueToLeaderFail);
+}
+
+TEST_F(StampTest, LeaderAppendsEachBatchOfItsTermOnce) {
+  WinElection();
+  EXPECT_FALSE(Appends(1, 5, 1));
+  EXPECT_FALSE(Appends(3, 5, 1));
+  for (const bool first_time : {true, false}) {
+    for (const uint64_t sequence : {3U, 1U, 6U, 2U}) {
+      EXPECT_EQ(Appends(2, 6, sequence), first_time);
+      EXPECT_EQ(Appends(2, 5, sequence), first_time);
+    }
+  }
+  Pass(options_.heartbeat);
+  EXPECT_EQ(peers_.by_type[Type::kHeartbeat].at(0).index, Index(4));
+  EXPECT_TRUE(Appends(2, 5, 7, /*settled_below=*/6));
+  EXPECT_FALSE(Appends(2, 5, 4));
+  EXPECT_FALSE(Appends(2, 5, 6));
+}
+
+TEST_F(StampTest, FormerLeaderDoesNotForwardStampedProposals) {
+  WinElection();
+  Receive({.type = Type::kTransferLeader, .term = Term(2)});
+  EXPECT_FALSE(Appends(2, 5, 1));
+  EXPECT_EQ(driver_->pending_count(), 1U);
+  heartbeat_.term = Term(3);
+  Follow(2);
+  EXPECT_FALSE(Appends(2, 5, 2));
+  EXPECT_TRUE(Forwarded().empty());
+  EXPECT_EQ(driver_->pending_count(), 0U);
+}
+
+TEST_F(StampTest, LeaderEndsItsTermInsteadOfForgettingASession) {
+  WinElection();
+  for (uint64_t session = 1; session <= 16'385; ++session) {
+    ASSERT_TRUE(shared_.leadership.leads());
+    ASSERT_FALSE(Appends(2, session, 0));
+  }
+  EXPECT_FALSE(shared_.leadership.leads());
 }
 
 class WalTaskTest : public ContextFixture<> {

@@ -58,24 +58,22 @@ TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
   EXPECT_EQ(nodes_.at(2)->drain_count, 0);
 }
 
-// A write that a follower has forwarded is lost if the leader fails. The follower must report a
-// timeout soon after a new leader is elected. etcd takes seven seconds to report that timeout.
-TEST_F(ClusterTest, WritesThatWereLostWithALeaderTimeOutSoon) {
+TEST_F(ClusterTest, RequestsThatWereLostWithALeaderSucceedWithTheNext) {
   StartCluster(3);
   ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   const int old = Leader();
   const int follower = Follower();
-  EXPECT_EQ(Put(follower, "k", "v").error, Error::kOk);
+  const int64_t before = At(follower).View().revision();
   network_.Isolate(IdOf(old));
-  const uint64_t lost = StartPut(follower, "k", "w");
-  ASSERT_TRUE(PassUntil(seconds(4), [&] {
-    return At(follower).has_leader() && At(follower).GetStatus().leader != IdOf(old);
-  }));
-  EXPECT_EQ(Put(follower, "other", "v").error, Error::kOk);
-  EXPECT_FALSE(HasReply(lost));
-  Pass(seconds(1) + std::chrono::milliseconds(200));
-  EXPECT_EQ(Await(lost, seconds(0)).error, Error::kTimeoutDueToLeaderFail);
-  EXPECT_EQ(Get(follower, "k"), "v");
+  const uint64_t forwarded = StartPut(follower, "a", "v");
+  const uint64_t appended = StartPut(old, "b", "v");
+  const uint64_t read = Begin([&](Responder to) { At(follower).ReadBarrier(std::move(to)); });
+  EXPECT_EQ(Await(forwarded, seconds(3)).error, Error::kOk);
+  EXPECT_EQ(Await(read, seconds(1)).error, Error::kOk);
+  network_.Heal();
+  EXPECT_EQ(Await(appended, seconds(3)).error, Error::kOk);
+  Pass(seconds(10));
+  EXPECT_EQ(At(follower).View().revision(), before + 2);
 }
 
 TEST_F(ClusterTest, MoveLeaderValidatesTheTransferee) {

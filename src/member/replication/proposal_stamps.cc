@@ -1,0 +1,265 @@
+// Stamps use fields of raftpb.Message that etcd leaves unused in these types of message:
+//
+//               term       log_term   index                commit          reject_hint
+//   kProp       the term   session    sequence number      settled_below_
+//   kHeartbeat             session    closed_below                         commit index + 1
+//   kApp                                                                   commit index + 1
+#include "member/replication/proposal_stamps.h"
+
+#include <algorithm>
+
+#include "base/common/fault_injection.h"
+#include "base/common/log.h"
+
+namespace mainstay::server {
+namespace {
+
+constexpr int kFirstRepeatHeartbeats = 3;
+constexpr size_t kRepeatedBytesMax = 4 << 20;
+constexpr size_t kRepeatedBatchesMax = 1024;
+constexpr size_t kStampSessionsMax = 16'384;
+constexpr size_t kEarlyBatchesMax = 65'536;
+// A peer accepts only counters below 10^18 in a message.
+constexpr uint64_t kStampNumberMax = uint64_t{1} << 59;
+
+bool CarriesAnnouncement(const raft::Message& message) {
+  return message.type == raft::MessageType::kHeartbeat || message.type == raft::MessageType::kApp;
+}
+
+raft::Entry ForwardedEntry(raft::Proposal proposal) {
+  return {.index = proposal.checked_at, .type = proposal.type, .data = std::move(proposal.data)};
+}
+
+raft::Proposal ForRaft(const PendingProposal& pending) {
+  return {pending.type, pending.data, pending.checked_at};
+}
+
+Counter& RepeatCounter(MetricRegistry& metrics, const char* cause) {
+  return metrics.AddCounter("mainstay_proposals_repeated_total",
+                            "Proposals that this member has repeated, because the leader did not "
+                            "acknowledge them or because a leader change lost them.",
+                            {{"cause", cause}});
+}
+
+}  // namespace
+
+// ---- StampSender
+
+StampSender::StampSender(DriverContext& context,
+                         MetricRegistry& metrics,
+                         const WaitTable& waiters,
+                         uint64_t seed)
+    : c_(context),
+      waiters_(waiters),
+      resent_total_(RepeatCounter(metrics, "unacknowledged")),
+      restamped_total_(RepeatCounter(metrics, "leader-change")),
+      session_(seed % kStampNumberMax + 1),
+      pauses_(kFirstRepeatHeartbeats * c_.options.heartbeat, c_.options.election_timeout) {}
+
+bool StampSender::LeaderChecksStamps() const {
+  return c_.core.role() == raft::Role::kFollower && c_.core.leader() != raft::kNoMember &&
+         c_.core.term() == checking_term_;
+}
+
+bool StampSender::Undelivered(const Stamped& stamped) const {
+  return stamped.term == c_.core.term() && stamped.sequence >= settled_below_;
+}
+
+raft::Message StampSender::NewBatch(uint64_t sequence) const {
+  return {.type = raft::MessageType::kProp,
+          .to = c_.core.leader(),
+          .from = c_.self,
+          .term = c_.core.term(),
+          .log_term = Term(session_),
+          .index = Index(sequence),
+          .commit = Index(settled_below_)};
+}
+
+bool StampSender::Propose(std::span<const PendingProposal> batch, MonoTime now) {
+  uint64_t sequence = 0;
+  if (LeaderChecksStamps()) {
+    sequence = next_sequence_++;
+    std::vector<raft::Message> messages;
+    std::vector<raft::Entry>& entries = messages.emplace_back(NewBatch(sequence)).entries;
+    entries.reserve(batch.size());
+    for (const PendingProposal& pending : batch) {
+      entries.push_back(ForwardedEntry(ForRaft(pending)));
+    }
+    c_.peers.Send(std::move(messages));
+  } else {
+    std::vector<raft::Proposal> proposals(batch.size());
+    std::ranges::transform(batch, proposals.begin(), ForRaft);
+    const raft::ProposeOutcome outcome = c_.core.Propose(std::move(proposals)).outcome;
+    if (outcome != raft::ProposeOutcome::kAccepted) {
+      return outcome == raft::ProposeOutcome::kForwarded;
+    }
+  }
+  for (const PendingProposal& pending : batch) {
+    stamped_.push_back(
+        {pending.waiter.id, ForRaft(pending), pending.only_term, c_.core.term(), sequence, now});
+  }
+  return true;
+}
+
+void StampSender::OnMessage(const raft::Message& message) {
+  if (!CarriesAnnouncement(message) || message.reject_hint == Index(0) ||
+      message.term < c_.core.term()) {
+    return;
+  }
+  if (std::exchange(checking_term_, message.term) != message.term) {
+    settled_below_ = next_sequence_;
+  }
+  if (message.type == raft::MessageType::kHeartbeat) {
+    heard_ = true;
+    if (message.log_term.value() == session_) {
+      settled_below_ = std::clamp(message.index.value(), settled_below_, next_sequence_);
+    }
+  }
+}
+
+void StampSender::Tick(MonoTime now) {
+  std::erase_if(stamped_, [this](const Stamped& one) { return !waiters_.Contains(one.id); });
+  // A repetition is pointless while nothing arrives from the leader.
+  const bool heard = std::exchange(heard_, false);
+  const bool reconnected = std::exchange(reconnected_, false);
+  const auto oldest =
+      std::ranges::find_if(stamped_, [this](const Stamped& one) { return Undelivered(one); });
+  if (oldest == stamped_.end()) {
+    settled_below_ = next_sequence_;
+    undelivered_since_ = kNever;
+    return;
+  }
+  settled_below_ = oldest->sequence;
+  undelivered_since_ = oldest->sent;
+  if (std::exchange(awaited_, oldest->sequence) != oldest->sequence) {
+    // The wait begins anew after progress, so that a link that is merely busy gets no extra load.
+    pauses_.Reset();
+    repeat_at_ = now + pauses_.NextPause();
+  }
+  if (LeaderChecksStamps() && (reconnected || (heard && now >= repeat_at_))) {
+    repeat_at_ = now + pauses_.NextPause();
+    Repeat();
+  }
+}
+
+void StampSender::Repeat() {
+  std::vector<raft::Message> messages;
+  size_t bytes = 0;
+  for (const Stamped& stamped : stamped_) {
+    if (!Undelivered(stamped)) {
+      continue;
+    }
+    // The leader takes each number once, so a batch must not be split.
+    if (messages.empty() || messages.back().index.value() != stamped.sequence) {
+      if (bytes >= kRepeatedBytesMax || messages.size() >= kRepeatedBatchesMax) {
+        break;
+      }
+      messages.push_back(NewBatch(stamped.sequence));
+    }
+    bytes += stamped.proposal.data.size();
+    messages.back().entries.push_back(ForwardedEntry(stamped.proposal));
+    resent_total_.Add();
+  }
+  c_.peers.Send(std::move(messages));
+}
+
+void StampSender::OnEntriesSkipped(Term term) {
+  for (Stamped& stamped : stamped_) {
+    stamped.obscured |= stamped.term <= term && !MS_FAULT(kReproposeAfterSnapshot);
+  }
+}
+
+std::vector<StampSender::Stamped> StampSender::TakeLost(Term term) {
+  std::vector<Stamped> lost;
+  for (; !stamped_.empty() && stamped_.front().term < term; stamped_.pop_front()) {
+    if (!stamped_.front().obscured && waiters_.Contains(stamped_.front().id)) {
+      lost.push_back(std::move(stamped_.front()));
+      restamped_total_.Add();
+    }
+  }
+  return lost;
+}
+
+void StampSender::Trim() {
+  while (!stamped_.empty() && !waiters_.Contains(stamped_.front().id)) {
+    stamped_.pop_front();
+  }
+}
+
+// ---- StampReceiver
+
+bool StampReceiver::Admit(raft::Message& batch) {
+  Term term = std::exchange(batch.term, Term(0));
+  if (term != Term(0)) {
+    if (c_.core.role() == raft::Role::kLeader && c_.core.term() == term) {
+      if (!Record(batch) && !MS_FAULT(kAppendDuplicate)) {
+        return false;
+      }
+    } else if (MS_FAULT(kIgnoreStampTerm)) {
+      term = Term(0);
+    } else {
+      return false;
+    }
+  }
+  for (raft::Entry& entry : batch.entries) {
+    entry.term = term;
+  }
+  return true;
+}
+
+bool StampReceiver::Record(const raft::Message& batch) {
+  if (std::exchange(term_, c_.core.term()) != c_.core.term()) {
+    sessions_.clear();
+    latest_session_.clear();
+    early_count_ = 0;
+  }
+  if (sessions_.size() >= kStampSessionsMax) {
+    // A session must be remembered until the term ends, because its messages may still arrive.
+    MS_LOG(kWarn,
+           "starting a new term because other members have restarted too often; find out why they "
+           "restart")
+        .Hex("remote-peer-id", batch.from.value());
+    c_.core.StepDown();
+    return false;
+  }
+  latest_session_[batch.from] = batch.log_term.value();
+  Session& session = sessions_[{batch.from, batch.log_term.value()}];
+  const auto close_below = [&](uint64_t number) {
+    session.closed_below = std::max(session.closed_below, number);
+    while (!session.early.empty() && *session.early.begin() <= session.closed_below) {
+      session.closed_below = std::max(session.closed_below, *session.early.begin() + 1);
+      session.early.erase(session.early.begin());
+      --early_count_;
+    }
+  };
+  close_below(batch.commit.value());
+  const uint64_t sequence = batch.index.value();
+  if (sequence == session.closed_below) {
+    close_below(sequence + 1);
+    return true;
+  }
+  if (sequence < session.closed_below || early_count_ >= kEarlyBatchesMax ||
+      !session.early.insert(sequence).second) {
+    return false;
+  }
+  ++early_count_;
+  return true;
+}
+
+void StampReceiver::Annotate(std::vector<raft::Message>& messages) const {
+  for (raft::Message& message : messages) {
+    if (!CarriesAnnouncement(message)) {
+      continue;
+    }
+    message.reject_hint = c_.core.commit_index().Next();
+    if (message.type != raft::MessageType::kHeartbeat || message.term != term_) {
+      continue;
+    }
+    if (const auto latest = latest_session_.find(message.to); latest != latest_session_.end()) {
+      message.log_term = Term(latest->second);
+      message.index = Index(std::min(sessions_.at(*latest).closed_below, kStampNumberMax));
+    }
+  }
+}
+
+}  // namespace mainstay::server

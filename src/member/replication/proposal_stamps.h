@@ -1,0 +1,119 @@
+// The two sides of the protocol by which a member repeats a proposal without the risk that it is
+// applied twice. A forwarded batch of proposals has a "stamp": the leader's term, the sender's
+// session and a sequence number. A session is one run of the sender's process.
+//
+// Role        PendingProposals uses StampSender. RaftDriver uses StampReceiver.
+// Invariants  I1 A batch is appended only by the leader of its stamp's term, and at most once.
+//             I2 A proposal gets a new stamp only after this member has seen every committed entry
+//                of the old stamp's term, and the proposal was not among them.
+// Threads     Both classes run on the raft thread.
+// Limits      The sender keeps a proposal only while its request waits. It repeats about 4 MiB at a
+//             time. The receiver remembers 16,384 sessions and 65,536 batches that came early.
+// Sources     docs/internals/repeated-proposals.md, tests/model/proposals.pml and decision D151.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <set>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "base/common/backoff.h"
+#include "base/common/metrics.h"
+#include "member/replication/driver_context.h"
+
+namespace mainstay::server {
+
+class StampSender {
+ public:
+  // A proposal that can be appended only in `term`.
+  struct Stamped {
+    uint64_t id;  // The ID of the waiting request.
+    raft::Proposal proposal;
+    Term only_term;  // See PendingProposal::only_term.
+    Term term;
+    uint64_t sequence;  // 0 if this member has appended the proposal itself.
+    MonoTime sent;
+    bool obscured = false;  // True if a snapshot may contain the proposal.
+  };
+
+  // `seed` must differ at each startup. `waiters` tells which requests still wait.
+  StampSender(DriverContext& context,
+              MetricRegistry& metrics,
+              const WaitTable& waiters,
+              uint64_t seed);
+
+  // Appends `batch` to the log, or forwards it to the leader. It has no stamp if the leader does not
+  // check stamps. Returns false if Raft takes no proposals now.
+  bool Propose(std::span<const PendingProposal> batch, MonoTime now);
+  // Reads what a leader's heartbeat or append says about stamps. Ignores other messages.
+  void OnMessage(const raft::Message& message);
+  // Makes the next Tick() repeat the undelivered batches, because the leader is reachable again.
+  void OnReconnected() { reconnected_ = true; }
+  // Repeats the batches that the leader has not acknowledged in time.
+  void Tick(MonoTime now);
+  // Reports that a snapshot has replaced committed entries of terms up to `term`.
+  void OnEntriesSkipped(Term term);
+  // Returns the proposals that can never commit, oldest first. REQUIRES: this member has handled all
+  // committed entries before the first one of `term`.
+  std::vector<Stamped> TakeLost(Term term);
+  // Releases the oldest proposals, as far as their requests no longer wait.
+  void Trim();
+
+  // Returns when the oldest proposal that the leader has not acknowledged was first sent, or kNever.
+  // The value is as of the last Tick().
+  MonoTime undelivered_since() const { return undelivered_since_; }
+  // Returns true if some proposal waits for the end of an earlier term.
+  bool awaits_proof() const { return !stamped_.empty() && stamped_.front().term < c_.core.term(); }
+
+ private:
+  bool LeaderChecksStamps() const;
+  bool Undelivered(const Stamped& stamped) const;
+  raft::Message NewBatch(uint64_t sequence) const;
+  void Repeat();
+
+  DriverContext& c_;
+  const WaitTable& waiters_;
+  Counter& resent_total_;
+  Counter& restamped_total_;
+  const uint64_t session_;
+  std::deque<Stamped> stamped_;  // In the order of their terms and sequence numbers.
+  Term checking_term_;           // The latest term whose leader has said that it checks stamps.
+  uint64_t next_sequence_ = 1;
+  uint64_t settled_below_ = 1;  // Batches with lower numbers are never sent again.
+  uint64_t awaited_ = 0;        // The oldest undelivered batch at the last Tick(), or 0.
+  MonoTime undelivered_since_ = kNever;
+  MonoTime repeat_at_{0};
+  Backoff pauses_;
+  bool heard_ = false;  // True if a heartbeat has arrived since the last Tick().
+  bool reconnected_ = false;
+};
+
+class StampReceiver {
+ public:
+  explicit StampReceiver(DriverContext& context) : c_(context) {}
+
+  // Returns false if the forwarded proposals in `batch` must be dropped. Otherwise moves the stamp's
+  // term, or 0 without a stamp, into each entry. An entry may be appended only in that term.
+  bool Admit(raft::Message& batch);
+  // Adds the announcement and the acknowledgments to a leader's outgoing `messages`.
+  void Annotate(std::vector<raft::Message>& messages) const;
+
+ private:
+  struct Session {
+    uint64_t closed_below = 0;  // Batches with lower numbers were taken or given up.
+    std::set<uint64_t> early;   // The other batches that were taken.
+  };
+  // Records the stamp of `batch`. Returns false if it is known or cannot be recorded.
+  bool Record(const raft::Message& batch);
+
+  DriverContext& c_;
+  Term term_;  // The term that the other fields belong to.
+  std::map<std::pair<MemberId, uint64_t>, Session> sessions_;
+  std::map<MemberId, uint64_t> latest_session_;
+  size_t early_count_ = 0;
+};
+
+}  // namespace mainstay::server
