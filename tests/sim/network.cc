@@ -7,6 +7,7 @@
 #include "api/admin/cluster_status.h"
 #include "base/common/check.h"
 #include "member/server/space_monitor.h"
+#include "member/transport/router.h"
 
 namespace mainstay::sim {
 namespace {
@@ -79,6 +80,7 @@ class Network::Links : public transport::Peers {
       Post(to, std::move(batch));
     }
   }
+  void SendEnvelopes(std::vector<raft::Message>&& envelopes) override;
   void SendSnapshot(raft::Message message, transport::SnapshotSource source) override;
   void SendCall(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
 
@@ -155,6 +157,29 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
     network_.Deliver(node, to, peer->incarnation, std::move(again));
   }
   network_.Deliver(node, to, peer->incarnation, std::move(messages));
+}
+
+// All lanes of a link share its fate. An envelope is never duplicated, and its loss is not reported.
+void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
+  if (host == nullptr || !powered_() || !network_.KnowsLineages(node)) {
+    return;
+  }
+  std::map<int, std::vector<raft::Message>> by_node;
+  for (raft::Message& envelope : envelopes) {
+    if (const std::optional<raft::Message> message = transport::MessageSentIn(envelope)) {
+      network_.on_send_(node, *message);
+    }
+    if (const Links* to = network_.Find(envelope.to); to && network_.KnowsLineages(to->node)) {
+      by_node[to->node].push_back(std::move(envelope));
+    }
+  }
+  for (auto& [to, batch] : by_node) {
+    Links& peer = *network_.links_.at(to);
+    if (network_.HaveStream(*this, peer) && !host->Refuses(peer.self) &&
+        !network_.IsCut(node, to) && !network_.world_.Chance(network_.quality_.lost_percent)) {
+      network_.Deliver(node, to, peer.incarnation, std::move(batch));
+    }
+  }
 }
 
 void Network::Deliver(int from,

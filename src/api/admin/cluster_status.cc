@@ -4,6 +4,7 @@
 #include <atomic>
 #include <map>
 #include <memory>
+#include <set>
 #include <utility>
 
 #include "fmt/format.h"
@@ -159,6 +160,63 @@ void JudgeQuorum(ClusterStatusResponse& status) {
   }
 }
 
+using MemberPairs = std::set<std::pair<uint64_t, uint64_t>>;
+
+// Returns true if a healthy voter would still reach a quorum, directly or through one relay, without the
+// member `stopped`. `cut` has the pairs without a direct link, with the lower ID first.
+bool StaysConnected(const ClusterStatusResponse& status, const MemberPairs& cut, uint64_t stopped) {
+  std::vector<uint64_t> voters;
+  for (const MemberReport& report : status.members()) {
+    if (report.id() != stopped && report.problem().empty() && report.role() != "learner") {
+      voters.push_back(report.id());
+    }
+  }
+  const auto linked = [&cut](uint64_t a, uint64_t b) { return !cut.contains(std::minmax(a, b)); };
+  // Only a member that relays now is known to be able to. An etcd member is not.
+  std::set<uint64_t> relays;
+  for (const MemberReport& report : status.members()) {
+    for (const Detour& detour : report.detours()) {
+      if (detour.relay_id() != 0 && detour.relay_id() != stopped) {
+        relays.insert(detour.relay_id());
+      }
+    }
+  }
+  return std::ranges::any_of(voters, [&](uint64_t leader) {
+    const auto reached = [&](uint64_t voter) {
+      return linked(leader, voter) || std::ranges::any_of(relays, [&](uint64_t relay) {
+               return linked(leader, relay) && linked(relay, voter);
+             });
+    };
+    return std::ranges::count_if(voters, reached) >= membership::QuorumOf(status.voters());
+  });
+}
+
+// Lists the broken links, and forbids stopping a member without which they would split the quorum.
+void JudgeLinks(const membership::View& cluster, ClusterStatusResponse& status) {
+  MemberPairs cut;
+  for (const MemberReport& report : status.members()) {
+    for (const Detour& detour : report.detours()) {
+      const std::string peer = DisplayName(cluster, MemberId(detour.peer_id()));
+      if (detour.relay_id() == 0) {
+        status.add_broken_links(fmt::format("{} cannot connect to {}", peer, report.name()));
+      } else if (cut.insert(std::minmax({report.id(), detour.peer_id()})).second) {
+        status.add_broken_links(fmt::format("{} reaches {} only through {}", report.name(), peer,
+                                            DisplayName(cluster, MemberId(detour.relay_id()))));
+      }
+    }
+  }
+  for (MemberReport& report : *status.mutable_members()) {
+    if (!cut.empty() && report.can_stop() && !StaysConnected(status, cut, report.id())) {
+      report.set_can_stop(false);
+      report.set_can_stop_reason(fmt::format(
+          "{} cannot stop. Without it, no quorum of the voters could reach each other.\nProblems: "
+          "{}.",
+          report.name(), Join({status.broken_links().begin(), status.broken_links().end()}, ", ")));
+      status.set_failure_tolerance(std::min(status.failure_tolerance(), 0));
+    }
+  }
+}
+
 // The quorum was computed from this member's list of voters, which may be outdated. No member may stop if
 // another member has a different list.
 void RequireSameVoters(const membership::View& cluster, ClusterStatusResponse& status) {
@@ -222,6 +280,13 @@ MemberReport StatusCollector::OwnReport() const {
   const std::shared_ptr<const membership::View> cluster = server_.Members();
   for (const MemberId id : cluster->Voters()) {
     report.add_voter_ids(id.value());
+  }
+  for (const MemberId id : cluster->Others(c_.self)) {
+    if (const transport::Path path = c_.peers.PathTo(id); path.bypassed) {
+      Detour& detour = *report.add_detours();
+      detour.set_peer_id(id.value());
+      detour.set_relay_id(path.via.value());
+    }
   }
   report.set_term(c_.shared.leadership.term().value());
   report.set_leader_id(c_.shared.leadership.leader().value());
@@ -303,6 +368,7 @@ void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* stat
     }
     CompareMembers(*cluster, *status);
     JudgeQuorum(*status);
+    JudgeLinks(*cluster, *status);
     RequireSameVoters(*cluster, *status);
     MergeLeaderChanges(*status);
     std::vector<server::AlarmMember> alarms = server_.GetHealth().alarms;

@@ -180,6 +180,7 @@ bool RaftDriver::Tick(MonoTime now) {
     c_.leader_log.OnLeaderAlive(now - 2 * c_.options.election_timeout);
   }
   c_.core.Tick();
+  c_.peers.Tick();
   if (std::exchange(wal_is_behind_, false)) {
     c_.shared.wal.Wake();
   }

@@ -9,6 +9,7 @@
 #include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
 #include "member/server/peer_calls.h"
+#include "member/transport/router.h"
 
 namespace mainstay::server {
 namespace {
@@ -30,13 +31,16 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   return out;
 }
 
+int ElectionTicksOf(const Options& options) {
+  return std::max(2, static_cast<int>(options.election_timeout /
+                                      std::max(options.heartbeat, std::chrono::milliseconds(1))));
+}
+
 raft::CoreOptions CoreOptionsOf(const Context& context) {
   const Options& options = context.options;
   raft::CoreOptions core;
   core.id = context.self;
-  core.election_ticks =
-      std::max(2, static_cast<int>(options.election_timeout /
-                                   std::max(options.heartbeat, std::chrono::milliseconds(1))));
+  core.election_ticks = ElectionTicksOf(options);
   core.heartbeat_ticks = 1;
   core.seed = context.random.Next64();
   core.pre_vote = options.pre_vote;
@@ -61,6 +65,8 @@ Components::Components(Options settings, Environment environment, BootResult rec
       env(std::move(environment)),
       stores(env.files, {recovered.dir.store, std::move(recovered.backend), nullptr}),
       boot(std::move(recovered)),
+      router(transport::NewRouter(
+          {env.peers, env.clock, env.metrics, ElectionTicksOf(options), env.random.Next64()})),
       context{.options = options,
               .clock = env.clock,
               .files = env.files,
@@ -68,7 +74,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
               .metrics = env.metrics,
               .pool = pool,
               .maintenance_pool = maintenance_pool,
-              .peers = env.peers,
+              .peers = *router,
               .shared = shared,
               .mailbox = mailbox,
               .cluster = *boot.cluster,
@@ -144,7 +150,7 @@ Components::~Components() {
 // ---- Peers
 
 void Components::OnMembersChanged() {
-  env.peers.SetMembers(PeerMembers());
+  router->SetMembers(PeerMembers());
   if (env.cluster_changed) {
     env.cluster_changed();
   }

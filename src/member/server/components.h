@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -133,6 +134,7 @@ class Components final : public watch::HeaderSource,
   // Owns the store's backend, which must outlive the MVCC store in `boot`.
   StoreRegistry stores;
   BootResult boot;
+  const std::unique_ptr<transport::Peers> router;  // All use of `env.peers` goes through it.
   SharedState shared;
   Mailbox mailbox{shared.timer};
   TrackedPool pool{env.pool};

@@ -44,8 +44,8 @@ void Server::Start() {
   parts_->disk_monitor.RunOnce();  // No entry may be taken before the first measurement.
   parts_->shared.accepting.store(true, std::memory_order_release);
   parts_->hub.Start(parts_->env.executor);
-  parts_->env.peers.Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
-                          parts_->PeerMembers());
+  parts_->router->Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
+                        parts_->PeerMembers());
   parts_->shared.apply.Open(
       *tasks_.emplace_back(parts_->env.executor.Start("apply", parts_->applier)));
   parts_->shared.wal.Open(
@@ -91,7 +91,7 @@ void Server::Stop() {
   parts_->shared.accepting.store(false, std::memory_order_release);
   const bool started = !tasks_.empty();
   if (started) {
-    parts_->env.peers.Stop();
+    parts_->router->Stop();
   }
   for (Waker* waker :
        {&parts_->split_guard.waker(), &parts_->shared.disk_monitor, &parts_->shared.timer,

@@ -5,6 +5,8 @@
 #include "base/common/coding.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
+#include "member/transport/envelope.h"
+#include "member/transport/envelope_poster.h"
 #include "member/transport/prober.h"
 #include "net/io/memory_budget.h"
 #include "raft/codec.h"
@@ -69,7 +71,8 @@ class Acceptor::MessageSink : public net::StreamSink {
         refusal.status != 0) {
       return Fail(refusal.status, refusal.text);
     }
-    if (!context.host.OnMessage(*std::move(message))) {
+    // An envelope counts only on a lane, where its sender is checked.
+    if (!IsEnvelope(*message) && !context.host.OnMessage(*std::move(message))) {
       return Fail(kHttpInternalError, "error processing raft message");
     }
     const std::string id = HexId(context.identity.cluster.value());
@@ -87,6 +90,54 @@ class Acceptor::MessageSink : public net::StreamSink {
   net::Stream& stream_;
   BufferChain body_;
   bool responded_ = false;
+};
+
+// Handles the requests of an EnvelopePoster. Each envelope is delivered as soon as it is complete.
+class Acceptor::EnvelopeSink : public net::StreamSink {
+ public:
+  EnvelopeSink(Acceptor& acceptor, net::Stream& stream)
+      : acceptor_(acceptor), stream_(stream), from_(SenderOf(stream.head().headers)) {}
+  void OnBody(Buffer data) override {
+    if (decoder_ != nullptr && !Deliver(data.view())) {
+      decoder_ = nullptr;
+      RespondError(stream_, kHttpBadRequest, "error processing envelopes", acceptor_.cluster_);
+    }
+  }
+  // The decoder holds two copies while it enlarges its buffer.
+  size_t held_bytes() const override { return 2 * bytes_; }
+  void OnEnd() override {
+    if (decoder_ != nullptr) {
+      stream_.SendHead(kHttpNoContent, {});
+      stream_.End();
+    }
+  }
+
+ private:
+  bool Deliver(std::string_view bytes) {
+    bytes_ += bytes.size();
+    std::vector<raft::Message> envelopes;
+    if (acceptor_.links_ == nullptr || acceptor_.links_->FindMember(from_) == nullptr ||
+        !decoder_->Feed(bytes, &envelopes).ok()) {
+      return false;
+    }
+    const LinkContext& context = acceptor_.links_->context();
+    context.host.OnData(from_, Lane::kPosts);
+    for (raft::Message& envelope : envelopes) {
+      if (!IsEnvelope(envelope) || envelope.from != from_ || envelope.to != context.identity.self) {
+        return false;
+      }
+      // As on a stream, a message is lost if the member's queue is full.
+      context.host.OnMessage(std::move(envelope));
+    }
+    return true;
+  }
+
+  Acceptor& acceptor_;
+  net::Stream& stream_;
+  const MemberId from_;
+  // Null after an error.
+  std::unique_ptr<StreamDecoder> decoder_ = NewStreamDecoder(StreamType::kMessage, {}, {});
+  size_t bytes_ = 0;
 };
 
 // Handles a peer's request that is not Raft traffic, such as GET /version. It collects the request
@@ -185,7 +236,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   }
   const bool is_stream = head.path.starts_with(kStreams);
   const bool is_snapshot = head.path == kSnapshotPath || head.path == kEntryStreamPath;
-  if (is_stream || is_snapshot || head.path == "/raft") {
+  if (is_stream || is_snapshot || head.path == "/raft" || head.path == kEnvelopesPath) {
     const std::string_view method = is_stream ? "GET" : "POST";
     if (head.method != method) {
       stream.Respond(kHttpMethodNotAllowed,
@@ -201,6 +252,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     }
     if (is_snapshot) {
       return ReceiveSnapshot(stream);
+    }
+    if (head.path == kEnvelopesPath) {
+      return std::make_unique<EnvelopeSink>(*this, stream);
     }
     return std::make_unique<MessageSink>(*this, stream);
   }

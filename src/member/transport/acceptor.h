@@ -43,6 +43,7 @@ class Acceptor : public net::Handler {
 
  private:
   class MessageSink;
+  class EnvelopeSink;
   class CallSink;
   std::unique_ptr<net::StreamSink> OpenStream(net::Stream& stream);
   std::unique_ptr<net::StreamSink> ReceiveSnapshot(net::Stream& stream);

@@ -4,6 +4,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/log.h"
+#include "member/transport/envelope.h"
 
 namespace mainstay::transport {
 
@@ -56,6 +57,7 @@ Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> url
       urls_(std::move(urls)),
       metrics_(std::make_unique<Metrics>(context.metrics, context.identity.self, id)),
       pipeline_(context, id, picker_, *this),
+      poster_(context, id, picker_, *this),
       message_writer_(context, StreamType::kMessage, *this),
       app_writer_(context, StreamType::kMsgAppV2, *this) {
   picker_.Set(urls_);
@@ -88,7 +90,26 @@ void Link::SetUrls(std::vector<std::string> urls) {
   }
 }
 
+void Link::SendEnvelope(raft::Message& envelope) {
+  if (context_.host.Refuses(id_)) {
+    return;
+  }
+  const Lane lane = LaneOf(envelope);
+  StreamWriter& writer = lane == Lane::kAppends ? app_writer_ : message_writer_;
+  if (lane == Lane::kPosts) {
+    // Without a stream, the peer's program is unknown. One that lacks envelopes responds with 404.
+    if (!writer.up() || writer.takes_envelopes()) {
+      poster_.Offer(envelope);
+    }
+  } else if (writer.takes_envelopes() && !writer.Offer(envelope)) {
+    metrics_->sent_failures.Add();
+  }
+}
+
 void Link::Send(raft::Message message) {
+  if (IsEnvelope(message)) {
+    return SendEnvelope(message);
+  }
   if (context_.host.Refuses(id_)) {
     return OnDropped(1);
   }
@@ -108,6 +129,7 @@ void Link::Flush() {
   reported_unreachable_ = false;
   message_writer_.Flush();
   app_writer_.Flush();
+  poster_.Flush();
 }
 
 void Link::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
@@ -127,9 +149,13 @@ void Link::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
       });
 }
 
-void Link::SendHeartbeat() {
+void Link::Tick() {
   message_writer_.SendHeartbeat();
   app_writer_.SendHeartbeat();
+  if (kind_ == Kind::kMember) {
+    message_reader_->CheckSilence();
+    app_reader_->CheckSilence();
+  }
 }
 
 std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stream) {
@@ -198,10 +224,11 @@ void Link::OnDropped(size_t count) {
   }
 }
 
-void Link::OnMessages(std::vector<raft::Message> messages, size_t bytes) {
+void Link::OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) {
+  context_.host.OnData(id_, lane);
   metrics_->received_bytes.Add(static_cast<double>(bytes));
   for (raft::Message& message : messages) {
-    if (message.to != context_.identity.self) {
+    if (message.to != context_.identity.self || (IsEnvelope(message) && message.from != id_)) {
       metrics_->received_failures.Add();
       MS_LOG(kWarn, "rejected Raft message to mismatch member")
           .Hex("local-member-id", context_.identity.self.value())

@@ -14,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "member/transport/envelope_poster.h"
 #include "member/transport/link_context.h"
 #include "member/transport/pipeline.h"
 #include "member/transport/prober.h"
@@ -41,15 +42,17 @@ class Link : private StreamEvents, private ReaderEvents {
   // - the general message stream
   // - a POST request
   //
-  // If the route's queue is full, drops the message and calls Host::OnUnreachable().
+  // If the route's queue is full, drops the message and calls Host::OnUnreachable(). For an
+  // envelope, see Peers::SendEnvelopes().
   void Send(raft::Message message);
   // Writes the queued messages to the streams. Call it after a batch of Send() calls.
   void Flush();
   // Starts sending a snapshot. Host::OnSnapshotSent() reports the result.
   void SendSnapshot(raft::Message message, SnapshotSource snapshot);
   // Sends a keepalive frame on each idle outgoing stream, so that the peer's read timeout does not
-  // expire. Call this method at the interval LinkTimes::heartbeat.
-  void SendHeartbeat();
+  // expire, and checks the incoming streams for silence. Call this method at the interval
+  // LinkTimes::heartbeat.
+  void Tick();
   // Accepts the HTTP request with which the peer opens a Raft stream. In rafthttp the receiver
   // opens the stream, so this member then sends its Raft messages in the response body. Returns the
   // handler for the request's events. REQUIRES: kind() == kMember.
@@ -62,8 +65,9 @@ class Link : private StreamEvents, private ReaderEvents {
   void OnStreamDown(const char* field, const char* what, const std::string& reason) override;
   void OnSent(size_t bytes) override;
   void OnDropped(size_t count) override;
-  void OnMessages(std::vector<raft::Message> messages, size_t bytes) override;
+  void OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) override;
   void OnRefused(const net::Url& url) override;
+  void SendEnvelope(raft::Message& envelope);
   void UpdateActive(const std::string& reason);
 
   const LinkContext& context_;
@@ -88,6 +92,7 @@ class Link : private StreamEvents, private ReaderEvents {
   uint64_t last_snapshot_ = 0;
   std::map<uint64_t, std::unique_ptr<SnapshotSender>> snapshots_;
   Pipeline pipeline_;
+  EnvelopePoster poster_;
   StreamWriter message_writer_, app_writer_;
   // The readers of the peer's two Raft streams, and the prober that measures the round-trip time.
   // They exist only if the peer is in the member list (Kind::kMember).

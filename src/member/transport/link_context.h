@@ -44,9 +44,6 @@ inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
-// The number of times within one read timeout that a stream is checked for silence.
-inline constexpr int kSilenceChecks = 8;
-
 struct LinkTimes {
   // Derives the times from the member's election timeout. A silent stream from a Mainstay member is
   // replaced before a follower would start an election.
@@ -58,13 +55,14 @@ struct LinkTimes {
     return {.heartbeat = election / 8, .silence = election * 7 / 8, .read = read, .write = write};
   }
 
-  // An idle outgoing Raft stream sends a keepalive frame at this interval.
+  // An idle outgoing Raft stream sends a keepalive frame at this interval. Incoming streams are
+  // checked for silence equally often.
   std::chrono::nanoseconds heartbeat;
-  // The read timeout for a Raft stream from a Mainstay member. It can be shorter than the election
-  // timeout, because Mainstay members send frequent keepalive frames on an idle stream.
+  // A Raft stream from a Mainstay member is replaced after this much silence. It can be shorter than
+  // the election timeout, because Mainstay members send frequent keepalive frames on an idle stream.
   std::chrono::nanoseconds silence;
   // The read timeout for a Raft stream from an etcd member, or from any other peer that does not
-  // announce its keepalive interval.
+  // announce its keepalive interval. A replaced stream is also read until this timeout.
   std::chrono::nanoseconds read;
   // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
@@ -111,7 +109,7 @@ struct LinkContext {
   }
 
   net::Loop& loop;
-  // The HTTP client for Raft streams and health probes. Its short timeouts detect a dead peer
+  // The HTTP client for Raft streams, envelopes and health probes. Its short timeouts detect a dead peer
   // quickly.
   net::Client& streams;
   // The HTTP client for all other requests, including snapshots. Its long timeouts tolerate slow

@@ -16,7 +16,7 @@ void Links::ScheduleHeartbeat() {
   beat_.Set(context_.times.heartbeat, [this] {
     ScheduleHeartbeat();
     for (const auto& [id, link] : links_) {
-      link->SendHeartbeat();
+      link->Tick();
     }
   });
 }

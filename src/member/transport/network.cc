@@ -48,6 +48,9 @@ class NetworkImpl : public Network {
   void Stop() override;
   void SetMembers(Members members) override;
   void Send(std::vector<raft::Message> messages) override;
+  void SendEnvelopes(std::vector<raft::Message>&& envelopes) override {
+    Send(std::move(envelopes));
+  }
   void SendSnapshot(raft::Message message, SnapshotSource snapshot) override;
   void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
   MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
@@ -120,11 +123,13 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
               {.tls = network.client_tls_.get(),
                .dial_timeout = std::max<std::chrono::nanoseconds>(network.options_.election_timeout,
                                                                   std::chrono::seconds(1)),
-               .unacked_timeout = network.times_.silence,
+               .redial_interval = network.times_.heartbeat,
+               .unacked_timeout = network.times_.read,
                .source_ip = network.options_.source_ip}),
       posts(loop,
             {.tls = network.client_tls_.get(),
              .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
+             .redial_interval = network.times_.silence / 2,
              .unacked_timeout = kTransferSilence,
              .source_ip = network.options_.source_ip}),
       compressor(loop.clock()),

@@ -1,7 +1,7 @@
 // The two interfaces between a member and the network that connects it to its peers:
 //
 // - Peers is the network as the member sees it. The production implementation is transport::Network
-//   (network.h), and the simulator has its own.
+//   (network.h), and the simulator has its own. The member puts a Router (router.h) on top of it.
 // - Host is the member as the network sees it. The server implements it
 //   (member/server/peer_host.h).
 //
@@ -98,6 +98,13 @@ class SnapshotSink {
   virtual void Finish(Done done) = 0;
 };
 
+// The direct connections from a member to a peer, each of which can fail alone.
+enum class Lane : uint8_t {
+  kMessages,  // The stream for all Raft messages but appends. The peer dials it.
+  kAppends,   // The stream for appends. The peer dials it.
+  kPosts,     // POST requests, for which the sender dials.
+};
+
 // The callbacks from the network to the member. In production, they all run on the event loop for
 // peer traffic. They must not block.
 class Host {
@@ -121,6 +128,8 @@ class Host {
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
+  // Reports that bytes from a peer have arrived on a lane, even if they complete no message.
+  virtual void OnData(MemberId, Lane) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
@@ -166,6 +175,8 @@ struct Path {
   std::optional<std::chrono::nanoseconds> round_trip{};
   bool lossy = false;  // Messages on the direct link have repeatedly been late or lost.
   MemberId via{};      // The member that relays the messages, or kNoMember for the direct link.
+  // True if the messages are relayed, or if Lane::kPosts has replaced a stream for some time.
+  bool bypassed = false;
 };
 
 // The interface through which a member sends Raft messages, snapshots and HTTP requests to the
@@ -189,6 +200,12 @@ class Peers {
   // the message is dropped and Host::OnUnreachable() is called. Use SendSnapshot() for kSnap
   // messages. Delivery is not confirmed.
   virtual void Send(std::vector<raft::Message> messages) = 0;
+  // Sends each envelope (envelope.h) on its lane, at most once. It arrives at Host::OnMessage(). An
+  // envelope is dropped without a report if its lane is down or full, or if the receiver does not
+  // understand envelopes. By default, all are dropped.
+  virtual void SendEnvelopes(std::vector<raft::Message>&&) {}
+  // Must be called once in each heartbeat interval. Calls that a pause has prevented are skipped.
+  virtual void Tick() {}
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
   // result once. The result is a failure if message.to is not a known member.
   virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
@@ -206,7 +223,8 @@ class Peers {
                         std::chrono::nanoseconds timeout,
                         CallDone done) = 0;
   // Returns the time at which `peer` became active. A peer is active while a Raft stream from that
-  // peer is up. Returns kNever for an inactive peer and for this member.
+  // peer is up, or while the peer is heard on a detour. Returns kNever for an inactive peer and for
+  // this member.
   //
   // A Mainstay peer that goes silent becomes inactive within one election timeout. For an etcd
   // peer, this takes up to --raft-read-timeout (5 s by default).

@@ -11,6 +11,7 @@
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
 #include "base/common/limits.h"
+#include "member/transport/envelope.h"
 #include "raft/codec.h"
 
 namespace mainstay::transport {
@@ -41,9 +42,10 @@ class MessageEncoder : public StreamEncoder {
 class MsgAppV2Encoder : public StreamEncoder {
  public:
   void Encode(const raft::Message& message, BufferChain* out) override {
-    MS_CHECK(message.type == raft::MessageType::kApp);
+    MS_CHECK(message.type == raft::MessageType::kApp || IsEnvelope(message));
     std::string text;
-    if (message.index != index_ || message.log_term != term_ || message.term != term_) {
+    if (IsEnvelope(message) || message.index != index_ || message.log_term != term_ ||
+        message.term != term_) {
       text.push_back(kApp);
       out->Append(Buffer::Copy(text));
       AppendFrame(message, out);

@@ -36,7 +36,7 @@ class StreamEncoder {
  public:
   virtual ~StreamEncoder() = default;
   // Appends the frame for `message` to `out`. REQUIRES: On a kMsgAppV2 stream, `message` has the
-  // type kApp.
+  // type kApp or is an envelope.
   virtual void Encode(const raft::Message& message, BufferChain* out) = 0;
   // Appends a keepalive frame, which etcd calls a "link heartbeat", to `out`.
   virtual void EncodeHeartbeat(BufferChain* out) = 0;

@@ -25,6 +25,32 @@ std::string_view StreamPath(StreamType type) {
 
 }  // namespace
 
+// One request for the stream. The reader may destroy it in each callback.
+struct StreamReader::Request : net::ResponseSink {
+  explicit Request(StreamReader& owner)
+      : reader(owner), url(owner.urls_.Pick()), silence_max(owner.context_.times.read) {}
+  void OnDrained() override { sent = true; }
+  void OnHead(int code, const net::Headers& headers) override { reader.OnHead(code, headers); }
+  void OnBody(std::string_view bytes) override { reader.OnBody(*this, bytes); }
+  void OnEnd(const net::Ended& ended) override { reader.OnEnd(*this, ended); }
+  // Adds one interval of silence, and returns true if that reaches the limit. The first interval is
+  // incomplete, so it never does.
+  bool TimesOutAfter(std::chrono::nanoseconds interval) {
+    silence += interval;
+    return silence > interval && silence >= silence_max;
+  }
+
+  StreamReader& reader;
+  const net::Url url;
+  std::chrono::nanoseconds silence_max;
+  std::chrono::nanoseconds silence{};
+  bool sent = false;
+  int status = 0;                          // HTTP status of the response, or 0 before it arrives.
+  std::string refusal;                     // The body of an error response.
+  std::unique_ptr<StreamDecoder> decoder;  // Null until the stream is open.
+  std::unique_ptr<net::Exchange> exchange;
+};
+
 StreamReader::StreamReader(const LinkContext& context,
                            MemberId remote,
                            StreamType type,
@@ -37,30 +63,29 @@ StreamReader::StreamReader(const LinkContext& context,
       urls_(urls),
       events_(events),
       reader_events_(reader_events),
-      redial_(context.loop),
-      read_timer_(context.loop) {
+      redial_(context.loop) {
   Dial();
 }
 
+StreamReader::~StreamReader() = default;
+
+bool StreamReader::up() const {
+  return current_ != nullptr && current_->decoder != nullptr;
+}
+
 void StreamReader::Dial() {
-  if (decoder_ != nullptr || urls_.size() == 0) {
+  if (up() || urls_.size() == 0) {
     return;
   }
   redial_.Cancel();
-  url_ = urls_.Pick();
-  status_ = 0;
-  refusal_.clear();
+  current_ = std::make_unique<Request>(*this);
   net::ClientRequest request;
   request.path = std::string(StreamPath(type_)) + HexId(context_.identity.self.value());
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   request.headers.emplace_back(kCompressionHeader, kZstd);
-  exchange_ = context_.streams.Start(url_, std::move(request), *this);
-  // Give up if the response headers do not arrive within the read timeout. OnHead() then chooses
-  // the timeout for the open stream.
-  silence_max_ = context_.times.read;
-  last_received_ = context_.loop.clock().Now();
-  ArmReadTimeout();
+  request.headers.emplace_back(kEnvelopesHeader, "1");
+  current_->exchange = context_.streams.Start(current_->url, std::move(request), *current_);
 }
 
 void StreamReader::ResetBackoff() {
@@ -70,31 +95,41 @@ void StreamReader::ResetBackoff() {
   }
 }
 
-void StreamReader::ArmReadTimeout() {
-  read_timer_.Set(silence_max_ / kSilenceChecks, [this] {
-    if (context_.loop.now() - last_received_ <= silence_max_) {
-      return ArmReadTimeout();
-    }
-    urls_.Failed(url_);
-    Lost(fmt::format("silent for {}", GoDuration(context_.loop.now() - last_received_)));
-  });
+void StreamReader::CheckSilence() {
+  const LinkTimes& times = context_.times;
+  if (replaced_ != nullptr && replaced_->TimesOutAfter(times.heartbeat) &&
+      replaced_->silence > times.read) {
+    replaced_ = nullptr;
+  }
+  if (current_ == nullptr || !current_->TimesOutAfter(times.heartbeat)) {
+    return;
+  }
+  urls_.Failed(current_->url);
+  if (up()) {
+    replaced_ = std::move(current_);
+    redials_.Reset();
+    events_.OnStreamDown("stream-reader-type", NameOf(type_),
+                         fmt::format("silent for {}", GoDuration(replaced_->silence)));
+  }
+  DialStepwise();
 }
 
 void StreamReader::OnHead(int status, const net::Headers& headers) {
-  status_ = status;
-  last_received_ = context_.loop.now();
+  Request& request = *current_;
+  request.sent = true;
+  request.status = status;
+  request.silence = {};
   if (status != kHttpOk) {
     return;
   }
   if (!ServesStreams(headers, context_.identity)) {
-    status_ = 0;
-    refusal_ = "unsupported stream type";
+    request.status = 0;
+    request.refusal = "unsupported stream type";
     return;
   }
   if (!context_.host.AdmitLineage(remote_, headers.Get(kLineageHeader)).ok()) {
     // The peer is not known to belong to this member's lineage, so its Raft messages are unsafe to
     // accept. Cancel the request and retry later. AdmitLineage() has already logged the details.
-    exchange_ = nullptr;
     return DialAfter(kAfterRefusal);
   }
   // Choose how long the stream may be silent before it counts as broken. If the peer announces its
@@ -103,45 +138,51 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
-  silence_max_ = beat_ms > 0 ? std::max<std::chrono::nanoseconds>(
-                                   context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
-                             : context_.times.read;
-  decoder_ = NewStreamDecoder(type_, context_.identity.self, remote_);
+  request.silence_max = beat_ms > 0
+                            ? std::max<std::chrono::nanoseconds>(
+                                  context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
+                            : context_.times.read;
+  request.decoder = NewStreamDecoder(type_, context_.identity.self, remote_);
   if (AgreesToCompress(headers)) {
-    decoder_ = context_.compressor.Wrap(std::move(decoder_));
+    request.decoder = context_.compressor.Wrap(std::move(request.decoder));
   }
-  up_since_ = last_received_;
+  up_since_ = context_.loop.now();
   logged_.clear();
   refusals_.Reset();
-  ArmReadTimeout();
   events_.OnStreamUp("stream-reader-type", NameOf(type_));
 }
 
-void StreamReader::OnBody(std::string_view bytes) {
-  last_received_ = context_.loop.now();
-  if (decoder_ == nullptr) {
-    refusal_.append(
-        bytes.substr(0, kRefusalBytesMax - std::min(kRefusalBytesMax, refusal_.size())));
+void StreamReader::OnBody(Request& request, std::string_view bytes) {
+  request.silence = {};
+  if (request.decoder == nullptr) {
+    request.refusal.append(bytes.substr(0, kRefusalBytesMax - request.refusal.size()));
     return;
   }
+  // Return to a stream that has recovered, unless the peer may already be writing to its successor.
+  if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {
+    redial_.Cancel();
+    current_ = std::move(replaced_);
+    events_.OnStreamUp("stream-reader-type", NameOf(type_));
+  }
   std::vector<raft::Message> messages;
-  const Status status = decoder_->Feed(bytes, &messages);
-  reader_events_.OnMessages(std::move(messages), bytes.size());
+  const Status status = request.decoder->Feed(bytes, &messages);
+  reader_events_.OnMessages(type_ == StreamType::kMessage ? Lane::kMessages : Lane::kAppends,
+                            std::move(messages), bytes.size());
   if (!status.ok()) {
-    Lost(std::string(Message(status)));
+    Lost(request, std::string(Message(status)));
   }
 }
 
-void StreamReader::OnEnd(const net::Ended& ended) {
-  if (decoder_ != nullptr) {
-    return Lost(ended.ok() ? "EOF" : ended.reason);
+void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
+  if (request.decoder != nullptr) {
+    return Lost(request, ended.ok() ? "EOF" : ended.reason);
   }
-  urls_.Failed(url_);
+  urls_.Failed(request.url);
   if (ended.ok()) {
-    return Refused(refusal_);
+    return Refused(request.status, request.refusal);
   }
   if (ended.kind == net::Ended::Kind::kRefused) {
-    reader_events_.OnRefused(url_);
+    reader_events_.OnRefused(request.url);
   }
   MS_LOG(kDebug, "failed to dial a stream")
       .Hex("remote-peer-id", remote_.value())
@@ -149,17 +190,17 @@ void StreamReader::OnEnd(const net::Ended& ended) {
   DialStepwise();
 }
 
-void StreamReader::Refused(const std::string& text) {
+void StreamReader::Refused(int status, const std::string& text) {
   std::string reason = text;
   while (!reason.empty() && reason.back() == '\n') {
     reason.pop_back();
   }
-  if (SaysRemoved(status_, text)) {
+  if (SaysRemoved(status, text)) {
     context_.host.OnRemoved(remote_);
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
     context_.host.OnLineageRefused(remote_);
   }
-  if (const std::string refusal = fmt::format("{} ({})", reason, status_);
+  if (const std::string refusal = fmt::format("{} ({})", reason, status);
       std::exchange(logged_, refusal) != refusal && LogEnabled(LogLevel::kWarn)) {
     const bool other_cluster = text.starts_with(kClusterMismatch);
     const std::string cause = other_cluster ? " due to cluster ID mismatch"
@@ -173,24 +214,26 @@ void StreamReader::Refused(const std::string& text) {
         .Hex("local-member-id", context_.identity.self.value())
         .Hex("local-member-cluster-id", context_.identity.cluster.value())
         .Error(reason)
-        .Num("http-status", status_);
+        .Num("http-status", status);
     if (other_cluster) {
       line.Str("advice", kClusterMismatchAdvice);
     }
   }
   // Wait before reconnecting. Use a shorter minimum wait after status 404, because 404 usually
   // means that the peer has not yet learned of this member.
-  DialAfter(std::max(refusals_.NextPause(), status_ == kHttpNotFound ? kRedialMax : kAfterRefusal));
+  DialAfter(std::max(refusals_.NextPause(), status == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }
 
-void StreamReader::Lost(const std::string& reason) {
-  exchange_ = nullptr;
-  if (std::exchange(decoder_, nullptr) != nullptr) {
-    if (context_.loop.now() - up_since_ > kRedialMax) {
-      redials_.Reset();
-    }
-    events_.OnStreamDown("stream-reader-type", NameOf(type_), reason);
+void StreamReader::Lost(Request& request, const std::string& reason) {
+  if (&request == replaced_.get()) {
+    replaced_ = nullptr;
+    return;
   }
+  current_ = nullptr;
+  if (context_.loop.now() - up_since_ > kRedialMax) {
+    redials_.Reset();
+  }
+  events_.OnStreamDown("stream-reader-type", NameOf(type_), reason);
   DialStepwise();
 }
 
@@ -199,7 +242,7 @@ void StreamReader::DialStepwise() {
 }
 
 void StreamReader::DialAfter(std::chrono::nanoseconds delay) {
-  read_timer_.Cancel();
+  current_ = nullptr;
   redial_.Set(delay, [this] { Dial(); });
 }
 

@@ -4,7 +4,8 @@
 //
 // Threads     All methods run on the "peer" event loop.
 // Errors      A broken stream is reopened immediately, and then with delays that grow up to
-//             kRedialMax. A stream that stays silent beyond its read timeout is treated as broken.
+//             kRedialMax. A silent stream counts as down and is replaced. It is still read until
+//             LinkTimes::read has passed, so a short interruption loses no messages.
 #pragma once
 
 #include <memory>
@@ -27,12 +28,12 @@ class ReaderEvents {
   virtual ~ReaderEvents() = default;
   // Delivers the Raft messages that were decoded from the latest input. `bytes` is the size of that
   // input, for metrics.
-  virtual void OnMessages(std::vector<raft::Message> messages, size_t bytes) = 0;
+  virtual void OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) = 0;
   // Reports that the connection to `url` was refused.
   virtual void OnRefused(const net::Url& url) = 0;
 };
 
-class StreamReader : public net::ResponseSink {
+class StreamReader {
  public:
   // Starts connecting to the peer `remote` at one of `urls`. The caller owns `urls` and may change
   // them at any time.
@@ -42,25 +43,27 @@ class StreamReader : public net::ResponseSink {
                UrlPicker& urls,
                StreamEvents& events,
                ReaderEvents& reader_events);
-  ~StreamReader() override = default;
+  ~StreamReader();
   // Connects immediately, unless the stream is already up. The Link calls this when the peer's URLs
   // change.
   void Dial();
   // Resets the backoff, and reconnects immediately if a retry is pending.
   void ResetBackoff();
   // Returns true while the stream is open and has not timed out.
-  bool up() const { return decoder_ != nullptr; }
-
-  void OnHead(int status, const net::Headers& headers) override;
-  void OnBody(std::string_view bytes) override;
-  void OnEnd(const net::Ended& ended) override;
+  bool up() const;
+  // Must be called at the interval LinkTimes::heartbeat. Silence is measured by counting these calls,
+  // so that a pause of this process does not count against the peer.
+  void CheckSilence();
 
  private:
-  void Refused(const std::string& text);
-  void Lost(const std::string& reason);
+  struct Request;
+  void OnHead(int status, const net::Headers& headers);
+  void OnBody(Request& request, std::string_view bytes);
+  void OnEnd(Request& request, const net::Ended& ended);
+  void Refused(int status, const std::string& text);
+  void Lost(Request& request, const std::string& reason);
   void DialStepwise();
   void DialAfter(std::chrono::nanoseconds delay);
-  void ArmReadTimeout();
 
   const LinkContext& context_;
   const MemberId remote_;
@@ -69,20 +72,14 @@ class StreamReader : public net::ResponseSink {
   StreamEvents& events_;
   ReaderEvents& reader_events_;
 
-  net::Url url_;  // The URL of the current request.
-  std::unique_ptr<net::Exchange> exchange_;
-  int status_ = 0;                          // HTTP status of the response, or 0 before it arrives.
-  std::string refusal_;                     // The body of an error response.
-  std::unique_ptr<StreamDecoder> decoder_;  // Null while the stream is down.
-  std::chrono::nanoseconds silence_max_{};
-  MonoTime last_received_{};
+  std::unique_ptr<Request> current_;   // The stream that is open or being opened, or null.
+  std::unique_ptr<Request> replaced_;  // An open stream that went silent, or null.
   MonoTime up_since_{};
   // How long to wait before reconnecting if the current connection fails.
   Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
   Backoff refusals_{net::kRejectionPauseMin, net::kRejectionPauseMax};
   net::LoopTimer redial_;
-  net::LoopTimer read_timer_;
 };
 
 }  // namespace mainstay::transport

@@ -5,6 +5,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/http_status.h"
+#include "member/transport/envelope.h"
 
 namespace mainstay::transport {
 namespace {
@@ -66,7 +67,16 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   const bool replaced = up();
   if (replaced) {
     sink_->Forget();
-    stream_->Reset(net::kHttp2Cancel);
+    // The peer keeps reading the old stream for a while, so let TCP deliver what it has accepted.
+    stream_->unsent_bytes() == 0 ? stream_->End() : stream_->Reset(net::kHttp2Cancel);
+  }
+  takes_envelopes_ = !stream.head().headers.Get(kEnvelopesHeader).empty();
+  if (!takes_envelopes_) {
+    // The previous reader may have been another program.
+    std::erase_if(queue_, [this](const raft::Message& message) {
+      queue_bytes_ -= IsEnvelope(message) ? CostOf(message) : 0;
+      return IsEnvelope(message);
+    });
   }
   const std::string cluster = HexId(context_.identity.cluster.value());
   const std::string beat = std::to_string(

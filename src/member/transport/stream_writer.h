@@ -48,6 +48,8 @@ class StreamWriter {
   // for the request's events.
   std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
+  // Returns true if the stream is up and its reader understands envelopes.
+  bool takes_envelopes() const { return up() && takes_envelopes_; }
   // Moves `message` into the queue. Returns false, and leaves `message` unchanged, if the queue is
   // full. REQUIRES: up().
   bool Offer(raft::Message& message);
@@ -69,6 +71,7 @@ class StreamWriter {
   std::unique_ptr<StreamEncoder> encoder_;
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
+  bool takes_envelopes_ = false;
   bool sent_since_heartbeat_ = false;
 };
 

@@ -472,7 +472,8 @@ void Exchange::Begin() {
 
 void Exchange::Connect() {
   dial_.emplace(client_.loop_, addresses_,
-                DialOptions{client_.options_.dial_timeout, client_.options_.source_ip},
+                DialOptions{client_.options_.dial_timeout, client_.options_.source_ip,
+                            client_.options_.redial_interval},
                 [this](const DialResult& result) { OnDialed(result); });
 }
 

@@ -42,6 +42,7 @@ struct ClientOptions {
   // The time limit for establishing a TCP connection. If a host has several IP addresses, each
   // address gets this much time.
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(2);
+  std::chrono::nanoseconds redial_interval{0};  // See DialOptions::redial_interval.
   // The time limit for the TLS handshake.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);
   // How long an idle connection is kept for reuse.

@@ -69,9 +69,13 @@ class Dial::Attempt : public Pollable {
   void Detach() {
     deadline_.Cancel();
     std::erase(dial_->attempts_, this);
+    if (dial_->extra_ == this) {
+      dial_->extra_ = nullptr;
+    }
     std::exchange(dial_, nullptr)->loop_.Remove(this);
   }
 
+  const SocketAddress& address() const { return address_; }
   int fd() const override { return fd_; }
   void OnReadable() override { OnWritable(); }
   void OnWritable() override {
@@ -98,9 +102,11 @@ class Dial::Attempt : public Pollable {
 Dial::Dial(Loop& loop, std::vector<SocketAddress> addresses, const DialOptions& options, Done done)
     : loop_(loop),
       timeout_(options.timeout),
+      redial_interval_(options.redial_interval),
       done_(std::move(done)),
       addresses_(std::move(addresses)),
-      next_(loop) {
+      next_(loop),
+      redial_(loop) {
   MS_CHECK(!addresses_.empty());
   if (const auto source = LookUpHost(options.source_ip, "0", AI_NUMERICHOST);
       source.ok() && std::ranges::any_of(addresses_, HasFamilyOf(source->front()))) {
@@ -109,23 +115,46 @@ Dial::Dial(Loop& loop, std::vector<SocketAddress> addresses, const DialOptions& 
   }
   AlternateFamilies(addresses_);
   next_.Set({}, [this] { TryNext(); });
+  if (redial_interval_.count() > 0) {
+    ScheduleRedial();
+  }
 }
 
-void Dial::TryNext() {
-  const SocketAddress& address = addresses_[tried_++];
+int Dial::Begin(const SocketAddress& address) {
   const int fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) {
-    return OnResult({-1, address, errno});
+    return errno;
   }
   if (const int error = BeginConnect(fd, source_, address); error != 0) {
     ::close(fd);
-    return OnResult({-1, address, error});
+    return error;
   }
   auto attempt = std::make_unique<Attempt>(*this, fd, address);
   attempts_.push_back(attempt.get());
   if (!loop_.Add(std::move(attempt))) {
     attempts_.pop_back();
-    return OnResult({-1, address, ENOMEM});
+    return ENOMEM;
+  }
+  return 0;
+}
+
+void Dial::ScheduleRedial() {
+  redial_.Set(redial_interval_, [this] {
+    ScheduleRedial();
+    if (extra_ != nullptr) {
+      extra_->Detach();
+    }
+    // If no extra attempt can start, the regular ones still bring a result.
+    if (!attempts_.empty() && Begin(attempts_.front()->address()) == 0) {
+      extra_ = attempts_.back();
+    }
+  });
+}
+
+void Dial::TryNext() {
+  const SocketAddress& address = addresses_[tried_++];
+  if (const int error = Begin(address); error != 0) {
+    return OnResult({-1, address, error});
   }
   if (tried_ < addresses_.size()) {
     next_.Set(kNextAddressDelay, [this] { TryNext(); });
@@ -140,7 +169,7 @@ void Dial::OnResult(const DialResult& result) {
     if (tried_ < addresses_.size()) {
       return next_.Set({}, [this] { TryNext(); });
     }
-    if (!attempts_.empty()) {
+    if (attempts_.size() > (extra_ != nullptr ? 1u : 0u)) {
       return;
     }
   }
@@ -150,6 +179,7 @@ void Dial::OnResult(const DialResult& result) {
 
 void Dial::Cancel() {
   next_.Cancel();
+  redial_.Cancel();
   while (!attempts_.empty()) {
     attempts_.back()->Detach();
   }

@@ -25,6 +25,9 @@ struct DialOptions {
   // The local IP address to connect from. Only addresses of its family are then tried. If it is
   // empty, or the server has no such address, the kernel chooses.
   std::string source_ip{};
+  // If it is not 0, an address that does not respond is dialed again at this interval, with one extra
+  // socket. The kernel would wait a second, and keep the port and thereby the network path.
+  std::chrono::nanoseconds redial_interval{0};
 };
 
 struct DialResult {
@@ -49,18 +52,24 @@ class Dial {
  private:
   class Attempt;
   void TryNext();
+  // Starts an attempt. Returns 0, or an errno value.
+  int Begin(const SocketAddress& address);
+  void ScheduleRedial();
   void OnResult(const DialResult& result);
   void Cancel();
 
   Loop& loop_;
   const std::chrono::nanoseconds timeout_;
+  const std::chrono::nanoseconds redial_interval_;
   Done done_;
   SocketAddress source_;  // Its length is 0 if the kernel chooses the source address.
   std::vector<SocketAddress> addresses_;
   size_t tried_ = 0;
   std::vector<Attempt*> attempts_;  // The loop owns them.
+  Attempt* extra_ = nullptr;        // The one of them that repeats another, or null.
   DialResult failure_;
   LoopTimer next_;
+  LoopTimer redial_;
 };
 
 }  // namespace mainstay::net

@@ -109,6 +109,8 @@ void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
   out.Add(VerdictOf(tolerance < 0, tolerance == 0 || !all_healthy), HealthLine(status),
           tolerance < 0 ? "Start or reconnect the missing voters. If they are lost for good, see "
                           "docs/operations/quorum-loss.md."
+          : all_healthy && !status.broken_links().empty()
+              ? "Repair the broken links before you stop a member."
           : all_healthy ? "Run three or five voters. See docs/operations/replace-member.md."
                         : "Repair the unhealthy voters before you stop another member.");
   if (status.voters() % 2 == 0 && status.voters() > 0) {
@@ -274,6 +276,15 @@ PairJudgment JudgeRoundTrip(const MemberDiagnostics& from, const PeerMeasurement
           fmt::format("Look for an overloaded host or link. If the distance is the cause, give all "
                       "members at least --heartbeat-interval={} and --election-timeout={}.",
                       milliseconds, milliseconds * 10)};
+}
+
+void CheckNetwork(const ClusterFacts& facts, Findings& out) {
+  for (const std::string& link : facts.status.broken_links()) {
+    out.Add(Verdict::kWarning, link,
+            "The members bypass this fault. Check the routes, firewalls, MTU and peer certificates "
+            "between the two. See docs/operations/broken-link.md.");
+  }
+  CheckPairs(facts, JudgeRoundTrip, out);
 }
 
 PairJudgment JudgeClocks(const MemberDiagnostics& from, const PeerMeasurement& to) {
@@ -621,8 +632,7 @@ DoctorReport Examine(const ClusterFacts& facts) {
       {"versions", CheckVersions},
       {"disk-speed", CheckSyncLatency, true},
       {"disk-space", CheckDiskSpace, true},
-      {"network", [](const ClusterFacts& f, Findings& out) { CheckPairs(f, JudgeRoundTrip, out); },
-       true},
+      {"network", CheckNetwork, true},
       {"clocks", [](const ClusterFacts& f, Findings& out) { CheckPairs(f, JudgeClocks, out); },
        true},
       {"settings", CheckSettings, true},

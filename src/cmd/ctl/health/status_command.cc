@@ -82,11 +82,14 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
     }
   }
   const std::vector<std::string> alarms(status.alarms().begin(), status.alarms().end());
-  return RenderSummary({{"Cluster", HealthLine(status)},
-                        {"Alarms", alarms.empty() ? "none" : Join(alarms, ", ")},
-                        {"Last backup", BackupLine(status)},
-                        {"Certificates", CertificateLine(status)}}) +
-         "\n" +
+  SummaryLines summary{{"Cluster", HealthLine(status)},
+                       {"Alarms", alarms.empty() ? "none" : Join(alarms, ", ")},
+                       {"Last backup", BackupLine(status)},
+                       {"Certificates", CertificateLine(status)}};
+  for (const std::string& link : status.broken_links()) {
+    summary.emplace_back("Broken link", link);
+  }
+  return RenderSummary(summary) + "\n" +
          RenderRows(session,
                     {"member", "role", "version", "lag", "live", "history", "quota", "state"},
                     members) +

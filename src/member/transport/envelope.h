@@ -1,0 +1,28 @@
+// An envelope is a message between the Routers (router.h) of two Mainstay members. It has the form
+// of a Raft message, so that it shares the queues and the framing of those:
+//
+// - `type` is kEnvelopeType.
+// - `from` and `to` are the ends of one hop, and `index` is the Lane of that hop.
+// - `context` is a mainstay.EnvelopeHeader, and the only entry, if there is one, is the payload.
+#pragma once
+
+#include "member/transport/peers.h"
+#include "raft/types.h"
+
+namespace mainstay::transport {
+
+// Raft never sends a message of this type to another member.
+inline constexpr raft::MessageType kEnvelopeType = raft::MessageType::kBeat;
+
+inline bool IsEnvelope(const raft::Message& message) {
+  return message.type == kEnvelopeType;
+}
+// Returns the lane with the given number. An unknown number counts as Lane::kPosts.
+inline Lane LaneOf(uint64_t number) {
+  return number < static_cast<uint64_t>(Lane::kPosts) ? static_cast<Lane>(number) : Lane::kPosts;
+}
+inline Lane LaneOf(const raft::Message& envelope) {
+  return LaneOf(envelope.index.value());
+}
+
+}  // namespace mainstay::transport

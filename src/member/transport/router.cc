@@ -1,0 +1,621 @@
+#include "member/transport/router.h"
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <map>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/common/log.h"
+#include "base/common/mutex.h"
+#include "base/wire/parse.h"
+#include "member/transport/envelope.h"
+#include "member/transport/link_context.h"
+#include "member/transport/ways.h"
+#include "proto/mainstay/peer.pb.h"
+#include "raft/codec.h"
+
+namespace mainstay::transport {
+namespace {
+
+constexpr std::array<char, 10'000> kBeaconPadding{};  // More than a jumbo frame.
+// A call with a larger body travels with the appends, so that it cannot delay heartbeats.
+constexpr size_t kSmallBodyBytesMax = 1024;
+// The pause before a lease renewal that may have been lost is sent again.
+constexpr int64_t kRepeatTicks = 2;
+
+Lane StreamForBody(const Buffer& body) {
+  return body.size() <= kSmallBodyBytesMax ? Lane::kMessages : Lane::kAppends;
+}
+
+Buffer PayloadIn(const raft::Message& envelope) {
+  return envelope.entries.empty() ? Buffer() : envelope.entries.front().data;
+}
+
+EnvelopeHeader HeaderOf(const Beacon& beacon) {
+  EnvelopeHeader header;
+  EnvelopeHeader::Beacon& out = *header.mutable_beacon();
+  out.set_tick(beacon.tick);
+  out.set_sent_ns(beacon.sent.count());
+  out.set_echo_ns(beacon.echo.count());
+  out.set_held_ns(beacon.held.count());
+  out.set_lossy(beacon.lossy);
+  for (const Way way : beacon.working) {
+    EnvelopeHeader::Way& added = *out.add_working();
+    added.set_via(way.via.value());
+    added.set_lane(static_cast<uint32_t>(way.lane));
+  }
+  return header;
+}
+
+// Returns true if Raft passes on messages of this type in the name of another member.
+bool IsSentForOthers(raft::MessageType type) {
+  using enum raft::MessageType;
+  return type == kProp || type == kReadIndex || type == kTransferLeader;
+}
+
+class Router final : public Peers, private Host {
+ public:
+  explicit Router(RouterParams params)
+      : p_(params),
+        process_(params.process | 1),
+        bypassed_(p_.metrics.AddGauge("mainstay_peer_links_bypassed",
+                                      "Number of peers that this member reaches only by a detour, "
+                                      "because a link is broken.")),
+        relayed_bytes_(p_.metrics.AddCounter(
+            "mainstay_peer_relayed_bytes_total",
+            "Bytes of Raft messages and calls that this member has relayed between two others.")) {}
+
+  void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
+  void Stop() override;
+  void SetMembers(Members members) override;
+  void Tick() override;
+  void Send(std::vector<raft::Message> messages) override;
+  void SendSnapshot(raft::Message message, SnapshotSource snapshot) override {
+    p_.network.SendSnapshot(std::move(message), std::move(snapshot));
+  }
+  void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
+  MonoTime ActiveSince(MemberId id) const override;
+  Path PathTo(MemberId id) const override;
+
+ private:
+  struct Peer {
+    MemberId id;
+    Ways ways;
+    uint64_t process = 0;  // The process that has passed the lineage check, or 0.
+    // The ways of the two streams' traffic, as the host and the log know them.
+    std::array<Way, 2> announced{Way::Direct(Lane::kMessages), Way::Direct(Lane::kAppends)};
+  };
+  struct OpenCall {
+    MemberId to;
+    Call call;
+    MonoTime deadline;
+    int64_t sent_at;  // A tick.
+    CallDone done;
+  };
+  // What is left to do after `mu_` is released. The host and the network may call the router back.
+  struct Output {
+    std::vector<raft::Message> envelopes;
+    std::vector<MemberId> rerouted;
+  };
+
+  // ---- Host
+  bool OnMessage(raft::Message message) override;
+  void OnData(MemberId id, Lane lane) override {
+    WithWays(id, [lane](Ways& ways) { ways.OnData(Way::Direct(lane)); });
+  }
+  void OnUnreachable(MemberId id) override {
+    WithWays(id, [](Ways& ways) { ways.OnInterrupted(); });
+    host_->OnUnreachable(id);
+  }
+  void OnConnected(MemberId id) override {
+    WithWays(id, [](Ways& ways) { ways.OnInterrupted(); });
+    host_->OnConnected(id);
+  }
+  void OnDisconnected(MemberId id) override {
+    WithWays(id, [](Ways& ways) { ways.OnRefused(); });
+    host_->OnDisconnected(id);
+  }
+  std::string LineageClaimFor(MemberId id) const override { return host_->LineageClaimFor(id); }
+  Status AdmitLineage(MemberId id, std::string_view claim) override {
+    return host_->AdmitLineage(id, claim);
+  }
+  bool Refuses(MemberId id) const override { return host_->Refuses(id); }
+  StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
+                                                     SnapshotFormat format) override {
+    return host_->OnSnapshot(std::move(message), format);
+  }
+  void OnSnapshotSent(MemberId to, bool ok) override { host_->OnSnapshotSent(to, ok); }
+  void OnRemoved(MemberId by) override { host_->OnRemoved(by); }
+  void OnLineageRefused(MemberId id) override { host_->OnLineageRefused(id); }
+  void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) override {
+    host_->OnUnknownCaller(urls, same_cluster);
+  }
+  void OnCall(MemberId from, Call call, absl::AnyInvocable<void(CallResponse)> done) override {
+    host_->OnCall(from, std::move(call), std::move(done));
+  }
+
+  Peer* Find(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    const auto found = peers_.find(id);
+    return found != peers_.end() ? &found->second : nullptr;
+  }
+  template <class Action>
+  void WithWays(MemberId id, Action action) {
+    MutexLock lock(mu_);
+    if (Peer* const peer = Find(id)) {
+      action(peer->ways);
+    }
+  }
+  void Track(const Members& members);
+  void Pack(const Peer& to, Way way, EnvelopeHeader& header, Buffer payload, Output& out)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void Emit(Output out);
+  void Search(MemberId id, MonoTime now, Output& out);
+  void TickCalls(MonoTime now, Output& out);
+  void Forward(raft::Message envelope, const EnvelopeHeader& header);
+  bool Admit(const EnvelopeHeader& header, Way way);
+  void OnBeacon(const EnvelopeHeader& header, Way way);
+  bool Deliver(MemberId origin, const Buffer& payload);
+  void Serve(const EnvelopeHeader& header, const Buffer& body);
+  void Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result);
+
+  const RouterParams p_;
+  const uint64_t process_;
+  Gauge& bypassed_;
+  Counter& relayed_bytes_;
+  Host* host_ = nullptr;  // Start() sets it and `self_`.
+  MemberId self_;
+  std::atomic<bool> running_{false};
+  std::atomic<bool> any_detour_{false};
+  std::atomic<size_t> serving_{0};
+
+  mutable Mutex mu_;
+  int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
+  std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
+  uint64_t last_call_ ABSL_GUARDED_BY(mu_) = 0;
+  std::map<uint64_t, OpenCall> calls_ ABSL_GUARDED_BY(mu_);
+};
+
+// ---- Members
+
+void Router::Start(Host& host, ClusterId cluster, MemberId self, Members members) {
+  host_ = &host;
+  self_ = self;
+  running_ = true;
+  Track(members);
+  p_.network.Start(*this, cluster, self, std::move(members));
+}
+
+void Router::Stop() {
+  std::map<uint64_t, OpenCall> calls;
+  {
+    MutexLock lock(mu_);
+    running_ = false;
+    peers_.clear();
+    calls.swap(calls_);
+  }
+  p_.network.Stop();
+  for (auto& [id, open] : calls) {
+    open.done(Unavailable("the member has stopped"));
+  }
+}
+
+void Router::SetMembers(Members members) {
+  Track(members);
+  p_.network.SetMembers(std::move(members));
+}
+
+void Router::Track(const Members& members) {
+  MutexLock lock(mu_);
+  std::erase_if(peers_, [&members](const auto& entry) {
+    return std::ranges::count(members.members, entry.first, &PeerInfo::id) == 0;
+  });
+  for (const PeerInfo& member : members.members) {
+    if (running_ && member.id != self_) {
+      peers_.try_emplace(member.id, Peer{member.id, Ways(tick_, p_.election_ticks)});
+    }
+  }
+}
+
+MonoTime Router::ActiveSince(MemberId id) const {
+  if (const MonoTime since = p_.network.ActiveSince(id); since != kNever) {
+    return since;
+  }
+  MutexLock lock(mu_);
+  const auto peer = peers_.find(id);
+  return peer != peers_.end() ? peer->second.ways.detour_heard_since() : kNever;
+}
+
+Path Router::PathTo(MemberId id) const {
+  MutexLock lock(mu_);
+  const auto peer = peers_.find(id);
+  return peer != peers_.end() ? peer->second.ways.path() : Path();
+}
+
+// ---- Sending
+
+// Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach.
+void Router::Pack(const Peer& to, Way way, EnvelopeHeader& header, Buffer payload, Output& out) {
+  const Peer* const hop = way.relayed() ? Find(way.via) : &to;
+  if (hop == nullptr) {
+    return;
+  }
+  const std::optional<Lane> lane = way.relayed() ? hop->ways.HopLane() : way.lane;
+  if (!lane) {
+    return;
+  }
+  header.set_origin(self_.value());
+  header.set_target(to.id.value());
+  header.set_origin_process(process_);
+  header.set_target_process(to.process);
+  out.envelopes.push_back({.type = kEnvelopeType,
+                           .to = hop->id,
+                           .from = self_,
+                           .index = Index(static_cast<uint64_t>(*lane)),
+                           .context = wire::Serialize(header)});
+  if (!payload.empty()) {
+    out.envelopes.back().entries.push_back({.data = std::move(payload)});
+  }
+}
+
+void Router::Emit(Output out) {
+  if (!out.envelopes.empty()) {
+    p_.network.SendEnvelopes(std::move(out.envelopes));
+  }
+  // Let the member repeat what may be stuck on the previous way.
+  for (const MemberId id : out.rerouted) {
+    host_->OnUnreachable(id);
+    host_->OnConnected(id);
+  }
+}
+
+void Router::Send(std::vector<raft::Message> messages) {
+  if (any_detour_.load(std::memory_order_acquire)) {
+    Output out;
+    std::erase_if(messages, [&](const raft::Message& message) {
+      if (host_->Refuses(message.to)) {
+        return false;  // The network drops the message and reports that.
+      }
+      const Lane stream =
+          message.type == raft::MessageType::kApp ? Lane::kAppends : Lane::kMessages;
+      MutexLock lock(mu_);
+      const Peer* const peer = Find(message.to);
+      if (peer == nullptr || peer->ways.For(stream).is_stream()) {
+        return false;
+      }
+      EnvelopeHeader header;
+      Pack(*peer, peer->ways.For(stream), header, raft::EncodeMessage(message).Flatten(), out);
+      return true;
+    });
+    Emit(std::move(out));
+  }
+  p_.network.Send(std::move(messages));
+}
+
+// ---- Beacons
+
+void Router::Tick() {
+  const MonoTime now = p_.clock.Now();
+  Output out;
+  std::vector<MemberId> sought;
+  {
+    MutexLock lock(mu_);
+    ++tick_;
+    int bypassed = 0;
+    for (auto& [id, peer] : peers_) {
+      peer.ways.Tick();
+      Announce(peer, out);
+      bypassed += peer.ways.path().bypassed ? 1 : 0;
+      EnvelopeHeader header = HeaderOf(peer.ways.NextBeacon(now));
+      for (const Lane lane : {Lane::kMessages, Lane::kAppends, Lane::kPosts}) {
+        if (lane != Lane::kPosts || peer.ways.Searches()) {
+          const size_t padding = peer.ways.Pads(lane) ? kBeaconPadding.size() : 0;
+          Pack(peer, Way::Direct(lane), header, Buffer::Static({kBeaconPadding.data(), padding}),
+               out);
+        }
+      }
+      if (peer.ways.Searches()) {
+        sought.push_back(id);
+      }
+    }
+    bypassed_.Set(bypassed);
+  }
+  for (const MemberId id : sought) {
+    Search(id, now, out);
+  }
+  TickCalls(now, out);
+  Emit(std::move(out));
+}
+
+// Sends a beacon to the member `id` through each other member.
+void Router::Search(MemberId id, MonoTime now, Output& out) {
+  std::string claim = host_->LineageClaimFor(id);
+  MutexLock lock(mu_);
+  const Peer* const peer = Find(id);
+  if (peer == nullptr) {
+    return;
+  }
+  EnvelopeHeader header = HeaderOf(peer->ways.NextBeacon(now));
+  header.mutable_beacon()->set_lineage_claim(std::move(claim));
+  for (const auto& [relay, unused] : peers_) {
+    if (relay != id) {
+      Pack(*peer, Way::Through(relay), header, {}, out);
+    }
+  }
+}
+
+void Router::OnBeacon(const EnvelopeHeader& header, Way way) {
+  const EnvelopeHeader::Beacon& in = header.beacon();
+  Beacon beacon{.tick = in.tick(),
+                .sent = MonoTime(in.sent_ns()),
+                .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
+                .held = std::chrono::nanoseconds(std::max<int64_t>(in.held_ns(), 0)),
+                .lossy = in.lossy()};
+  const MonoTime now = p_.clock.Now();
+  Output out;
+  {
+    MutexLock lock(mu_);
+    Peer* const peer = Find(MemberId(header.origin()));
+    if (peer == nullptr) {
+      return;
+    }
+    for (const EnvelopeHeader::Way& working : in.working()) {
+      if (const MemberId via(working.via()); via == raft::kNoMember) {
+        beacon.working.push_back(Way::Direct(LaneOf(working.lane())));
+      } else if (via != peer->id && peers_.contains(via)) {
+        beacon.working.push_back(Way::Through(via));
+      }
+    }
+    if (std::exchange(peer->process, header.origin_process()) != header.origin_process()) {
+      peer->ways = Ways(tick_, p_.election_ticks);
+    }
+    peer->ways.OnBeacon(way, beacon, now);
+    if (header.target_process() == process_) {
+      peer->ways.OnReport(beacon, now);
+    }
+    Announce(*peer, out);
+  }
+  Emit(std::move(out));
+}
+
+// Puts a change of the ways to `peer` into effect.
+void Router::Announce(Peer& peer, Output& out) {
+  const std::array<Way, 2> ways{peer.ways.For(Lane::kMessages), peer.ways.For(Lane::kAppends)};
+  if (std::exchange(peer.announced, ways) == ways) {
+    return;
+  }
+  any_detour_.store(
+      std::ranges::any_of(peers_, [](const auto& entry) { return entry.second.ways.detoured(); }));
+  if (peer.ways.Responds()) {
+    out.rerouted.push_back(peer.id);
+  }
+  if (const MemberId via = peer.ways.path().via; via != raft::kNoMember) {
+    MS_LOG(kWarn, "the link to a peer is broken; sending through another member")
+        .Hex("remote-peer-id", peer.id.value())
+        .Hex("relay-member-id", via.value());
+  } else if (peer.ways.detoured()) {
+    MS_LOG(kWarn, "a stream to a peer is broken; sending POST requests instead")
+        .Hex("remote-peer-id", peer.id.value());
+  } else {
+    MS_LOG(kInfo, "stopped bypassing the streams to a peer").Hex("remote-peer-id", peer.id.value());
+  }
+}
+
+// ---- Receiving
+
+bool Router::OnMessage(raft::Message message) {
+  if (!IsEnvelope(message)) {
+    return host_->OnMessage(std::move(message));
+  }
+  EnvelopeHeader header;
+  if (!wire::Parse(message.context.view(), &header)) {
+    MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", message.from.value());
+    return true;
+  }
+  if (host_->Refuses(message.from)) {
+    return true;
+  }
+  if (MemberId(header.target()) != self_) {
+    Forward(std::move(message), header);
+    return true;
+  }
+  const MemberId origin(header.origin());
+  const Way way =
+      origin == message.from ? Way::Direct(LaneOf(message)) : Way::Through(message.from);
+  if (!Admit(header, way)) {
+    return true;
+  }
+  const Buffer payload = PayloadIn(message);
+  if (header.has_beacon()) {
+    OnBeacon(header, way);
+  } else if (header.has_request()) {
+    Serve(header, payload);
+  } else if (header.has_response()) {
+    const EnvelopeHeader::Response& response = header.response();
+    Complete(origin, response.id(),
+             CallResponse{response.status(), response.content_type(), std::string(payload.view())});
+  } else {
+    return Deliver(origin, payload);
+  }
+  return true;
+}
+
+void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
+  Output out;
+  {
+    MutexLock lock(mu_);
+    const Peer* const target = Find(MemberId(header.target()));
+    const std::optional<Lane> lane = target != nullptr ? target->ways.HopLane() : std::nullopt;
+    // Only the origin may ask for a relay (invariant I2).
+    if (!lane || MemberId(header.origin()) != envelope.from || !peers_.contains(envelope.from)) {
+      return;
+    }
+    relayed_bytes_.Add(static_cast<double>(PayloadIn(envelope).size()));
+    envelope.from = self_;
+    envelope.to = target->id;
+    envelope.index = Index(static_cast<uint64_t>(*lane));
+    out.envelopes.push_back(std::move(envelope));
+  }
+  Emit(std::move(out));
+}
+
+// Checks the origin of an envelope (invariant I3). The network has checked only the last hop.
+bool Router::Admit(const EnvelopeHeader& header, Way way) {
+  const MemberId origin(header.origin());
+  const bool refused = host_->Refuses(origin);
+  {
+    MutexLock lock(mu_);
+    Peer* const peer = Find(origin);
+    if (peer == nullptr || header.origin_process() == 0 ||
+        (way.relayed() && !peers_.contains(way.via))) {
+      return false;
+    }
+    if (!refused && header.origin_process() == peer->process) {
+      peer->ways.OnData(way);
+      return header.has_beacon() || header.target_process() == process_;
+    }
+  }
+  return header.has_beacon() &&
+         (!way.relayed() || host_->AdmitLineage(origin, header.beacon().lineage_claim()).ok());
+}
+
+bool Router::Deliver(MemberId origin, const Buffer& payload) {
+  StatusOr<raft::Message> message = raft::DecodeMessage(payload);
+  if (!message.ok() || message->to != self_ ||
+      (message->from != origin && !IsSentForOthers(message->type))) {
+    MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", origin.value());
+    return true;
+  }
+  return host_->OnMessage(*std::move(message));
+}
+
+// ---- Calls
+
+// A lease renewal is urgent and may be repeated, so it never depends on an HTTP connection alone, which
+// may have died unnoticed. Other calls use envelopes only while the link is in trouble.
+void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
+  const bool renews = kLeaseRenewRoute.Matches(call.path);
+  Output out;
+  const bool refused = running_.load() && host_->Refuses(to);
+  {
+    MutexLock lock(mu_);
+    const Peer* const peer = Find(to);
+    if (peer != nullptr && peer->process != 0 && !refused && calls_.size() < kCallsMax &&
+        call.body.size() <= kCallBytesMax &&
+        (renews || (peer->ways.Troubled() && peer->ways.Responds()))) {
+      const uint64_t id = ++last_call_;
+      OpenCall& open = calls_[id] = {to, call, p_.clock.Now() + timeout, 0, std::move(done)};
+      done = [this, to, id](StatusOr<CallResponse> result) { Complete(to, id, std::move(result)); };
+      if (peer->ways.Responds()) {
+        PackCall(*peer, id, open, out);
+      }
+    }
+  }
+  if (out.envelopes.empty()) {
+    p_.network.SendCall(to, std::move(call), timeout, std::move(done));
+  }
+  Emit(std::move(out));
+}
+
+void Router::PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out) {
+  open.sent_at = tick_;
+  EnvelopeHeader header;
+  EnvelopeHeader::Request& request = *header.mutable_request();
+  request.set_id(id);
+  request.set_method(open.call.method);
+  request.set_path(open.call.path);
+  request.set_content_type(open.call.content_type);
+  request.set_authorization(open.call.authorization);
+  const Buffer body = Buffer::Copy(open.call.body);
+  Pack(to, to.ways.For(StreamForBody(body)), header, body, out);
+}
+
+void Router::TickCalls(MonoTime now, Output& out) {
+  std::vector<std::pair<MemberId, uint64_t>> expired;
+  {
+    MutexLock lock(mu_);
+    for (auto& [id, open] : calls_) {
+      const Peer* const peer = Find(open.to);
+      if (open.deadline <= now) {
+        expired.emplace_back(open.to, id);
+      } else if (peer != nullptr && peer->ways.MayHaveLost() && peer->ways.Responds() &&
+                 tick_ - open.sent_at >= kRepeatTicks && kLeaseRenewRoute.Matches(open.call.path)) {
+        PackCall(*peer, id, open, out);
+      }
+    }
+  }
+  for (const auto& [to, id] : expired) {
+    Complete(to, id, absl::DeadlineExceededError("timeout"));
+  }
+}
+
+void Router::Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result) {
+  CallDone done;
+  {
+    MutexLock lock(mu_);
+    const auto open = calls_.find(id);
+    if (open == calls_.end() || open->second.to != from) {
+      return;
+    }
+    done = std::move(open->second.done);
+    calls_.erase(open);
+  }
+  done(std::move(result));
+}
+
+void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
+  const MemberId origin(header.origin());
+  const EnvelopeHeader::Request& request = header.request();
+  auto respond = [this, origin, process = header.origin_process(),
+                  id = request.id()](const CallResponse& response) {
+    --serving_;
+    const bool fits = response.body.size() <= kCallResponseBytesMax;
+    EnvelopeHeader reply;
+    reply.mutable_response()->set_id(id);
+    reply.mutable_response()->set_status(fits ? response.status : kHttpTooLarge);
+    reply.mutable_response()->set_content_type(response.content_type);
+    const Buffer payload = fits ? Buffer::Copy(response.body) : Buffer();
+    Output out;
+    {
+      MutexLock lock(mu_);
+      if (const Peer* const peer = Find(origin); peer != nullptr && peer->process == process) {
+        Pack(*peer, peer->ways.For(StreamForBody(payload)), reply, payload, out);
+      }
+    }
+    Emit(std::move(out));
+  };
+  if (++serving_ > kCallsMax) {
+    return respond({.status = kHttpUnavailable, .body = "too many requests\n"});
+  }
+  if (body.size() > kCallBytesMax) {
+    return respond({.status = kHttpTooLarge, .body = "request body too large\n"});
+  }
+  host_->OnCall(origin,
+                {request.method(), request.path(), request.content_type(), std::string(body.view()),
+                 request.authorization()},
+                respond);
+}
+
+}  // namespace
+
+std::unique_ptr<Peers> NewRouter(RouterParams params) {
+  return std::make_unique<Router>(params);
+}
+
+std::optional<raft::Message> MessageSentIn(const raft::Message& envelope) {
+  EnvelopeHeader header;
+  if (envelope.entries.empty() || !wire::Parse(envelope.context.view(), &header) ||
+      header.content_case() != EnvelopeHeader::CONTENT_NOT_SET ||
+      MemberId(header.origin()) != envelope.from) {
+    return std::nullopt;
+  }
+  StatusOr<raft::Message> message = raft::DecodeMessage(PayloadIn(envelope));
+  return message.ok() ? std::optional(*std::move(message)) : std::nullopt;
+}
+
+}  // namespace mainstay::transport

@@ -1,0 +1,41 @@
+// The router lies between a member and its network, and bypasses broken links. While a stream to a
+// peer delivers nothing, Raft messages and calls travel in envelopes (envelope.h): on a connection
+// that this member dials, or through a third member. Ways (ways.h) makes that choice for each peer.
+//
+// Invariants  I1 A Raft message is sent on one way only, so the router never duplicates it.
+//             I2 An envelope passes at most one relay.
+//             I3 An envelope's content is delivered only if its origin is a member of this lineage,
+//                and only to the process for which it was meant.
+// Threads     As for Peers. Tick() may also complete calls, and use Host::LineageClaimFor(),
+//             Refuses(), OnUnreachable() and OnConnected().
+// Limits      The router queues no envelopes. At most kCallsMax calls are open in each direction.
+//             Snapshots always use the direct link.
+// Sources     docs/internals/relay.md.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+
+#include "base/common/metrics.h"
+#include "base/env/clock.h"
+#include "member/transport/peers.h"
+
+namespace mainstay::transport {
+
+struct RouterParams {
+  Peers& network;
+  Clock& clock;
+  MetricRegistry& metrics;
+  int64_t election_ticks;  // The number of Peers::Tick() calls in an election timeout.
+  uint64_t process;        // A random number that differs after each restart.
+};
+
+// Returns a router on top of `params.network`, which it starts and stops. Everything in `params` must
+// outlive the router, and the router must outlive the callbacks that it passes to Host::OnCall().
+std::unique_ptr<Peers> NewRouter(RouterParams params);
+
+// Returns the Raft message in `envelope` if the envelope is on its first hop, and otherwise nullopt.
+std::optional<raft::Message> MessageSentIn(const raft::Message& envelope);
+
+}  // namespace mainstay::transport

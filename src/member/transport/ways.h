@@ -1,0 +1,139 @@
+// Ways finds out which ways to one peer work, and chooses among them. A way is a direct Lane, or a
+// third member that relays. Both members send a beacon on each stream at every tick, and on all other
+// ways while they are in doubt. Each beacon lists the ways that work in the opposite direction.
+//
+// Invariants  I1 A way counts as broken only if it is silent while another way delivers newer
+//                beacons. A peer that is dead, paused or flooded therefore causes no detour.
+//             I2 Waiting is counted in this member's ticks, so its own pause does not count.
+// Threads     Not thread-safe.
+// Sources     docs/internals/relay.md.
+#pragma once
+
+#include <array>
+#include <chrono>
+#include <compare>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "member/transport/peers.h"
+
+namespace mainstay::transport {
+
+inline constexpr std::array<Lane, 2> kStreamLanes{Lane::kMessages, Lane::kAppends};
+
+// Ways sort in order of preference.
+struct Way {
+  static Way Direct(Lane on) { return {.lane = on}; }
+  static Way Through(MemberId relay) { return {.via = relay}; }
+  bool relayed() const { return via != raft::kNoMember; }
+  bool is_stream() const { return !relayed() && lane != Lane::kPosts; }
+  friend auto operator<=>(const Way&, const Way&) = default;
+
+  MemberId via{};
+  Lane lane = Lane::kMessages;  // It has no meaning for a relayed way.
+};
+
+// See mainstay.EnvelopeHeader.Beacon.
+struct Beacon {
+  int64_t tick = 0;
+  MonoTime sent{};
+  MonoTime echo{};
+  std::chrono::nanoseconds held{};
+  std::vector<Way> working{};
+  bool lossy = false;
+};
+
+class Ways {
+ public:
+  // `tick` is the owner's count of heartbeat intervals, which must outlive this object.
+  Ways(const int64_t& tick, int64_t election_ticks);
+
+  // ---- Input
+
+  // Must be called after each increase of the tick count.
+  void Tick();
+  // Records that something from the peer has arrived on `way`.
+  void OnData(Way way);
+  // Records that a beacon has arrived on `way`.
+  void OnBeacon(Way way, const Beacon& beacon, MonoTime now);
+  // Takes in the report of a beacon that is meant for this process, and may choose other ways.
+  void OnReport(const Beacon& beacon, MonoTime now);
+  // Records that a connection was lost or replaced.
+  void OnInterrupted() { interrupted_at_ = *tick_; }
+  // Records that the peer's address refuses connections.
+  void OnRefused() { detour_heard_since_ = kNever; }
+
+  // ---- Beacons to send
+
+  Beacon NextBeacon(MonoTime now) const;
+  // Returns true if this tick's beacon must be sent on all ways, and not only on the streams.
+  bool Searches() const;
+  // Returns true if this tick's beacon on `lane` must be larger than a packet.
+  bool Pads(Lane lane) const;
+
+  // ---- Results
+
+  // Returns the way for the traffic that normally uses the lane `stream`.
+  Way For(Lane stream) const { return chosen_.at(static_cast<size_t>(stream)); }
+  bool detoured() const { return !chosen_[0].is_stream() || !chosen_[1].is_stream(); }
+  // Returns the lane for one hop of relayed traffic, or nullopt if no direct lane works.
+  std::optional<Lane> HopLane() const;
+  // Returns true if the peer's reports are arriving right now.
+  bool Responds() const { return Since(reported_at_) <= patience_; }
+  // Returns true if a stream in either direction has recently been silent or bypassed.
+  bool Troubled() const { return Since(troubled_at_) <= steady_; }
+  // Returns true if envelopes may recently have been lost.
+  bool MayHaveLost() const { return Troubled() || Since(interrupted_at_) <= election_; }
+  // Returns since when beacons have been arriving on other ways than the streams, or kNever.
+  MonoTime detour_heard_since() const { return detour_heard_since_; }
+  Path path() const;
+
+ private:
+  static constexpr int64_t kLongAgo = INT64_MIN / 2;
+  struct Incoming {
+    int64_t data_at = kLongAgo;
+    int64_t peer_tick = 0;  // The tick of the newest beacon on this way.
+  };
+
+  int64_t Since(int64_t tick) const { return *tick_ - tick; }
+  bool Lags(const Incoming& way, int64_t silent_ticks) const;
+  bool InDoubt() const;
+  void CountDelays();
+  Way Choose(Lane stream) const;
+
+  // Fields that end in `_at_` and the limits below are in this member's ticks.
+  const int64_t* tick_;
+  int64_t election_;
+  int64_t patience_;  // How long a way may be silent.
+  int64_t steady_;    // How long a better way must work before the traffic returns to it.
+  int64_t memory_;    // How long delays and a silent peer are of interest.
+
+  // From the peer to this member.
+  std::map<Way, Incoming> incoming_;
+  int64_t newest_tick_ = 0;
+  MonoTime newest_sent_{}, newest_arrived_{};
+  int64_t heard_at_;
+  int64_t detour_heard_at_ = kLongAgo;
+  MonoTime detour_heard_since_ = kNever;
+  bool delayed_ = false;
+  std::deque<int64_t> delays_;  // When the last few delays were counted.
+  int64_t lossy_at_ = kLongAgo;
+
+  // From this member to the peer.
+  std::map<Way, int64_t> working_;  // For each working way, the tick since which it works.
+  std::array<Way, 2> chosen_{Way::Direct(Lane::kMessages), Way::Direct(Lane::kAppends)};
+  int64_t report_tick_ = 0;
+  int64_t reported_at_ = kLongAgo;
+  bool reported_lossy_ = false;
+  MonoTime echo_ = MonoTime::min();
+  int64_t echoed_at_;
+  std::deque<std::chrono::nanoseconds> round_trips_;
+  int64_t direct_at_;  // The last tick without a detour.
+  int64_t troubled_at_ = kLongAgo;
+  int64_t interrupted_at_ = kLongAgo;
+};
+
+}  // namespace mainstay::transport
