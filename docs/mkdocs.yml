@@ -123,6 +123,7 @@ nav:
       - internals/request-flows.md
       - internals/threads.md
       - internals/inline-execution.md
+      - internals/health.md
       - internals/grpc.md
       - internals/raft.md
       - internals/storage-engine.md

@@ -12,6 +12,14 @@ groups:
         A voter is down or cut off, so the cluster survives fewer further failures. Run
         `mainstayctl status`.
         See docs/operations/status.md.
+  - alert: MainstayMemberStalled
+    expr: max_over_time(mainstay_stalled_seconds[1m]) > 0
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: >-
+        The member's stage {{ $labels.stage }} makes no progress. Clients may not notice it yet.
+        See docs/operations/troubleshooting.md.
   - alert: MainstayStoreFaulty
     expr: mainstay_store_faulty == 1
     for: 1m

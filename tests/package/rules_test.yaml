@@ -6,6 +6,7 @@ tests:
   input_series:
   - {series: 'mainstay_failure_tolerance', values: 1x70 0x70}
   - {series: 'mainstay_failure_tolerance_when_healthy', values: 1x140}
+  - {series: 'mainstay_stalled_seconds{stage="wal"}', values: 0x70 30+60x70}
   - {series: 'mainstay_store_faulty', values: 0x70 1x70}
   - {series: 'mainstay_log_incomplete', values: 0x70 1x70}
   - {series: 'mainstay_history_refused_peers', values: 0x70 1x70}
@@ -39,4 +40,4 @@ tests:
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 25}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 26}]}

@@ -43,16 +43,16 @@ int64_t UnixSeconds(WallTime time) {
   return std::chrono::duration_cast<std::chrono::seconds>(time).count();
 }
 
-std::string_view ProblemOf(const server::HealthInfo& health) {
+std::string ProblemOf(const server::HealthInfo& health) {
   return health.stopping         ? "is stopping"
          : health.fatal          ? "is stopping after a fatal error"
          : health.store_faulty   ? "has a faulty store"
          : health.log_incomplete ? "is recovering its WAL"
-         : health.disk_stalled   ? "has a stalled disk"
          : health.disk_full      ? "has a full disk"
-         : !health.has_leader    ? "has no leader"
-         : !health.ready         ? "is starting"
-                                 : "";
+         : !health.stall.empty() && (health.ready || health.disk_stalled) ? health.stall
+         : !health.has_leader                                             ? "has no leader"
+         : !health.ready                                                  ? "is starting"
+                                                                          : "";
 }
 
 // Returns why the `i`th other member has sent no report. `mainstayctl` recognizes a split cluster
@@ -276,7 +276,7 @@ MemberReport StatusCollector::OwnReport() const {
   report.set_id(c_.self.value());
   report.set_detailed(true);
   report.set_version("Mainstay " + server_.options().release_version);
-  report.set_problem(std::string(ProblemOf(server_.GetHealth())));
+  report.set_problem(ProblemOf(server_.GetHealth()));
   const std::shared_ptr<const membership::View> cluster = server_.Members();
   for (const MemberId id : cluster->Voters()) {
     report.add_voter_ids(id.value());

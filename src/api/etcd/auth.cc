@@ -138,6 +138,8 @@ void ProposeLogin(const CallPtr& call,
 
 void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request) {
+  // A second login is harmless, so a stall may treat this one like a read.
+  call->loop().stalls().Track(*call, Awaits::kBarrier);
   ErrorOr<server::Logins::Login> prepared = ServerOf(*call).logins().Prepare(request->name());
   if (!prepared.ok()) {
     return FinishError(call, prepared.error());
@@ -369,7 +371,7 @@ void Register(MethodRegistry& registry) {
               {.who = Who::kHandlerDecides, .routes = {"/v3/auth/disable"}});
   service.Add("AuthStatus", Status, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/status"}});
   service.Add("Authenticate", Authenticate,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/authenticate"}});
+              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/authenticate"}, .movable = true});
   service.Add("UserAdd", UserAdd, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/add"}});
   service.Add("UserGet", UserGet, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/get"}});
   service.Add("UserList", UserList,

@@ -178,6 +178,9 @@ class ObserveHandler : public StreamHandler, public HubListener {
 };
 
 void Campaign(const CallPtr& call, const v3electionpb::CampaignRequest& campaign) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   WithLease(call, LeaseId(campaign.lease()), [call, campaign](LeaseId lease) {
     AcquireInOrder(
         call,
@@ -203,6 +206,9 @@ void Campaign(const CallPtr& call, const v3electionpb::CampaignRequest& campaign
 }
 
 void Proclaim(const CallPtr& call, const v3electionpb::ProclaimRequest& proclaim) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   if (!proclaim.has_leader()) {
     return FinishInner(call, Error::kLeaderNotProvided);
   }
@@ -219,6 +225,9 @@ void Proclaim(const CallPtr& call, const v3electionpb::ProclaimRequest& proclaim
 }
 
 void Resign(const CallPtr& call, const v3electionpb::ResignRequest& resign) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   if (!resign.has_leader()) {
     return FinishInner(call, Error::kLeaderNotProvided);
   }
@@ -229,6 +238,9 @@ void Resign(const CallPtr& call, const v3electionpb::ResignRequest& resign) {
 }
 
 void Leader(const CallPtr& call, const v3electionpb::LeaderRequest& query) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
+    return;
+  }
   FindLeader(call, query.name() + "/", 0, [call](const LeaderLookup& lookup) {
     if (lookup.record.empty()) {
       return FinishInner(call, Error::kElectionNoLeader);
@@ -249,13 +261,17 @@ std::unique_ptr<StreamHandler> Observe(const CallPtr& call) {
 
 void Register(MethodRegistry& registry) {
   ServiceBuilder service(registry, "Election", v3electionpb::LeaderKey::descriptor());
-  service.Add(
-      "Campaign", Campaign,
-      {.who = Who::kHandlerDecides, .routes = {"/v3/election/campaign"}, .waits_for_others = true});
+  service.Add("Campaign", Campaign,
+              {.who = Who::kHandlerDecides,
+               .routes = {"/v3/election/campaign"},
+               .waits_for_others = true,
+               .movable = true});
   service.Add("Proclaim", Proclaim,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/election/proclaim"}});
-  service.Add("Leader", Leader, {.who = Who::kHandlerDecides, .routes = {"/v3/election/leader"}});
-  service.Add("Resign", Resign, {.who = Who::kHandlerDecides, .routes = {"/v3/election/resign"}});
+              {.who = Who::kHandlerDecides, .routes = {"/v3/election/proclaim"}, .movable = true});
+  service.Add("Leader", Leader,
+              {.who = Who::kHandlerDecides, .routes = {"/v3/election/leader"}, .movable = true});
+  service.Add("Resign", Resign,
+              {.who = Who::kHandlerDecides, .routes = {"/v3/election/resign"}, .movable = true});
   service.Add("Observe", Observe,
               {.who = Who::kHandlerDecides, .routes = {"/v3/election/observe"}});
 }

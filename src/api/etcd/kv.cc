@@ -304,13 +304,16 @@ void Register(MethodRegistry& registry) {
   ServiceBuilder service(registry, "KV", etcdserverpb::RangeRequest::descriptor(),
                          MetricsFrom::kStart);
   service.Add("Range", Range,
-              {.who = Who::kHandlerDecides, .when = When::kReady, .routes = {"/v3/kv/range"}});
-  service.Add("RangeStream", RangeStream, {.who = Who::kHandlerDecides});
-  service.Add("Put", Put, {.who = Who::kHandlerDecides, .routes = {"/v3/kv/put"}});
+              {.who = Who::kHandlerDecides,
+               .when = When::kReady,
+               .routes = {"/v3/kv/range"},
+               .movable = true});
+  service.Add("RangeStream", RangeStream, {.who = Who::kHandlerDecides, .movable = true});
+  service.Add("Put", Put, {.who = Who::kHandlerDecides, .routes = {"/v3/kv/put"}, .movable = true});
   service.Add("DeleteRange", DeleteRange,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/kv/deleterange"}});
-  service.Add("Txn", Txn, {.who = Who::kHandlerDecides, .routes = {"/v3/kv/txn"}});
-  service.Add("Compact", Compact, {.routes = {"/v3/kv/compaction"}});
+              {.who = Who::kHandlerDecides, .routes = {"/v3/kv/deleterange"}, .movable = true});
+  service.Add("Txn", Txn, {.who = Who::kHandlerDecides, .routes = {"/v3/kv/txn"}, .movable = true});
+  service.Add("Compact", Compact, {.routes = {"/v3/kv/compaction"}, .movable = true});
 }
 
 }  // namespace mainstay::rpc::kv

@@ -83,6 +83,7 @@ class KeepAliveHandler : public StreamHandler {
     const auto on_reply = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
       SendRenewal(*call, id, revision, reply);
     };
+    call_.loop().stalls().Track(call_, Awaits::kRenewal);
     ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), on_reply));
   }
   void SendRenewal(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
@@ -163,6 +164,9 @@ void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest&
     response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
     ReplyWith(c, response);
   };
+  if (!call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
+    return;
+  }
   if (!query.keys()) {
     return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, on_reply));
   }
@@ -200,14 +204,21 @@ void Leases(const CallPtr& call, const etcdserverpb::LeaseLeasesRequest&) {
 void Register(MethodRegistry& registry) {
   ServiceBuilder service(registry, "Lease", etcdserverpb::LeaseGrantRequest::descriptor(),
                          MetricsFrom::kStart);
-  service.Add("LeaseGrant", Grant, {.who = Who::kHandlerDecides, .routes = {"/v3/lease/grant"}});
+  service.Add("LeaseGrant", Grant,
+              {.who = Who::kHandlerDecides, .routes = {"/v3/lease/grant"}, .movable = true});
   service.Add("LeaseRevoke", Revoke,
-              {.who = Who::kAnyUser, .routes = {"/v3/lease/revoke", "/v3/kv/lease/revoke"}});
+              {.who = Who::kAnyUser,
+               .routes = {"/v3/lease/revoke", "/v3/kv/lease/revoke"},
+               .movable = true});
   service.Add("LeaseKeepAlive", KeepAlive,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/lease/keepalive"}});
-  service.Add(
-      "LeaseTimeToLive", TimeToLive,
-      {.who = Who::kAnyUser, .routes = {"/v3/lease/timetolive", "/v3/kv/lease/timetolive"}});
+              {.who = Who::kHandlerDecides,
+               .routes = {"/v3/lease/keepalive"},
+               .movable = true,
+               .stream_awaits = Awaits::kKeepAlives});
+  service.Add("LeaseTimeToLive", TimeToLive,
+              {.who = Who::kAnyUser,
+               .routes = {"/v3/lease/timetolive", "/v3/kv/lease/timetolive"},
+               .movable = true});
   service.Add("LeaseLeases", Leases,
               {.who = Who::kHandlerDecides, .routes = {"/v3/lease/leases", "/v3/kv/lease/leases"}});
 }

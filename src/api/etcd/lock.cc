@@ -12,6 +12,9 @@ namespace mainstay::rpc::lock {
 namespace {
 
 void Lock(const CallPtr& call, const v3lockpb::LockRequest& lock) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   WithLease(call, LeaseId(lock.lease()), [call, name = lock.name()](LeaseId lease) {
     AcquireInOrder(call, {.queue = name, .lease = lease},
                    [](const CallPtr& c, const QueueEntry& position, const ResponseHeader& now) {
@@ -25,6 +28,9 @@ void Lock(const CallPtr& call, const v3lockpb::LockRequest& lock) {
 
 // Unlock does not check who holds the lock. Any client that may write the key can delete it.
 void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   etcdserverpb::DeleteRangeRequest erase;
   erase.set_key(unlock.key());
   Buffer bytes = Buffer::Copy(erase.SerializeAsString());
@@ -53,8 +59,12 @@ void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
 void Register(MethodRegistry& registry) {
   ServiceBuilder service(registry, "Lock", v3lockpb::LockRequest::descriptor());
   service.Add("Lock", Lock,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/lock/lock"}, .waits_for_others = true});
-  service.Add("Unlock", Unlock, {.who = Who::kHandlerDecides, .routes = {"/v3/lock/unlock"}});
+              {.who = Who::kHandlerDecides,
+               .routes = {"/v3/lock/lock"},
+               .waits_for_others = true,
+               .movable = true});
+  service.Add("Unlock", Unlock,
+              {.who = Who::kHandlerDecides, .routes = {"/v3/lock/unlock"}, .movable = true});
 }
 
 }  // namespace mainstay::rpc::lock

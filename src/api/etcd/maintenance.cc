@@ -91,6 +91,9 @@ void Status(const CallPtr& call, const etcdserverpb::StatusRequest&) {
   downgrade->set_targetversion(status.downgrade_target);
   if (status.leader == MemberId(0)) {
     response.add_errors(std::string(ErrorText(Error::kNoLeader)));
+  } else if (const server::HealthInfo health = ServerOf(*call).GetHealth();
+             !health.serving && !health.stall.empty()) {
+    response.add_errors(health.StallError());
   }
   if (call->loop().services().starting()) {
     response.add_errors(std::string(kStartingText));

@@ -192,7 +192,11 @@ std::unique_ptr<StreamHandler> Watch(const CallPtr& call) {
 void RegisterWatch(MethodRegistry& registry) {
   ServiceBuilder service(registry, "Watch", etcdserverpb::WatchRequest::descriptor(),
                          MetricsFrom::kStart);
-  service.Add("Watch", Watch, {.who = Who::kHandlerDecides, .routes = {"/v3/watch"}});
+  service.Add("Watch", Watch,
+              {.who = Who::kHandlerDecides,
+               .routes = {"/v3/watch"},
+               .movable = true,
+               .stream_awaits = Awaits::kEvents});
 }
 
 }  // namespace mainstay::rpc

@@ -18,6 +18,7 @@
 #include "base/common/http_status.h"
 #include "base/common/json_writer.h"
 #include "base/common/log.h"
+#include "member/context/context.h"
 #include "net/http/http_text.h"
 #include "proto/mainstay/status.pb.h"
 
@@ -258,6 +259,12 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
     exchange->Respond(kHttpOk, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
                       *text);
   };
+  if (services_.server().context().shared.health.Stalled(server::Stage::kWatches)) {
+    // Hung reads may occupy the whole pool, and the metrics must report just that.
+    ++g_scrapes;
+    render();
+    return respond();
+  }
   const bool taken = ++g_scrapes <= kScrapesMax && loop.RunInPool(render, respond);
   if (!taken) {
     --g_scrapes;

@@ -1,6 +1,7 @@
 #include "api/http/health.h"
 
 #include <algorithm>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -33,6 +34,17 @@ std::string_view HealthAlarmName(server::AlarmType type) {
   return "UNKNOWN";
 }
 
+// Returns the reason why a linearizable read would fail, judging only by `health` and without
+// attempting a read. Returns an empty string if `health` shows no problem.
+std::string WhyNotLinearizable(const server::HealthInfo& health) {
+  return std::string(health.store_faulty                          ? ErrorText(Error::kStoreFault)
+                     : health.migrating                           ? kAwaitsHandOver
+                     : health.disk_full                           ? "the disk is full"
+                     : health.serving                             ? ""
+                     : health.has_leader && !health.stall.empty() ? health.StallError()
+                                                                  : ErrorText(Error::kNoLeader));
+}
+
 // Checks that this member can serve a linearizable read, using Raft's ReadIndex. Calls `done` with
 // an empty string on success, and with the error message on failure.
 void CheckLinearizableRead(rpc::Loop& loop, Done done) {
@@ -40,27 +52,28 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   if (loop.services().starting() || !server.ready()) {
     return done(rpc::kStartingText);
   }
-  if (server.ReadBarrierInline()) {
-    return done("");
+  if (const std::string why = WhyNotLinearizable(server.GetHealth());
+      !why.empty() || server.ReadBarrierInline()) {
+    return done(why);
   }
-  server.ReadBarrier(loop.Await([done = std::move(done)](server::Reply&& reply) mutable {
-    done(reply.error == Error::kOk ? std::string_view() : ErrorText(reply.error));
+  // The barrier has no deadline once it waits for the applier.
+  const auto finish = [pending = std::make_shared<Done>(std::move(done))](Error error) {
+    if (Done first = std::exchange(*pending, nullptr)) {
+      first(error == Error::kOk ? std::string_view() : ErrorText(error));
+    }
+  };
+  const uint64_t timer =
+      loop.host().After(server.options().request_timeout(), [finish] { finish(Error::kTimeout); });
+  server.ReadBarrier(loop.Await([&loop, timer, finish](server::Reply&& reply) {
+    loop.host().Cancel(timer);
+    finish(reply.error);
   }));
 }
 
-// Returns the reason why a linearizable read would fail, judging only by `health` and without
-// attempting a read. Returns an empty string if `health` shows no problem.
-std::string_view WhyNotLinearizable(const server::HealthInfo& health) {
-  return health.store_faulty   ? ErrorText(Error::kStoreFault)
-         : health.migrating    ? kAwaitsHandOver
-         : health.disk_stalled ? "the WAL disk is not responding"
-         : health.disk_full    ? "the disk is full"
-         : !health.serving     ? ErrorText(Error::kNoLeader)
-                               : std::string_view();
-}
-
-std::string_view SerializableRead(const server::HealthInfo& health) {
-  return health.fatal ? ErrorText(Error::kStopped) : std::string_view();
+std::string SerializableRead(const server::HealthInfo& health) {
+  return health.fatal  ? std::string(ErrorText(Error::kStopped))
+         : health.hung ? health.StallError()
+                       : "";
 }
 
 // ---- The /health endpoint.
@@ -89,9 +102,8 @@ void ServeHealthEndpoint(rpc::Loop& loop,
     }
   }
   if (query.First("serializable") == "true") {
-    const std::string_view error = SerializableRead(health);
-    return RespondHealth(metrics, *exchange,
-                         error.empty() ? "" : "RANGE ERROR:" + std::string(error));
+    const std::string error = SerializableRead(health);
+    return RespondHealth(metrics, *exchange, error.empty() ? "" : "RANGE ERROR:" + error);
   }
   if (const std::string problem = certificate ? certificate() : ""; !problem.empty()) {
     return RespondHealth(metrics, *exchange, "TLS CERTIFICATE:" + problem);
@@ -124,9 +136,9 @@ std::string SyncCheck(std::string_view name, const server::HealthInfo& health) {
       }
     }
   } else if (name == kLinearizable) {
-    return std::string(WhyNotLinearizable(health));
+    return WhyNotLinearizable(health);
   } else if (name == "serializable_read") {
-    return std::string(SerializableRead(health));
+    return SerializableRead(health);
   } else if (name == "non_learner" && health.is_learner) {
     return "not supported for learner";
   }

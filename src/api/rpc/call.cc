@@ -93,6 +93,9 @@ Call::Call(Loop& loop, const Method& method, const net::Peer& peer)
 }
 
 Call::~Call() {
+  if (wait_.position) {
+    loop_.stalls().Forget(*this);
+  }
   if (abandoned_total_ != nullptr) {
     *abandoned_total_ -= trace_.request_bytes;
   }
@@ -317,6 +320,7 @@ void Call::End(const GrpcStatus& status) {
   }
   const Code code = status.code;
   ended_ = true;
+  loop_.stalls().Forget(*this);
   trace_.code = code;
   client_->AddStreams(method_.type != MethodType::kUnary ? -1 : 0);
   for (const uint64_t timer : {deadline_timer_, handler_timer_}) {

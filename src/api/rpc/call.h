@@ -35,6 +35,17 @@ class ClientRecord;
 class Loop;
 struct Method;
 
+// What a call waits for. This decides what a stall does to it (see stall_guard.h).
+enum class Awaits : uint8_t {
+  kNothing,
+  kWrite,       // The result of a proposal.
+  kBarrier,     // A read barrier.
+  kDisk,        // A read on the worker pool.
+  kEvents,      // The events of a watch stream.
+  kKeepAlives,  // The next request of a keep-alive stream.
+  kRenewal,     // The renewal of a lease.
+};
+
 // Handles the server side of one streaming call. It is destroyed after the call ends.
 class StreamHandler {
  public:
@@ -193,7 +204,14 @@ class Call : public std::enable_shared_from_this<Call> {
   bool applied_ = false;
   bool working_ = false;
   bool logged_ = false;
+  struct {
+    Awaits what = Awaits::kNothing;
+    bool insisted = false;
+    MonoTime since{0};
+    std::optional<size_t> position;  // The call's index in StallGuard, while that observes it.
+  } wait_;
   friend class Services;
+  friend class StallGuard;
 };
 
 using CallPtr = std::shared_ptr<Call>;

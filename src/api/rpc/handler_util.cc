@@ -34,6 +34,9 @@ void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
 }
 
 void FinishError(const CallPtr& call, const server::Reply& reply) {
+  if (call->loop().stalls().SendsAwayAfter(*call, reply.error)) {
+    return;
+  }
   GrpcStatus status = ToStatus(reply.error);
   if (const auto* detail = std::get_if<server::ErrorDetail>(&reply.body)) {
     status.detail = detail->text;

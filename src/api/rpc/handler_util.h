@@ -103,22 +103,28 @@ inline void NoteLeaseUse(Call& call, LeaseId id) {
 // Adds the time that a write spent in each phase (queues, WAL sync, apply) to `trace`.
 void TraceWrite(CallTrace& trace, const server::WriteTimes& times);
 
-// Returns a reply callback. If the reply is an error, the callback ends the call with that error.
-// Otherwise it invokes `then(call, reply)`, unless the call has already ended.
+// If `reply` is an error, ends the call with that error. Otherwise invokes `then(call, reply)`,
+// unless the call has already ended.
+template <class Then>
+void HandleReply(const CallPtr& call, server::Reply&& reply, Then&& then) {
+  TraceWrite(call->trace(), reply.times);
+  const Call::Work work(*call);
+  if (call->ended()) {
+    for (const auto& observer : call->observers()) {
+      observer->OnLateReply(reply);
+    }
+  } else if (reply.error != Error::kOk) {
+    FinishError(call, reply);
+  } else {
+    call->loop().stalls().Track(*call, call->method().stream_awaits);
+    then(call, std::move(reply));
+  }
+}
+// Returns a reply callback that calls HandleReply().
 template <class Then>
 Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
   return [call, then = std::move(then)](server::Reply&& reply) mutable {
-    TraceWrite(call->trace(), reply.times);
-    const Call::Work work(*call);
-    if (call->ended()) {
-      for (const auto& observer : call->observers()) {
-        observer->OnLateReply(reply);
-      }
-    } else if (reply.error != Error::kOk) {
-      FinishError(call, reply);
-    } else {
-      then(call, std::move(reply));
-    }
+    HandleReply(call, std::move(reply), then);
   };
 }
 // Like OnSuccess(), but wraps the callback in a Responder, the object through which a method of
@@ -142,6 +148,9 @@ void ProposeFor(const CallPtr& call,
   if (!who.ok()) {
     return FinishError(call, who.error());
   }
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+    return;
+  }
   server::Proposal proposal;
   proposal.kind = kind;
   proposal.request = std::move(request);
@@ -150,6 +159,18 @@ void ProposeFor(const CallPtr& call,
   proposal.growth_bytes_max = growth_bytes_max;
   call->trace().waits_for = CallPhase::kLogSync;
   call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), ConnectionOf(*call));
+}
+
+// Requests a read barrier for AfterBarrier(), and repeats that while the call waits for a leader.
+template <class Then>
+void RequestBarrier(const CallPtr& call, Then then) {
+  auto on_reply = [call, next = std::move(then)](server::Reply&& reply) mutable {
+    if (reply.error == Error::kNoLeader && call->loop().stalls().WaitsForLeader(*call)) {
+      return RequestBarrier(call, std::move(next));
+    }
+    HandleReply(call, std::move(reply), [&next](const CallPtr&, server::Reply&&) { next(); });
+  };
+  ServerOf(*call).ReadBarrier(call->loop().Await(std::move(on_reply), ConnectionOf(*call)));
 }
 
 // Waits for a read barrier (Raft's ReadIndex) and then runs `then`, so that a read in `then` is
@@ -162,19 +183,24 @@ void AfterBarrier(const CallPtr& call, Then then) {
     then();
     return;
   }
-  call->trace().waits_for = CallPhase::kReadIndex;
-  server.ReadBarrier(RespondTo(
-      call, [then = std::move(then)](const CallPtr&, server::Reply&&) mutable { then(); }));
+  if (call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
+    call->trace().waits_for = CallPhase::kReadIndex;
+    RequestBarrier(call, std::move(then));
+  }
 }
 
 // Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
 // If the pool is full, the call ends with kTooManyRequests.
 template <class Work, class Then>
 void InPool(const CallPtr& call, Work work, Then then) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kDisk)) {
+    return;
+  }
   const bool taken = call->loop().RunInPool(
       std::move(work),
       [call, then = std::move(then)]() mutable {
         if (!call->ended()) {
+          call->loop().stalls().Track(*call, Awaits::kNothing);
           then();
         }
       },

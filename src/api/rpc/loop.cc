@@ -8,6 +8,7 @@
 #include "api/rpc/errors.h"
 #include "api/rpc/services.h"
 #include "base/common/status.h"
+#include "member/context/context.h"
 #include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/quota.h"
@@ -15,9 +16,6 @@
 namespace mainstay::rpc {
 namespace {
 
-// A stream that requires a leader is ended after this many consecutive checks find no leader. etcd
-// uses the same number.
-constexpr int kLeaderlessChecksMax = 3;
 // Limits on the number and length of the client API versions that become metric labels. A version
 // beyond these limits is counted as "other", so that a client cannot create an unlimited number of
 // time series.
@@ -143,7 +141,12 @@ void Loop::OnBatchEnd() {
 }
 
 bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
-  return RunInPool(services_.pool(), std::move(work), std::move(then), std::move(call));
+  auto observed = [&reads = services_.server().context().shared.health.reads,
+                   read = std::move(work)]() mutable {
+    const Activity::Scope working(reads);
+    read();
+  };
+  return RunInPool(services_.pool(), std::move(observed), std::move(then), std::move(call));
 }
 
 bool Loop::RunInPool(WorkPool& pool, absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
@@ -337,36 +340,6 @@ void Loop::DrainWork(bool only_short) {
   }
   for (WorkFn& work : posted) {
     work();
-  }
-}
-
-void Loop::WatchLeader(const CallPtr& call) {
-  need_leader_.push_back(call);
-  if (!std::exchange(leader_check_scheduled_, true)) {
-    leaderless_checks_ = 0;
-    host_.After(services_.server().options().election_timeout, [this] { CheckLeader(); });
-  }
-}
-
-void Loop::CheckLeader() {
-  leaderless_checks_ = services_.server().has_leader() ? 0 : leaderless_checks_ + 1;
-  const bool end = leaderless_checks_ >= kLeaderlessChecksMax;
-  std::vector<std::weak_ptr<Call>> left;
-  for (std::weak_ptr<Call>& weak : need_leader_) {
-    const CallPtr call = weak.lock();
-    if (call == nullptr || call->ended()) {
-      continue;
-    }
-    if (end) {
-      call->Finish(ToStatus(Error::kNoLeader));
-    } else {
-      left.push_back(std::move(weak));
-    }
-  }
-  need_leader_ = std::move(left);
-  leader_check_scheduled_ = !need_leader_.empty();
-  if (leader_check_scheduled_) {
-    host_.After(services_.server().options().election_timeout, [this] { CheckLeader(); });
   }
 }
 

@@ -28,6 +28,7 @@
 #include "api/rpc/call.h"
 #include "api/rpc/client_table.h"
 #include "api/rpc/cost_table.h"
+#include "api/rpc/stall_guard.h"
 #include "base/common/buffer.h"
 #include "base/common/metrics.h"
 #include "base/common/mutex.h"
@@ -111,6 +112,7 @@ class Loop : public server::ReplySink {
 
   Services& services() { return services_; }
   LoopHost& host() { return host_; }
+  StallGuard& stalls() { return stalls_; }
   // Returns the arena from which handlers on this event loop allocate small response buffers.
   BufferArena& arena() { return arena_; }
 
@@ -152,11 +154,6 @@ class Loop : public server::ReplySink {
   void Deliver(uint64_t slot, server::Reply&& reply) override;
   void Flush() override;
 
-  // Registers a stream that has the `hasleader` metadata. The Loop checks for a leader once per
-  // election timeout, and ends the stream with kNoLeader after three consecutive checks without a
-  // leader.
-  void WatchLeader(const CallPtr& call);
-
   // Returns the etcd_server_client_requests_total counter for this client API version and call
   // type.
   Counter& ClientRequests(std::string_view version, bool stream);
@@ -190,7 +187,6 @@ class Loop : public server::ReplySink {
   void RunDeferred();
   void EndTurns();
   void DrainWork(bool only_short);
-  void CheckLeader();
 
   Services& services_;
   LoopHost& host_;
@@ -203,9 +199,7 @@ class Loop : public server::ReplySink {
   CostTable costs_;
   std::vector<server::Proposal> proposals_;
   absl::flat_hash_map<std::string, Counter*> client_requests_[2];
-  std::vector<std::weak_ptr<Call>> need_leader_;
-  int leaderless_checks_ = 0;
-  bool leader_check_scheduled_ = false;
+  StallGuard stalls_{*this};
 
   Mutex mu_;
   std::vector<Delivered> delivered_ ABSL_GUARDED_BY(mu_);

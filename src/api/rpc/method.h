@@ -54,6 +54,11 @@ struct MethodRules {
   std::vector<std::string_view> routes = {};
   // If true, a call can wait indefinitely for other clients, so it is never logged as slow.
   bool waits_for_others = false;
+  // If true, any member serves the method alike, so a stalled member may send its calls away. The
+  // handler must not call ProposeFor(), AfterBarrier() or InPool() once it has proposed a write,
+  // except after Call::MarkApplied().
+  bool movable = false;
+  Awaits stream_awaits = Awaits::kNothing;  // What a new stream waits for.
 };
 
 using UnaryFn = std::function<void(const CallPtr& call, Buffer request)>;

@@ -97,20 +97,16 @@ Error Services::CheckGate(Call& call, bool stream) {
     return Error::kInvalidClientApiVersion;
   }
   call.loop().ClientRequests(version.value_or("unknown"), stream).Add();
-  if (!p_.server.has_leader() && call.Metadata("hasleader") == std::string_view("true")) {
+  if (call.loop().stalls().LacksLeader(call)) {
     return Error::kNoLeader;
   }
   return Error::kOk;
 }
 
 void Services::FinishAsNotReady(Call& call) {
-  // Choose an error message that makes the client retry. etcd's Go client retries a write on
-  // another endpoint only if the message is exactly "there is no connection available". Mainstay's
-  // client library and gRPC proxy do the same. These clients all send the metadata
-  // "client-api-version", so use that message if the metadata is present.
-  const bool repeats = call.Metadata("client-api-version").has_value();
   call.Finish(
-      {Code::kUnavailable, std::string(repeats ? ErrorText(Error::kNoConnection) : kStartingText)});
+      {Code::kUnavailable,
+       std::string(RetriesRefusals(call) ? ErrorText(Error::kNoConnection) : kStartingText)});
 }
 
 void Services::Begin(const CallPtr& call) {
@@ -159,12 +155,8 @@ void Services::Start(const CallPtr& call) {
     // A unary method needs no stream handler. Call::Incoming() runs it when the request arrives.
     return;
   }
-  if (!MayCallMethod(call)) {
-    return;
-  }
-  call->set_handler(method.stream(call));
-  if (!call->ended() && call->Metadata("hasleader") == std::string_view("true")) {
-    call->loop().WatchLeader(call);
+  if (MayCallMethod(call) && call->loop().stalls().Admit(*call, method.stream_awaits)) {
+    call->set_handler(method.stream(call));
   }
 }
 

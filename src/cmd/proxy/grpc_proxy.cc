@@ -58,10 +58,12 @@ class ProxyRouter : public net::GrpcRouter {
       call.Finish(net::GrpcCode::kUnauthenticated, ErrorText(Error::kInvalidAuthToken));
       return nullptr;
     }
+    // The proxy itself reopens watches. All other errors reach the client.
+    const bool retries = name == "Watch" || !call.Metadata("client-api-version").empty();
     const IncomingCall incoming{context_,
                                 call,
                                 *service->FindMethodByName(name),
-                                {token, call.Metadata("hasleader") == "true"}};
+                                {token, call.Metadata("hasleader") == "true", retries}};
     if (incoming.method.client_streaming()) {
       return (name == "Watch" ? watch_ : keep_alive_)->Serve(incoming);
     }

@@ -187,7 +187,9 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
         on_end_(std::move(on_end)),
         timer_(pool.loop_) {
     ++pool_.calls_;
+    if (head.caller.retries) {
     context_.AddMetadata("client-api-version", kEtcdVersion);
+}
     if (!head.caller.token.empty()) {
       context_.AddMetadata("token", head.caller.token);
     }

@@ -34,7 +34,8 @@ namespace mainstay::proxy {
 struct CallerMetadata {
   std::string token{};
   bool require_leader = false;
-  std::string key() const { return (require_leader ? "L" : "-") + token + '\0'; }
+  bool retries = false;  // The client repeats a call that a stalled member has sent away.
+  std::string key() const { return std::string(require_leader ? "L" : "-") + (retries ? "R" : "-") + token + '\0'; }
 };
 
 // The method, metadata and timeout of a call to a member.

@@ -66,6 +66,7 @@ bool Applier::RunOnce() {
   if (c_.shared.fatal.raised()) {
     return false;
   }
+  const Activity::Scope working(c_.shared.health.applier);
   bool any = conf_wait_ && FinishConf();
   if (c_.shared.apply_queue.PopAll(&popped_)) {
     std::move(popped_.begin(), popped_.end(), std::back_inserter(pending_));

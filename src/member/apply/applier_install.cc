@@ -3,6 +3,8 @@
 #include <iterator>
 #include <utility>
 
+#include "absl/cleanup/cleanup.h"
+
 #include "base/common/check.h"
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
@@ -104,6 +106,8 @@ void LogAppliedSnapshot(raft::EntryId last, int64_t revision) {
 }  // namespace
 
 void Applier::Install(PreparedStore& prepared) {
+  c_.shared.health.installing = true;
+  const absl::Cleanup installed = [this] { c_.shared.health.installing = false; };
   const bool was_parked = c_.shared.repair.apply_stopped();
   if (!was_parked) {
     // Write the current batch to the old store and send its replies, before that store is replaced.

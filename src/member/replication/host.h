@@ -11,6 +11,18 @@
 
 namespace mainstay::server {
 
+// How far replication has come at a Raft tick.
+struct ReplicationProgress {
+  bool seen_leader = false;   // A leader has been known at some time since startup.
+  bool hears_leader = false;  // This member leads, or has heard its leader since the last tick.
+  Index last{}, commit{};
+  Index leader_commit{};  // The commit index that the leader has last reported.
+  // Whether writes wait to reach the leader, and reads wait for their read index.
+  bool proposals_wait = false, reads_wait = false;
+  // These grow whenever a write of this member commits, and whenever a read index arrives.
+  uint64_t proposals_committed = 0, reads_confirmed = 0;
+};
+
 class ReplicationHost {
  public:
   virtual ~ReplicationHost() = default;
@@ -25,6 +37,8 @@ class ReplicationHost {
   virtual Status OnConflict(raft::Conflict conflict) = 0;
   // Reports that this member has transferred the leadership that it had in `term`. Must not block.
   virtual void OnHandedOver(Term term) = 0;
+  // Reports a Raft tick. Must not block.
+  virtual void OnTick(const ReplicationProgress&) {}
   // May change or remove messages that their receivers could not handle. Must not block.
   virtual void BeforeSend(std::vector<raft::Message>& messages) = 0;
 

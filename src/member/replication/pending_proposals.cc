@@ -208,10 +208,6 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   for (Waiter& waiter : expired) {
     Fail(waiter, TimeoutError(waiter));
   }
-  const bool cut_off = leaderless >= c_.options.election_timeout;
-  if (cut_off) {
-    scheduler_.FailAll(Error::kNoLeader);
-  }
   stamps_.Tick(now);
   if (undelivered_since() == kNever && !stamps_.awaits_proof()) {
     // A leader can drop a proposal without notice. It must not keep the write window closed.
@@ -219,6 +215,8 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   }
   scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
+    const bool cut_off =
+        p.type != raft::EntryType::kNormal && leaderless >= c_.options.election_timeout;
     if (p.waiter.deadline > now && !cut_off) {
       return false;
     }

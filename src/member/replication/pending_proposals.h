@@ -60,8 +60,8 @@ class PendingProposals {
   // Records that this member has become the leader.
   void OnElected(MonoTime now) { elected_at_ = now; }
   // Fails the proposals that have timed out. `leaderless` is how long this member has had no
-  // leader, or 0 if it has one. After a long time without a leader, the proposals that Raft has not
-  // taken fail before their deadlines.
+  // leader, or 0 if it has one. After an election timeout without a leader, the configuration
+  // changes that Raft has not taken fail before their deadlines.
   void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
   // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);

@@ -40,6 +40,8 @@ class PendingReads {
   // Fails all pending reads with `error` and rejects all later reads.
   void FailAll(Error error);
 
+  // Returns true if some read waits for its read index.
+  bool waiting() const { return !groups_.empty(); }
   size_t inbox_size() const { return inbox_.size(); }
 
  private:

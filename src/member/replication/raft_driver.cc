@@ -159,7 +159,6 @@ bool RaftDriver::RunOnce() {
   }
   if (any) {
     c_.replies.Flush();
-    disk_stalled_.store(c_.core.disk_stalled());
     metrics_.pending.Set(static_cast<double>(pending_count()));
   }
   return any;
@@ -196,10 +195,21 @@ bool RaftDriver::Tick(MonoTime now) {
       seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
   reads_.Tick(now, leaderless);
+  ReportProgress();
   snapshots_.Tick(now);
   disk_guard_.Tick(now);
   policy_.Tick(now, disk_guard_.rejecting());
   return true;
+}
+
+void RaftDriver::ReportProgress() {
+  progress_.seen_leader = seen_leader_;
+  progress_.hears_leader |= c_.core.role() == raft::Role::kLeader;
+  progress_.commit = c_.core.commit_index();
+  progress_.proposals_wait = proposals_.undelivered_since() != kNever;
+  progress_.reads_wait = reads_.waiting();
+  host_.OnTick(progress_);
+  progress_.hears_leader = false;
 }
 
 bool RaftDriver::SoleVoter() const {
@@ -284,6 +294,14 @@ bool RaftDriver::PollApplied() {
 }
 
 void RaftDriver::OnMessage(raft::Message& message) {
+  if ((message.type == raft::MessageType::kHeartbeat || message.type == raft::MessageType::kApp) &&
+      message.term >= c_.core.term()) {
+    progress_.hears_leader = true;
+    // Only a Mainstay leader reveals its commit index to a follower that lacks the entries.
+    if (message.reject_hint != Index(0)) {
+      progress_.leader_commit = message.reject_hint.Prev();
+    }
+  }
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
     message_bytes_ -= bytes;
@@ -400,6 +418,10 @@ void RaftDriver::HandleOutput(raft::Output output) {
     HandleCommitted(output.committed);
   }
   for (const raft::ReadResult& result : output.reads) {
+    if (result.index != Index(0)) {
+      ++progress_.reads_confirmed;
+      progress_.leader_commit = std::max(progress_.leader_commit, result.index);
+    }
     reads_.OnResult(result);
   }
   for (const raft::LogRequest& request : output.log_requests) {
@@ -417,6 +439,9 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   const bool leads = state.role == raft::Role::kLeader;
   const bool has_leader = state.leader != raft::kNoMember;
   RecordLeaderChange(state, now);
+  if (state.term != leadership.term()) {
+    progress_.leader_commit = Index(0);
+  }
   if (state.leader != leadership.leader()) {
     MS_LOG(kInfo, has_leader ? "raft.node: elected leader" : "raft.node: lost leader")
         .Hex("local-member-id", c_.self.value())
@@ -474,6 +499,7 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   }
   if (!output.entries.empty() || output.snapshot) {
     disk_guard_.OnLogged(output.entries);
+    progress_.last = output.entries.empty() ? Index(0) : output.entries.back().index;
   }
   WalItem item;
   item.seq = output.persist_seq;
@@ -508,6 +534,7 @@ void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
     item.waiter = proposals_.OnCommitted(entry, now);
     if (item.waiter) {
       item.waiter->committed = now;
+      ++progress_.proposals_committed;
     }
     item.entry = std::move(entry);
   }

@@ -85,8 +85,6 @@ class RaftDriver : public Task {
   // Queues a report about a peer. If the queue is full, a kUnreachable report is dropped. Dropping
   // it is harmless, because the transport sends such reports repeatedly.
   void Report(PeerReport report);
-  // Returns true if a WAL sync has been outstanding for an election timeout.
-  bool disk_stalled() const { return disk_stalled_.load(); }
   // Fails all waiting requests with `error`. REQUIRES: the raft thread has stopped, and RunOnce()
   // is no longer called.
   void FailAll(Error error);
@@ -116,6 +114,7 @@ class RaftDriver : public Task {
 
   // ---- Input to the Raft core. The bool methods return true if there was any input.
   bool Tick(MonoTime now);
+  void ReportProgress();
   bool PollPersisted();
   bool PollApplied();
   void OnMessage(raft::Message& message);
@@ -162,7 +161,6 @@ class RaftDriver : public Task {
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};
   std::atomic<uint64_t> compact_to_{0};
-  std::atomic<bool> disk_stalled_{false};
 
   // ---- Used only on the raft thread
   MonoTime next_tick_;
@@ -171,6 +169,7 @@ class RaftDriver : public Task {
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
+  ReplicationProgress progress_;
   // True if the WAL queue holds a write for which the wal thread has not been woken. Writes that
   // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;

@@ -57,6 +57,7 @@ bool WalTask::RunOnce() {
   if (c_.shared.fatal.raised() || !c_.shared.wal_queue.PopAll(&popped_)) {
     return false;
   }
+  const Activity::Scope working(c_.shared.health.wal);
   MS_FAILPOINT(raftBeforeSave);
   uint64_t seq = 0;
   uint64_t bytes = 0;

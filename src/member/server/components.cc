@@ -14,9 +14,6 @@
 namespace mainstay::server {
 namespace {
 
-// A member reports that it is not serving after this many election timeouts without a leader.
-// Streams that require a leader (`hasleader` metadata) are closed after the same time.
-constexpr int kLeaderlessTimeouts = 3;
 // If a member could not read its store or WAL at startup, it needs a copy of the data from the
 // leader. If no leader appears for this long, the member may restart instead. See
 // RestartIfDiskErrorsMayHavePassed().
@@ -80,6 +77,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
               .cluster = *boot.cluster,
               .self = boot.self,
               .member_dir = boot.dir.member},
+      health_monitor(context, boot.dir.wal),
       logins(options, *boot.users, env.clock, env.random),
       authorizer(*boot.users, *boot.lessor),
       features(context),
@@ -92,7 +90,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
            .clock = env.clock,
            .random = env.random,
            .metrics = env.metrics,
-           .pool = &pool,
+           .pool = &health_monitor.read_pool(),
            .revision = boot.store->revision()}),
       space(options, shared),
       examiner(options, env.metrics, space, *boot.store, *boot.users),
@@ -303,15 +301,14 @@ HealthInfo Components::Health() const {
   health.defragmenting = jobs.defragmenting();
   health.fatal = shared.fatal.raised();
   health.stopping = shared.stopping.load();
-  health.disk_stalled = driver.disk_stalled();
+  health.disk_stalled = shared.health.Stalled(Stage::kWal);
   health.disk_full = shared.disk.full.load();
   health.migrating = boot.cluster->migrating();
   health.store_faulty = !shared.repair.store_ok();
   health.log_incomplete = shared.repair.log() != LogPhase::kComplete;
-  const std::chrono::nanoseconds leaderless = shared.leadership.LeaderlessFor(env.clock.Now());
-  health.serving = !health.fatal && !health.disk_stalled && !health.disk_full &&
-                   !health.store_faulty &&
-                   leaderless < kLeaderlessTimeouts * options.election_timeout;
+  health.serving = health_monitor.serving();
+  health.stall = health_monitor.stall();
+  health.hung = health_monitor.hung();
   health.alarms = ActiveAlarms();
   return health;
 }

@@ -30,6 +30,7 @@
 #include "member/server/disk_monitor.h"
 #include "member/server/emergency_compactor.h"
 #include "member/server/flush_scheduler.h"
+#include "member/server/health_monitor.h"
 #include "member/server/housekeeper.h"
 #include "member/server/leader_calls.h"
 #include "member/server/lease_handover.h"
@@ -71,6 +72,8 @@ class Components final : public watch::HeaderSource,
   uint64_t DiskBytes() const;
   // Returns the stored alarms, and NOSPACE for this member while its store is full, sorted.
   std::vector<AlarmMember> ActiveAlarms() const;
+  // Implements Server::GetHealth().
+  HealthInfo Health() const;
 
   // ---- watch::HeaderSource
   ResponseHeader Header() const override {
@@ -84,6 +87,9 @@ class Components final : public watch::HeaderSource,
   Status OnConflict(raft::Conflict conflict) override { return log_repair.OnConflict(conflict); }
   void OnHandedOver(Term term) override {
     lease_handover.Send(term, [] {});
+  }
+  void OnTick(const ReplicationProgress& progress) override {
+    health_monitor.Tick(progress, env.clock.Now());
   }
   void BeforeSend(std::vector<raft::Message>& messages) override {
     space_upgrade.HidePrivateAlarms(messages);
@@ -124,7 +130,6 @@ class Components final : public watch::HeaderSource,
   void CompactLog(Index index) override { driver.CompactLog(index); }
 
   // ---- Housekeeper::Host
-  HealthInfo Health() const override;
   bool MayPublish() const override;
   void Maintain() override;
   void FreeSpace() override;
@@ -142,6 +147,7 @@ class Components final : public watch::HeaderSource,
   const Context context;
 
   // The parts, in order of construction.
+  HealthMonitor health_monitor;
   Logins logins;
   const Authorizer authorizer;
   PeerFeatures features;

@@ -103,7 +103,7 @@ void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
     // Run maintenance immediately, because a member in a crash loop might not live until the next
     // regular run. Maintenance flushes the store, so that the next startup need not replay the same
     // WAL entries. It also saves a copy of the member list, for use if the store gets damaged.
-    Maintain();
+    host_.Maintain();
     for (auto& call : then) {
       call();
     }
@@ -151,21 +151,6 @@ void Housekeeper::OnRemoved() {
   }
 }
 
-void Housekeeper::Maintain() {
-  host_.Maintain();
-  const HealthInfo health = host_.Health();
-  if (std::exchange(was_serving_, health.serving) && !health.serving) {
-    MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
-        .Bool("has-leader", health.has_leader)
-        .Bool("disk-stalled", health.disk_stalled)
-        .Bool("disk-full", health.disk_full)
-        .Bool("store-faulty", health.store_faulty);
-    if (not_serving_) {
-      not_serving_();
-    }
-  }
-}
-
 // ---- Periodic tasks
 
 // Returns true if the time `*at` has come, and then moves `*at` to `now + every`.
@@ -210,7 +195,7 @@ bool Housekeeper::RunOnce() {
     any = true;
   }
   if (Due(&next_maintenance_, kMaintenance, now)) {
-    Maintain();
+    host_.Maintain();
     any = true;
   }
   if (c_.shared.wal_grew.exchange(false)) {

@@ -4,8 +4,8 @@
 // drives the timers of other components.
 //
 // Role        The housekeeper changes replicated state only by proposing Raft entries.
-// Threads     RunOnce() and NextWake() run on the timer thread. OnNotServing() must be called
-//             before the task starts. All other methods are thread-safe.
+// Threads     RunOnce() and NextWake() run on the timer thread. All other methods are
+//             thread-safe.
 // Limits      Each periodic task has at most one proposal outstanding, except for publishing and
 //             lease revocation. One round revokes at most lease::Lessor::expired_batch_max()
 //             leases.
@@ -35,7 +35,6 @@ class Housekeeper : public Task {
   class Host {
    public:
     virtual ~Host() = default;
-    virtual HealthInfo Health() const = 0;
     // Returns true once the startup checks allow the member to publish its name and client URLs.
     virtual bool MayPublish() const = 0;
     // Advances the checks and repairs, and calls FreeSpace(). Called about once per second.
@@ -58,8 +57,6 @@ class Housekeeper : public Task {
   bool ready() const { return ready_.load(std::memory_order_acquire); }
   // Calls `then` once, when the member becomes ready, or immediately if it is ready already.
   void OnReady(absl::AnyInvocable<void()> then);
-  // Implements Server::OnNotServing().
-  void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
   // Reports that this member was removed from the cluster. The member shuts down a second later.
   void OnRemoved();
 
@@ -86,7 +83,6 @@ class Housekeeper : public Task {
 
   void OnProposalDone(const ProposalResult& result, MonoTime now);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
-  void Maintain();
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
   void RevokeExpiredLeases(MonoTime now);
@@ -125,11 +121,6 @@ class Housekeeper : public Task {
   MonoTime next_lease_round_{0};
   MonoTime next_checkpoint_{0};
   MonoTime next_maintenance_{0};
-  absl::AnyInvocable<void()> not_serving_;
-  // The value of HealthInfo::serving at the last check. When that value changes to false,
-  // `not_serving_` is called. The initial value is true, so that `not_serving_` is also called on a
-  // member that never finds a leader.
-  bool was_serving_ = true;
   Counter& leases_expired_;
 };
 

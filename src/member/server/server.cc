@@ -213,7 +213,7 @@ void Server::OnFatal(absl::AnyInvocable<void(const Status&)> then) {
 }
 
 void Server::OnNotServing(absl::AnyInvocable<void()> then) {
-  parts_->housekeeper.OnNotServing(std::move(then));
+  parts_->health_monitor.OnNotServing(std::move(then));
 }
 
 bool Server::has_leader() const {

@@ -96,6 +96,11 @@ struct MemberStatus {
 
 // The member state from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
 struct HealthInfo {
+  // Returns `stall` as an error text for any client, and therefore without the advice.
+  std::string StallError() const {
+    return "mainstay: this member " + stall.substr(0, stall.find(':'));
+  }
+
   bool ready = false;  // True once the member has published its client URLs. See Server::ready().
   bool has_leader = false;
   bool is_leader = false;
@@ -111,9 +116,12 @@ struct HealthInfo {
   bool log_incomplete = false;
   bool migrating = false;  // A live migration from etcd is in progress. See membership::View.
   // False if clients should use another member. That is the case if this member has had a fatal
-  // error, its disk is stalled, its store is faulty, or it has had no leader for three election
-  // timeouts. The field stays true during an ordinary election.
+  // error, its disk is full, its store is faulty, or a stall has lasted for Options::lasting_stall().
   bool serving = true;
+  // The current stall as a phrase that continues the member's name, or an empty string. Advice for
+  // the operator may follow after a colon. It can name a directory.
+  std::string stall;
+  bool hung = false;  // A local stall has lasted so long that the process should be restarted.
   std::vector<AlarmMember> alarms;
 };
 
@@ -158,7 +166,7 @@ class Server {
   // Calls `then` once, on any of the member's threads, if the member must stop because of a fatal
   // error or its removal from the cluster (see WasRemoved()). `then` must not call the Server.
   void OnFatal(absl::AnyInvocable<void(const Status&)> then);
-  // Calls `then` on the timer thread each time HealthInfo::serving becomes false, so that clients
+  // Calls `then` on the raft thread each time HealthInfo::serving becomes false, so that clients
   // can be directed to other members. `then` must not block. Call this method before Start().
   void OnNotServing(absl::AnyInvocable<void()> then);
   // Returns a response header with a revision of 0. Cheap enough to call for every request.
@@ -206,9 +214,8 @@ class Server {
   // or kStopped. Under overload it waits for its turn, and fails with kTooManyRequests if the wait is
   // too long. Connections take turns by RequestInfo::client_address.
   //
-  // While there is no leader, a proposal waits. If a previously known leader has been gone for an
-  // election timeout, the proposal fails with kNoLeader. If the proposal's deadline comes first, it
-  // fails with kContextDeadlineExceeded.
+  // While there is no leader, a proposal waits. At its deadline it fails with
+  // kContextDeadlineExceeded, or with kNoLeader if it was still waiting for its turn.
   //
   // A proposal that Raft has accepted but not committed in time fails with kTimeout,
   // kTimeoutDueToLeaderFail or kTimeoutDueToConnectionLost. Such a write may still be applied

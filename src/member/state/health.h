@@ -1,18 +1,32 @@
-// Health holds the member's one verdict on whether it makes progress.
+// Health holds the member's one verdict on whether it makes progress. HealthMonitor
+// (member/server/health_monitor.h) sets it.
 //
 // Threads     All methods are thread-safe.
+// Sources     docs/internals/health.md.
 #pragma once
 
 #include <array>
 #include <atomic>
 #include <cstdint>
 
+#include "base/env/activity.h"
 #include "base/env/clock.h"
 
 namespace mainstay::server {
 
-// A part of the member that can stop making progress while the process stays alive.
+// A part of the member that can stop making progress while the process stays alive. kWatches stands
+// for all reads from the store's disk, on which ranges depend too.
 enum class Stage : uint8_t { kWal, kReplication, kApplier, kWatches };
+inline constexpr std::array kStages = {Stage::kWal, Stage::kReplication, Stage::kApplier,
+                                       Stage::kWatches};
+
+// What the stalls mean for clients, in ascending order of severity.
+enum class Condition : uint8_t {
+  kSound,
+  kSuspect,   // A stall has just begun, or stalls keep returning.
+  kImpaired,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
+  kBlocked,   // A stall has lasted for as long, and no write completes before it ends.
+};
 
 class Health {
  public:
@@ -21,8 +35,17 @@ class Health {
   MonoTime StalledSince(Stage stage) const { return since_[static_cast<size_t>(stage)]; }
   bool Stalled(Stage stage) const { return StalledSince(stage) != kNever; }
 
+  void set_condition(Condition value) { condition_ = value; }
+  Condition condition() const { return condition_; }
+
+  // The work of the stages that use the disk.
+  Activity wal, applier, reads;
+  // True while the applier installs a snapshot, for which it may wait long for other threads.
+  std::atomic<bool> installing{false};
+
  private:
-  std::array<std::atomic<MonoTime>, 4> since_{kNever, kNever, kNever, kNever};
+  std::array<std::atomic<MonoTime>, kStages.size()> since_{kNever, kNever, kNever, kNever};
+  std::atomic<Condition> condition_{Condition::kSound};
 };
 
 }  // namespace mainstay::server

@@ -169,6 +169,8 @@ struct Options {
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
+  // Returns the length of a stall after which a member stops serving. Elections take less time.
+  std::chrono::nanoseconds lasting_stall() const { return election_timeout * 5 / 2; }
   // Returns the longest time for which a leader can keep acting as leader after losing its quorum.
   // A leader checks its quorum only once per election timeout, so it can take two timeouts to
   // notice the loss. Three heartbeat intervals are added in case Raft ticks run late.

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -91,6 +92,7 @@ class ClusterTest : public ::testing::Test {
     MS_RETURN_IF_ERROR(node.Open(clock_, PosixFileSystem(), *node.peers));
     node.server->OnNotServing([&node] { ++node.drain_count; });
     node.id = node.server->Header().member_id;
+    before_start_(*node.server);
     node.server->Start();
     return absl::OkStatus();
   }
@@ -260,6 +262,7 @@ class ClusterTest : public ::testing::Test {
 
   std::string root_;
   int learners_max_ = 1;
+  std::function<void(Server&)> before_start_ = [](Server&) {};
   testing::FakeClock clock_;
   testing::MemoryNetwork network_{clock_};
   TestSink sink_;

@@ -67,8 +67,12 @@ std::vector<std::string> MemberRow(const MemberReport& member) {
 
 std::string StatusText(const Session& session, const ClusterStatusResponse& status) {
   TableRows members;
+  std::string details;
   for (const MemberReport& member : status.members()) {
     members.push_back(MemberRow(member));
+    if (!IsForeign(member) && member.problem().find(':') != std::string::npos) {
+      details += fmt::format("\n{} {}\n", member.name(), member.problem());
+    }
   }
   TableRows changes;
   for (const LeaderChange& change : status.leader_changes()) {
@@ -93,6 +97,7 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
          RenderRows(session,
                     {"member", "role", "version", "lag", "live", "history", "quota", "state"},
                     members) +
+         details +
          (changes.empty()
               ? ""
               : "\n" + RenderRows(session, {"elected", "term", "new leader", "reason"}, changes));

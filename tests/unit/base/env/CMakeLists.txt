@@ -1,1 +1,1 @@
-mainstay_test(env_test SRCS env_test.cc name_service_test.cc DEPS env)
+mainstay_test(env_test SRCS activity_test.cc env_test.cc name_service_test.cc DEPS env)
