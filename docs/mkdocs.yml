@@ -61,6 +61,7 @@ nav:
       - operations/prefix-quotas.md
       - operations/disk-space.md
       - operations/snapshots.md
+      - operations/broken-link.md
       - operations/quorum-loss.md
       - operations/damaged-store.md
       - operations/damaged-wal.md
@@ -132,6 +133,7 @@ nav:
       - internals/on-disk-format.md
       - internals/backup-format.md
       - internals/peer-protocol.md
+      - internals/relay.md
       - internals/testing.md
       - internals/qualify.md
       - internals/interoperability.md

@@ -46,6 +46,14 @@ groups:
         The member refuses a peer from another lineage, such as a peer that was left out of a
         restore.
         See docs/backups/lineages.md.
+  - alert: MainstayLinkBypassed
+    expr: avg_over_time(mainstay_peer_links_bypassed[2m]) > 0.25
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The member bypasses a broken link to a peer. `mainstayctl status` names the link.
+        See docs/operations/broken-link.md.
   - alert: MainstayAuditRecordsDropped
     expr: increase(mainstay_audit_records_dropped_total[1h]) > 0
     labels: {severity: warning}

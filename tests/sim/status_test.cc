@@ -150,6 +150,24 @@ TEST_F(ClusterStatusTest, FollowerThatHasJustLostTheLeaderDoesNotCount) {
   EXPECT_FALSE(StatusFrom(third).members(third).can_stop());
 }
 
+TEST_F(ClusterStatusTest, NamesACutLinkAndProtectsItsRelay) {
+  cluster_.network.Cut(0, 1);
+  cluster_.network.Cut(1, 0);
+  cluster_.world.RunFor(seconds(1));
+  const ClusterStatusResponse status = StatusFrom(0);
+  EXPECT_EQ(status.healthy_voters(), 3);
+  EXPECT_EQ(status.failure_tolerance(), 0);
+  EXPECT_THAT(
+      status.broken_links(),
+      ::testing::ElementsAre(status.members(0).name() + " reaches " + status.members(1).name() +
+                             " only through " + status.members(2).name()));
+  EXPECT_TRUE(status.members(0).can_stop() && status.members(1).can_stop());
+  EXPECT_FALSE(status.members(2).can_stop());
+  cluster_.network.HealAll();
+  Settle();
+  EXPECT_EQ(StatusFrom(0).failure_tolerance(), 1);
+}
+
 TEST_F(ClusterStatusTest, MemberWithAnOutdatedMembershipLetsNobodyStop) {
   const int third = (leader_ + 2) % 3;
   At(follower_).process().Stall("apply", cluster_.world.now() + seconds(60));

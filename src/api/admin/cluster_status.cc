@@ -343,8 +343,16 @@ server::Sequence StatusCollector::RunRounds() {
     ClusterStatusResponse status;
     const bool accepting = c_.shared.accepting.load();
     if (accepting) {
+      const MonoTime began = c_.clock.Now();
       StartRound(step, &status);
       co_await step;
+      // A slow probe may have succeeded on a detour that the reports did not list yet.
+      if (const auto took = c_.clock.Now() - began;
+          took > c_.options.heartbeat && took < kReportTimeout) {
+        status.Clear();
+        StartRound(step, &status);
+        co_await step;
+      }
     }
     for (Request& request : served) {
       *request.status = status;

@@ -35,7 +35,7 @@ class StatusCollector {
   StatusCollector(server::Server& server, const StatusSource* source);
 
   // Asks all members for their state, stores the result in `*status`, and responds. It takes at
-  // most about two seconds and needs no quorum. Fails only with kTooManyRequests or kStopped.
+  // most about three seconds and needs no quorum. Fails only with kTooManyRequests or kStopped.
   void Collect(std::shared_ptr<ClusterStatusResponse> status, server::Responder responder);
 
  private:

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <map>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -21,6 +22,7 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::array<char, 10'000> kBeaconPadding{};  // More than a jumbo frame.
+constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
 // A call with a larger body travels with the appends, so that it cannot delay heartbeats.
 constexpr size_t kSmallBodyBytesMax = 1024;
 // The pause before a lease renewal that may have been lost is sent again.
@@ -90,6 +92,7 @@ class Router final : public Peers, private Host {
   };
   struct OpenCall {
     MemberId to;
+    uint64_t process;
     Call call;
     MonoTime deadline;
     int64_t sent_at;  // A tick.
@@ -413,7 +416,8 @@ bool Router::OnMessage(raft::Message message) {
     return host_->OnMessage(std::move(message));
   }
   EnvelopeHeader header;
-  if (!wire::Parse(message.context.view(), &header)) {
+  if (message.context.size() > kEnvelopeHeaderBytesMax ||
+      !wire::Parse(message.context.view(), &header)) {
     MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", message.from.value());
     return true;
   }
@@ -509,7 +513,8 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
         call.body.size() <= kCallBytesMax &&
         (renews || (peer->ways.Troubled() && peer->ways.Responds()))) {
       const uint64_t id = ++last_call_;
-      OpenCall& open = calls_[id] = {to, call, p_.clock.Now() + timeout, 0, std::move(done)};
+      OpenCall& open =
+          calls_[id] = {to, peer->process, call, p_.clock.Now() + timeout, 0, std::move(done)};
       done = [this, to, id](StatusOr<CallResponse> result) { Complete(to, id, std::move(result)); };
       if (peer->ways.Responds()) {
         PackCall(*peer, id, open, out);
@@ -536,21 +541,25 @@ void Router::PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out) 
 }
 
 void Router::TickCalls(MonoTime now, Output& out) {
-  std::vector<std::pair<MemberId, uint64_t>> expired;
+  std::vector<std::tuple<MemberId, uint64_t, Status>> failed;
   {
     MutexLock lock(mu_);
     for (auto& [id, open] : calls_) {
       const Peer* const peer = Find(open.to);
+      const bool renews = kLeaseRenewRoute.Matches(open.call.path);
       if (open.deadline <= now) {
-        expired.emplace_back(open.to, id);
-      } else if (peer != nullptr && peer->ways.MayHaveLost() && peer->ways.Responds() &&
-                 tick_ - open.sent_at >= kRepeatTicks && kLeaseRenewRoute.Matches(open.call.path)) {
+        failed.emplace_back(open.to, id, absl::DeadlineExceededError("timeout"));
+      } else if (peer == nullptr || peer->process != open.process ||
+                 (!renews && peer->ways.Silent())) {
+        failed.emplace_back(open.to, id, Unavailable("the contact with the member was lost"));
+      } else if (renews && peer->ways.MayHaveLost() && peer->ways.Responds() &&
+                 tick_ - open.sent_at >= kRepeatTicks) {
         PackCall(*peer, id, open, out);
       }
     }
   }
-  for (const auto& [to, id] : expired) {
-    Complete(to, id, absl::DeadlineExceededError("timeout"));
+  for (const auto& [to, id, error] : failed) {
+    Complete(to, id, error);
   }
 }
 

@@ -96,7 +96,7 @@ void Ways::Tick() {
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;
   }
-  if (Since(heard_at_) > election_) {
+  if (Silent()) {
     // The peer may come back as a program that knows only the streams.
     working_.clear();
     chosen_ = {Way::Direct(Lane::kMessages), Way::Direct(Lane::kAppends)};
@@ -108,7 +108,9 @@ void Ways::Tick() {
   if (!detoured()) {
     direct_at_ = *tick_;
   }
-  if (InDoubt() || delayed_) {
+  if (InDoubt()) {
+    doubted_at_ = troubled_at_ = *tick_;
+  } else if (delayed_) {
     troubled_at_ = *tick_;
   }
 }
@@ -164,8 +166,10 @@ bool Ways::InDoubt() const {
          !working_.contains(chosen_[1]);
 }
 
+// The search outlasts the doubt, because the first report on a detour may predate the peer's verdict.
 bool Ways::Searches() const {
-  return InDoubt() && (Since(heard_at_) <= memory_ || *tick_ % election_ == 0);
+  return Since(doubted_at_) <= patience_ &&
+         (Since(heard_at_) <= memory_ || *tick_ % election_ == 0);
 }
 
 // A lane that passes only small packets must not look steady while it carries nothing but beacons.

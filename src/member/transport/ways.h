@@ -64,7 +64,10 @@ class Ways {
   // Records that a connection was lost or replaced.
   void OnInterrupted() { interrupted_at_ = *tick_; }
   // Records that the peer's address refuses connections.
-  void OnRefused() { detour_heard_since_ = kNever; }
+  void OnRefused() {
+    detour_heard_since_ = kNever;
+    reported_at_ = kLongAgo;
+  }
 
   // ---- Beacons to send
 
@@ -83,6 +86,8 @@ class Ways {
   std::optional<Lane> HopLane() const;
   // Returns true if the peer's reports are arriving right now.
   bool Responds() const { return Since(reported_at_) <= patience_; }
+  // Returns true if the peer's router has not been heard for an election timeout.
+  bool Silent() const { return Since(heard_at_) > election_; }
   // Returns true if a stream in either direction has recently been silent or bypassed.
   bool Troubled() const { return Since(troubled_at_) <= steady_; }
   // Returns true if envelopes may recently have been lost.
@@ -132,6 +137,7 @@ class Ways {
   int64_t echoed_at_;
   std::deque<std::chrono::nanoseconds> round_trips_;
   int64_t direct_at_;  // The last tick without a detour.
+  int64_t doubted_at_ = kLongAgo;
   int64_t troubled_at_ = kLongAgo;
   int64_t interrupted_at_ = kLongAgo;
 };

@@ -18,6 +18,7 @@
 #include "base/common/coding.h"
 #include "base/env/executor.h"
 #include "base/env/random.h"
+#include "member/transport/envelope.h"
 #include "member/transport/link_context.h"
 #include "raft/codec.h"
 #include "tests/unit/member/transport/node.h"
@@ -120,10 +121,51 @@ TEST(NetworkTest, ASilentLinkIsReplaced) {
   StartAll({&a, &b});
   ASSERT_TRUE(AllConnected({&a, &b}));
   relay.Freeze();
+  b.network->Send({Numbered(MessageType::kProp, b, a, 0)});
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected", kStreams + 2));
   b.network->Send({Numbered(MessageType::kHeartbeat, b, a, 1)});
   ASSERT_TRUE(a.host->WaitForMessages(1));
+  // The proposal on the replaced stream must still arrive.
+  relay.Thaw();
+  ASSERT_TRUE(a.host->WaitForMessages(2));
   EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
+}
+
+TEST(NetworkTest, APauseOfThisMemberIsNotThePeersSilence) {
+  struct JumpingClock : Clock {
+    MonoTime Now() const override { return SystemClock().Now() + seconds(skipped.load()); }
+    WallTime WallNow() const override { return SystemClock().WallNow(); }
+    std::atomic<int> skipped{0};
+  } clock;
+  NetworkOptions slow;
+  slow.election_timeout = seconds(50);
+  Node a(1, slow, 0, clock), b(2, slow);
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  const MonoTime since = a.network->ActiveSince(b.id);
+  clock.skipped = 60;
+  // The event loop has run its timers by the time that it has sent the second message.
+  for (size_t count = 1; count <= 2; ++count) {
+    a.network->Send({Numbered(MessageType::kHeartbeat, a, b, count)});
+    ASSERT_TRUE(b.host->WaitForMessages(count));
+  }
+  EXPECT_EQ(a.network->ActiveSince(b.id), since);
+}
+
+TEST(NetworkTest, EachLaneCarriesEnvelopesInOrder) {
+  Node a(1), b(2);
+  StartAll({&a, &b});
+  ASSERT_TRUE(AllConnected({&a, &b}));
+  for (const Lane lane : {Lane::kMessages, Lane::kAppends, Lane::kPosts}) {
+    std::vector<Message> sent;
+    for (size_t i = 1; i <= 20; ++i) {
+      sent.push_back(Numbered(kEnvelopeType, a, b, static_cast<uint64_t>(lane)));
+      sent.back().entries = {{.data = Buffer::Copy(std::string(i * 10'000, '\0'))}};
+      a.network->SendEnvelopes({sent.back()});
+    }
+    ASSERT_TRUE(b.host->WaitForMessages(sent.size()));
+    EXPECT_TRUE(b.host->TakeMessages() == sent);
+  }
 }
 
 TEST(NetworkTest, ASilentStreamTimesOutBeforeAnElectionWouldStart) {
@@ -411,7 +453,7 @@ TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
   EXPECT_LT(SentToSecond(a), 250'000);
 }
 
-// etcd and older versions of Mainstay do not offer compression.
+// etcd and older versions of Mainstay offer neither compression nor envelopes.
 TEST(NetworkTest, AReaderThatDoesNotOfferCompressionGetsPlainEntries) {
   Node a(1), b(2);
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
@@ -424,9 +466,12 @@ TEST(NetworkTest, AReaderThatDoesNotOfferCompressionGetsPlainEntries) {
   Message message = Numbered(MessageType::kApp, a, b, 1);
   message.entries = {{.data = Buffer::Copy(std::string(5000, '\0'))}};
   a.network->Send({message});
+  a.network->SendEnvelopes(
+      {{.type = kEnvelopeType, .to = b.id, .from = a.id, .context = Buffer::Copy("envelope")}});
   a.network->SetMembers(Of({&a}));  // Ends the stream.
   const std::string got = response.get();
   EXPECT_EQ(got.find(kCompressionHeader), std::string::npos);
+  EXPECT_EQ(got.find("envelope"), std::string::npos);
   BufferChain frame;
   AppendFrame(message, &frame);
   EXPECT_NE(got.find(frame.ToString()), std::string::npos);

@@ -57,6 +57,8 @@ class Relay {
   // Stops forwarding data on all existing connections, but keeps them open. New connections work
   // normally.
   void Freeze() { frozen_before_ = accepted_.load(); }
+  // Forwards the data of the frozen connections again.
+  void Thaw() { frozen_before_ = 0; }
   // Returns the number of connections that have been forwarded so far.
   int accepted() const { return accepted_; }
 
@@ -79,7 +81,10 @@ class Relay {
       for (auto pair = pairs_.begin(); pair != pairs_.end();) {
         bool open = true;
         for (size_t i = 0; i < 2; ++i) {
-          open = (waits[at++].revents == 0 || Pass(pair->ends[i], pair->ends[1 - i])) && open;
+          // Freeze() may have been called during the poll.
+          open = (waits[at++].revents == 0 || pair->number <= frozen_before_ ||
+                  Pass(pair->ends[i], pair->ends[1 - i])) &&
+                 open;
         }
         if (open) {
           ++pair;
