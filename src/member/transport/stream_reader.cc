@@ -97,11 +97,19 @@ void StreamReader::ResetBackoff() {
 
 void StreamReader::CheckSilence() {
   const LinkTimes& times = context_.times;
+  const MonoTime now = context_.loop.now();
+  if (now - std::exchange(checked_at_, now) > 3 * times.heartbeat) {
+    starved_until_ = now + times.read;
+  }
   if (replaced_ != nullptr && replaced_->TimesOutAfter(times.heartbeat) &&
       replaced_->silence > times.read) {
     replaced_ = nullptr;
   }
   if (current_ == nullptr || !current_->TimesOutAfter(times.heartbeat)) {
+    return;
+  }
+  // The peers of a starved process are often starved too, and TLS handshakes would make that worse.
+  if (now < starved_until_ && current_->silence < 2 * times.silence) {
     return;
   }
   urls_.Failed(current_->url);

@@ -75,6 +75,8 @@ class StreamReader {
   std::unique_ptr<Request> current_;   // The stream that is open or being opened, or null.
   std::unique_ptr<Request> replaced_;  // An open stream that went silent, or null.
   MonoTime up_since_{};
+  MonoTime checked_at_ = context_.loop.now();
+  MonoTime starved_until_{};  // Until then, this process counts as short of processor time.
   // How long to wait before reconnecting if the current connection fails.
   Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
