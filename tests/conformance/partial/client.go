@@ -21,6 +21,9 @@ const (
 	// its endpoint, as an API server has under kubeadm, and is named after that member.
 	clientAll = "all"
 
+	// retriedRefusal is the error text with which a server makes the Go client send a write again.
+	retriedRefusal = "there is no connection available"
+
 	dialTimeout     = 20 * time.Second
 	requestDeadline = 10 * time.Second
 	valueSize       = 2000
@@ -81,12 +84,12 @@ func (c *client) record(r request) request {
 	return r
 }
 
-// rewordNoLeader imitates a server that refuses requests with the only text after which the Go client retries a write.
+// rewordNoLeader imitates a server that refuses requests with retriedRefusal.
 func rewordNoLeader(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, call grpc.UnaryInvoker,
 	options ...grpc.CallOption) error {
 	err := call(ctx, method, in, out, conn, options...)
 	if s := status.Convert(err); s.Message() == rpctypes.ErrNoLeader.Error() {
-		return status.Error(s.Code(), "there is no connection available")
+		return status.Error(s.Code(), retriedRefusal)
 	}
 	return err
 }

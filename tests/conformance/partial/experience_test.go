@@ -66,7 +66,11 @@ func TestTheGoalsNameExistingScenarios(t *testing.T) {
 	if distinct := len(slices.Compact(slices.Clone(names))); distinct != len(names) {
 		t.Errorf("%d scenarios have only %d names", len(names), distinct)
 	}
+	sizes := map[string]int{"hidden": 22, "contained": 18, "local": 7, "survivors": 2}
 	for _, g := range goals {
+		if len(g.Scenarios) != sizes[g.Name] {
+			t.Errorf("the goal %s has %d scenarios, but %d are documented", g.Name, len(g.Scenarios), sizes[g.Name])
+		}
 		for _, name := range g.Scenarios {
 			if !slices.Contains(names, name) {
 				t.Errorf("the goal %s names the unknown scenario %s", g.Name, name)

@@ -2,8 +2,7 @@ package main
 
 import "slices"
 
-// goal says what the clients of an ideal server would notice in a group of scenarios. Goals are reported, and missing
-// one fails no test.
+// goal says what clients may notice in a group of scenarios. run.py fails if Mainstay misses a goal.
 type goal struct {
 	Name      string   `json:"name"`
 	About     string   `json:"about"`

@@ -100,6 +100,18 @@ def worse_than_etcd(results):
     return sorted(name for (name, server), count in failed.items() if server == 'mainstay' and count > failed.get((name, 'etcd'), count))
 
 
+def missed_goals(result):
+    """Returns the names of the goals that a result of Mainstay misses. Nothing is demanded of etcd."""
+    return [name for name, met in result.get('goals', {}).items() if not met and result['server'] == 'mainstay']
+
+
+def misses(results):
+    """Returns a line for each goal that Mainstay missed, and for each fault that etcd contained better."""
+    lines = [f'{result["scenario"]}: the goal {name}' for result in results for name in missed_goals(result)]
+    containable = [result for result in results if 'contained' in result.get('goals', {})]
+    return sorted(lines + [f'{name}: more requests failed than on etcd' for name in worse_than_etcd(containable)])
+
+
 def tables(results, goals):
     """Returns the tables for the safe scenarios, followed by the counts for each goal."""
     servers = _servers(results)

@@ -1,7 +1,7 @@
 """Injects partial network and disk failures into Mainstay or etcd. See docs/internals/partial-failures.md.
 
-The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. What the clients notice is
-only reported.
+The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick and
+--flags, it also fails if Mainstay misses a goal for what the clients notice.
 """
 import argparse
 import concurrent.futures
@@ -23,6 +23,8 @@ from harness.steps import Step, exit_on_sigterm, run_step
 # The short form has one fault of each mechanism. None of them depends on chance or on the speed of the machine.
 QUICK_SCENARIOS = ['cut-link', 'hang-sync-leader', 'isolate-leader', 'kill-leader']
 QUICK_FAULT_S = 8
+# The program of a scenario carries the packets. If it does not run for this long, it has added a fault of its own.
+DISTURBING_STALL_S = 0.3
 LIMIT_S = 900  # A scenario is killed if it takes this much longer than --fault-seconds.
 # When unshare is killed, so is the scenario's program, and the kernel then removes everything in these namespaces.
 ISOLATE = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
@@ -46,6 +48,7 @@ def parse_arguments():
         parser.error('--jobs and --fault-seconds must be positive')
     if args.quick:
         args.names, args.fault_seconds = args.names or QUICK_SCENARIOS, args.fault_seconds or QUICK_FAULT_S
+    args.enforce_goals = not args.quick and not args.flags  # The goals assume default flags.
     args.servers = ['mainstay', 'etcd'] if args.server == 'both' else [args.server]
     args.out = args.out.resolve()
     return args
@@ -101,8 +104,16 @@ def run_scenario(command, directory, limit_s, interrupted):
     return json.loads((directory / 'result.json').read_text())
 
 
+def was_disturbed(result):
+    """Returns whether Mainstay missed a goal in a run that the machine was too busy to carry out properly."""
+    return bool(report.missed_goals(result)) and result['stall'] >= DISTURBING_STALL_S
+
+
 def run_all(program, scenarios, binaries, args, on_result):
-    """Runs each scenario on each server, and passes each result to `on_result` as it arrives."""
+    """Runs each scenario on each server, and passes each result to `on_result` as it arrives.
+
+    A disturbed run is repeated once, alone, and only the repetition counts.
+    """
     interrupted = threading.Event()
 
     def run(scenario, server):
@@ -113,22 +124,28 @@ def run_all(program, scenarios, binaries, args, on_result):
             command = [program, '-scenario', name, *binaries[server], '-fault', f'{args.fault_seconds}s', '-flags', args.flags]
             result = run_scenario(command, args.out / server / name, LIMIT_S + args.fault_seconds, interrupted)
         return {'scenario': name, 'server': server, 'seconds': round(time.monotonic() - began), **result}
+    repeats = []
     for alone in (False, True):
         pool = concurrent.futures.ThreadPoolExecutor(1 if alone else args.jobs)
         try:
-            futures = [pool.submit(run, scenario, server) for scenario in scenarios for server in binaries
-                       if scenario.get('alone', False) == alone]
+            jobs = [(scenario, server) for scenario in scenarios for server in binaries if scenario.get('alone', False) == alone]
+            futures = {pool.submit(run, *job): job for job in jobs + repeats}
             for future in concurrent.futures.as_completed(futures):
-                on_result(future.result())
+                result = future.result()
+                if args.enforce_goals and not alone and was_disturbed(result):
+                    print(f'{result["scenario"]} missed a goal while the test stalled for {result["stall"]:.1f} s; it will run again alone')
+                    repeats.append(futures[future])
+                else:
+                    on_result(result)
         finally:
             interrupted.set()
             pool.shutdown(cancel_futures=True)
         interrupted.clear()
 
 
-def exit_unless_passed(results):
-    """Exits with 1 if a scenario failed. Otherwise exits through cannot_run if the machine lacks something for a scenario."""
-    if any(result['outcome'] in ('unsafe', 'error') for result in results):
+def exit_unless_passed(results, misses=()):
+    """Exits with 1 if a scenario failed or there are `misses`. Otherwise exits through cannot_run if the machine lacks something."""
+    if misses or any(result['outcome'] in ('unsafe', 'error') for result in results):
         sys.exit(1)
     if lacking := sorted({result['error'] for result in results if result['outcome'] == 'cannot run'}):
         cannot_run('; '.join(lacking))
@@ -158,8 +175,11 @@ def main():
     run_all(program, scenarios, binaries, args, record)
     if not args.quick:
         print(report.tables(results, catalog['goals']))
+    misses = report.misses(results) if args.enforce_goals else []
+    for miss in misses:
+        print(f'MISSED {miss}')
     print(report.last_line(results, [] if args.quick else catalog['goals']))
-    exit_unless_passed(results)
+    exit_unless_passed(results, misses)
 
 
 if __name__ == '__main__':

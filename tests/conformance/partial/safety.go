@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/status"
 
 	"mainstay/conformance/history"
 	"mainstay/harness"
@@ -105,12 +106,13 @@ func (r *run) compareHashes() error {
 	return difference
 }
 
-// refusedButApplied returns a violation for each stored write that failed with "no leader". Clients take that error to
-// mean that the write was never proposed.
+// refusedButApplied returns a violation for each stored write that failed with "no leader" or retriedRefusal. Clients
+// take these errors to mean that the write was never proposed.
 func refusedButApplied(clients []*client, stored func(key string) bool) (violations []string) {
 	for _, c := range clients {
 		for _, r := range c.requests {
-			if r.write && errors.Is(r.err, rpctypes.ErrNoLeader) && stored(r.key) {
+			refused := errors.Is(r.err, rpctypes.ErrNoLeader) || status.Convert(r.err).Message() == retriedRefusal
+			if r.write && refused && stored(r.key) {
 				violations = append(violations, fmt.Sprintf("the write of %s was refused with %q, but applied", r.key, r.err))
 			}
 		}

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"mainstay/conformance/history"
 	"mainstay/harness"
@@ -72,9 +74,10 @@ func TestARefusedWriteMustNotBeApplied(t *testing.T) {
 		{write: true, key: "stored, timed out", err: context.DeadlineExceeded},
 		{write: false, key: "stored, read", err: rpctypes.ErrNoLeader},
 		{write: true, key: "stored, refused", err: rpctypes.ErrNoLeader},
+		{write: true, key: "stored, sent away", err: status.Error(codes.Unavailable, retriedRefusal)},
 	}}
 	got := refusedButApplied([]*client{c}, func(key string) bool { return strings.HasPrefix(key, "stored") })
-	if len(got) != 1 || !strings.Contains(got[0], "stored, refused") {
+	if len(got) != 2 || !strings.Contains(got[0], "stored, refused") || !strings.Contains(got[1], "sent away") {
 		t.Errorf("violations: %q", got)
 	}
 }
