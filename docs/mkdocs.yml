@@ -143,6 +143,7 @@ nav:
       - internals/simulator.md
       - internals/simulator-backups.md
       - internals/simulator-space.md
+      - internals/simulator-progress.md
       - internals/failpoints.md
       - internals/robustness-suite.md
       - internals/power-cuts.md

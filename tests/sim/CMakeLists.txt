@@ -14,7 +14,8 @@ add_library(ms_sim STATIC
   cluster.cc conditions.cc disk_faults.cc faults.cc client_network.cc history.cc kv_client.cc lease_client.cc client_checker.cc machine.cc network.cc node.cc object_client.cc
   old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
   archive_checker.cc backups.cc blocking_task.cc restorer.cc
-  hostile_client.cc hostile_run.cc space_checker.cc space_model.cc)
+  hostile_client.cc hostile_run.cc space_checker.cc space_model.cc
+  paced_client.cc partial_faults.cc progress_run.cc request_checker.cc streams.cc)
 target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_kube ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
@@ -25,7 +26,7 @@ endif()
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
-mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc recovery_test.cc split_test.cc status_test.cc DEPS sim admin TIMEOUT 900)
+mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc DEPS sim admin TIMEOUT 900)
 # The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
@@ -43,6 +44,14 @@ endfunction()
 swarm(sim_swarm 170)
 swarm(sim_swarm_of_five 60 --members 5)
 swarm(sim_swarm_hostile 30 --workload hostile)
+# The limits on progress hold for nearly all seeds, but a run of lost packets or split votes can
+# exceed any limit. These tests therefore use fixed seeds. 54 seeds cover each scenario once.
+function(progress name seeds)
+  swarm(${name} ${seeds} --workload progress --seconds 15 ${ARGN})
+  set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT MAINSTAY_SIM_SEED=0)
+endfunction()
+progress(sim_progress 54)
+progress(sim_progress_of_five 8 --members 5 --faults star,mtu,stall,power)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 add_test(NAME sim_repeats COMMAND bash -c

@@ -7,8 +7,10 @@
 
 namespace mainstay::sim {
 
-ClientNetwork::ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes)
-    : world_(world), nodes_(nodes) {
+ClientNetwork::ClientNetwork(World& world,
+                             std::vector<std::unique_ptr<Node>>& nodes,
+                             RequestChecker& requests)
+    : world_(world), nodes_(nodes), requests_(requests) {
   for (const std::unique_ptr<Node>& node : nodes_) {
     node->OnEnd([this, number = node->number()](bool reset) { OnProcessExit(number, reset); });
   }
@@ -105,6 +107,18 @@ server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
   });
 }
 
+server::Responder ClientNetwork::WriteResponderOf(uint64_t call, RequestChecker::Key key) {
+  return server::Responder::Calling([this, call, key](server::Reply&& reply) {
+    // Clients take these errors to mean that they can safely send the write again.
+    if (call == refusable_ || reply.error == Error::kNoLeader ||
+        reply.error == Error::kNoConnection || reply.error == Error::kTooManyRequests) {
+      requests_.OnRefused(key);
+    }
+    call == refusable_ ? Refuse(call, reply.error)
+                       : OnReply(call, std::move(reply), /*barrier=*/false);
+  });
+}
+
 // Handles the server's reply to `call`. If `barrier` is true, the reply is for the ReadIndex step
 // of a linearizable read. The read itself is then scheduled as a separate simulator event, so that
 // it does not run inside the member's current task.
@@ -127,12 +141,15 @@ void ClientNetwork::Write(int node,
                           Done done,
                           std::string connection) {
   Begin(node, false, timeout, std::move(request), std::move(done),
-        [this, kind, connection = std::move(connection)](uint64_t call, server::Server& server) {
+        [this, node, kind, connection = std::move(connection)](uint64_t call,
+                                                               server::Server& server) {
           server::Proposal proposal;
           proposal.kind = kind;
           proposal.request = Buffer::Copy(calls_.at(call).request);
           proposal.info.client_address = connection;
-          proposal.responder = ResponderOf(call);
+          Node& at = *nodes_[static_cast<size_t>(node)];
+          proposal.responder = WriteResponderOf(
+              call, requests_.OnSubmitted(at.id(), at.clock().WallNow(), proposal.request.view()));
           refusable_ = call;
           server.Propose({&proposal, 1});
         });

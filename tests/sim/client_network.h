@@ -18,6 +18,7 @@
 #include "member/request/reply.h"
 #include "store/mvcc/request.h"
 #include "tests/sim/node.h"
+#include "tests/sim/request_checker.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {
@@ -43,7 +44,7 @@ class ClientNetwork {
   static constexpr Span kDelayMin = std::chrono::microseconds(50);
   static constexpr Span kDelayMax = std::chrono::microseconds(500);
 
-  ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes);
+  ClientNetwork(World& world, std::vector<std::unique_ptr<Node>>& nodes, RequestChecker& requests);
 
   // Proposes an encoded write request through the member on `node`. As with all requests below,
   // `done` is called exactly once, after `timeout` at the latest.
@@ -99,6 +100,7 @@ class ClientNetwork {
              Done done,
              std::function<void(uint64_t call, server::Server&)> start);
   server::Responder ResponderOf(uint64_t call, bool barrier = false);
+  server::Responder WriteResponderOf(uint64_t call, RequestChecker::Key key);
   void OnReply(uint64_t call, server::Reply&& reply, bool barrier);
   void ServeRange(uint64_t call);
   // Sends a response from the member to the client.
@@ -109,6 +111,7 @@ class ClientNetwork {
 
   World& world_;
   std::vector<std::unique_ptr<Node>>& nodes_;
+  RequestChecker& requests_;
   // The call number of the request that is being submitted to the server right now, or 0. A reply
   // that arrives during the submission is a refusal, so the request will never be applied.
   uint64_t refusable_ = 0;

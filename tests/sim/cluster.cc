@@ -18,10 +18,14 @@ Cluster::Cluster(uint64_t seed, ClusterOptions options)
                 // an OldMember, which deliberately runs on outdated data.
                 if (one_lineage && static_cast<size_t>(from) < nodes.size()) {
                   CheckMessage(from, message);
+                  requests.OnSent(message);
                 }
               }),
       nodes(MakeNodes(options)),
-      client_network(world, nodes) {}
+      client_network(world, nodes, requests) {
+  history.OnApplied(
+      [this](backend::AppliedPosition at) { requests.OnApplied({at.term, at.index}); });
+}
 
 // Stops all members before any field is destroyed. A stopping member fails its pending requests,
 // and those responses go to the ClientNetwork, which must therefore still exist.

@@ -13,6 +13,7 @@
 #include "tests/sim/history.h"
 #include "tests/sim/network.h"
 #include "tests/sim/node.h"
+#include "tests/sim/request_checker.h"
 #include "tests/sim/world.h"
 #include "tests/support/default_options.h"
 
@@ -55,6 +56,7 @@ class Cluster {
 
   World world;
   History history;
+  RequestChecker requests{world};
   Network network;
   std::vector<std::unique_ptr<Node>> nodes;
   ClientNetwork client_network;

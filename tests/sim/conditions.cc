@@ -220,6 +220,11 @@ Conditions DrawConditions(const RunOptions& options) {
   Dice dice(options.seed * 0x9E3779B97F4A7C15);
   Conditions out;
   out.cluster.members = options.members;
+  if (options.workload == "progress") {
+    // Its goals assume default flags and no second fault.
+    out.fragment_bytes = 2'000'000;
+    return out;
+  }
   DrawSettings(dice, &out.cluster.server);
   DrawMachines(dice, options.members, &out);
   DrawNetwork(dice, &out.cluster.quality);

@@ -39,6 +39,27 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"replace", &Faults::Replace},
       {"freeze", &Faults::ReplaceWhileFreezing},
       {"siege", &Faults::KeepMinimalQuorum},
+      {"link", &Faults::CutLink},
+      {"halflink", &Faults::CutHalfLink},
+      {"star", &Faults::MakeStar},
+      {"deaf", &Faults::Deafen},
+      {"flaplink", &Faults::FlapLink},
+      {"flap", &Faults::FlapMember},
+      {"blip", &Faults::Blip},
+      {"port", &Faults::BlockPort},
+      {"mtu", &Faults::LimitPackets},
+      {"loss", &Faults::LosePackets},
+      {"lossy", &Faults::MakeLossy},
+      {"route", &Faults::BreakRoute},
+      {"far", &Faults::MoveAway},
+      {"firewall", &Faults::ForgetConnections},
+      {"reset", &Faults::ResetConnections},
+      {"slowdisk", &Faults::SlowDisk},
+      {"slow", &Faults::SlowEverything},
+      {"hangapply", &Faults::HangApplier},
+      {"hangread", &Faults::HangReads},
+      {"hangdisk", &Faults::HangDisk},
+      {"restart", &Faults::Restart},
   };
   return kinds;
 }
@@ -86,10 +107,20 @@ void Faults::Schedule() {
   });
 }
 
+void Faults::Inject(std::string_view name, Node& victim, Span length) {
+  const auto kind = std::ranges::find(Kinds(), name, &Kind::name);
+  MS_CHECK(kind != Kinds().end());
+  ++count_;
+  victim_ = &victim;
+  (this->*kind->run)(length);
+  victim_ = nullptr;
+}
+
 void Faults::End() {
   ended_ = true;
   trigger_.reset();
   cluster_.network.HealAll();
+  cluster_.network.streams().EndFaults();
   cluster_.network.SetQuality(quality_);
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->running() && !node->disk().powered()) {
@@ -108,7 +139,8 @@ void Faults::End() {
 }
 
 Node& Faults::AnyNode() {
-  return *cluster_.nodes[world_.random().Below(cluster_.nodes.size())];
+  return victim_ != nullptr ? *victim_
+                            : *cluster_.nodes[world_.random().Below(cluster_.nodes.size())];
 }
 
 Survival Faults::AnySurvival() {
@@ -204,12 +236,6 @@ void Faults::LoseAllPower(Span length) {
 void Faults::Pause(Span length) {
   if (Node& node = AnyNode(); node.running()) {
     node.Pause(length);
-  }
-}
-
-void Faults::StallDisk(Span length) {
-  if (Node& node = AnyNode(); node.running()) {
-    node.process().Stall("wal", world_.now() + length);
   }
 }
 

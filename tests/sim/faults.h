@@ -7,10 +7,13 @@
 #pragma once
 
 #include <cstdint>
+#include <initializer_list>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "absl/functional/function_ref.h"
 
 #include "tests/sim/cluster.h"
 #include "tests/sim/load_pattern.h"
@@ -31,6 +34,8 @@ class Faults {
   Faults(Cluster& cluster, LoadPattern& load, FaultOptions options);
   // Starts injecting faults at random times.
   void Start() { Schedule(); }
+  // Injects the fault `name` now. If the fault hits one member, that member is `victim`.
+  void Inject(std::string_view name, Node& victim, Span length);
   // Stops injecting faults, heals the network and the disks, and starts all stopped members.
   void End();
   // Returns the number of faults injected so far.
@@ -63,7 +68,6 @@ class Faults {
   void CutOneWay(Span length);
   void Split(Span length);
   void BadNetwork(Span length);
-  void StallDisk(Span length);
   void StallThread(Span length);
   void StallReader(Span length);
   void StepClock(Span length);
@@ -99,6 +103,37 @@ class Faults {
   void Promote(MemberId id);
   // Returns the number of a random node other than the given one.
   int OtherNode(int than);
+
+  // Each method in this group injects one fault of partial_faults.cc.
+  void CutLink(Span length);
+  void CutHalfLink(Span length);
+  void MakeStar(Span length);
+  void Deafen(Span length);
+  void FlapLink(Span length);
+  void FlapMember(Span length);
+  void Blip(Span length);
+  void BlockPort(Span length);
+  void LimitPackets(Span length);
+  void LosePackets(Span length);
+  void MakeLossy(Span length);
+  void BreakRoute(Span length);
+  void MoveAway(Span length);
+  void ForgetConnections(Span length);
+  void ResetConnections(Span length);
+  void SlowDisk(Span length);
+  void SlowEverything(Span length);
+  void HangApplier(Span length);
+  void HangReads(Span length);
+  void HangDisk(Span length);
+  void Restart(Span length);
+  void StallDisk(Span length);
+
+  // The directions that a network fault covers, as seen from its victim.
+  enum class Scope : uint8_t { kOneWay, kLink, kInbound, kOutbound, kMember, kOthers, kAll };
+  // Each of these three methods chooses a victim.
+  void ForDirections(Scope scope, absl::FunctionRef<void(int from, int to)> visit);
+  void Impair(Scope scope, PacketFault fault, Span length);
+  void Hang(std::initializer_list<const char*> tasks, Span length);
 
   // The minimal-quorum fault (quorum_faults.cc) changes the network partition at the moment when a
   // certain Raft message is sent or received. A Trigger describes that message.
@@ -139,6 +174,7 @@ class Faults {
   std::vector<Kind> kinds_;
   const NetworkQuality quality_;
   uint64_t count_ = 0;
+  Node* victim_ = nullptr;    // What AnyNode() returns during Inject().
   Node* replaced_ = nullptr;  // The node whose member is being replaced, or null.
   Node* damaged_ = nullptr;   // The node that has lost data and is recovering, or null.
   // True from the injection of read errors until all members have recovered from them.

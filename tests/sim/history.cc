@@ -138,6 +138,9 @@ void History::OnWrite(const backend::WriteBatch& batch,
   if (position.index != replica->position.index) {
     replica->position = position;
     Compare(*replica);
+    if (on_applied_) {
+      on_applied_(position);
+    }
   }
 }
 

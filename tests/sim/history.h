@@ -85,6 +85,10 @@ class History {
   void OnCompaction(std::function<void(int64_t revision)> then) {
     on_compaction_ = std::move(then);
   }
+  // Sets a callback that is called whenever a member's applied index has advanced.
+  void OnApplied(std::function<void(backend::AppliedPosition)> then) {
+    on_applied_ = std::move(then);
+  }
   // Registers a callback that is called once for each new revision.
   void OnCommit(std::function<void(int64_t revision, const Commit&)> then) {
     on_commit_.push_back(std::move(then));
@@ -150,6 +154,7 @@ class History {
   int64_t compacted_ = -1;
   int64_t leases_max_ = 0;
   std::function<void(int64_t)> on_compaction_;
+  std::function<void(backend::AppliedPosition)> on_applied_;
   std::map<std::string, std::vector<ChangeRef>, std::less<>> keys_;
   // The expected state at each applied index. The first member whose write batch ends at an index
   // defines that state.

@@ -56,8 +56,12 @@ std::unique_ptr<TaskHandle> Process::Start(std::string name, Task& task) {
 }
 
 Span Process::WakeDelay(const Thread& thread) {
+  const bool slow = world_.now() < slow_.until;
   if (thread.is_wal) {
-    return world_.Between(latencies_.sync_min, latencies_.sync_max);
+    return world_.Between(latencies_.sync_min, latencies_.sync_max) + (slow ? slow_.sync : Span(0));
+  }
+  if (slow) {
+    return world_.Between(Span(0), latencies_.wake_max + slow_.wake);
   }
   return world_.Between(
       Span(0), world_.Chance(latencies_.late_percent) ? latencies_.late_max : latencies_.wake_max);
@@ -115,11 +119,12 @@ bool Process::TrySubmit(absl::AnyInvocable<void()> work) {
   const uint64_t number = next_work_++;
   works_->emplace(number, std::move(work));
   const Span delay = world_.Between(latencies_.step, latencies_.sync_max);
-  world_.At(std::max(world_.now() + delay, paused_until_), [works = works_, number] {
-    if (auto node = works->extract(number); !node.empty()) {
-      node.mapped()();
-    }
-  });
+  world_.At(std::max({world_.now() + delay, paused_until_, stalled_until_[kPool]}),
+            [works = works_, number] {
+              if (auto node = works->extract(number); !node.empty()) {
+                node.mapped()();
+              }
+            });
   return true;
 }
 

@@ -75,7 +75,11 @@ class Process : public Executor, public WorkPool {
   void Pause(MonoTime until);
   MonoTime paused_until() const { return paused_until_; }
   // Suspends only the task `name` until `until`. For the task "wal", this simulates a hung disk.
+  // The name kPool suspends the work that is submitted from now on.
   void Stall(const std::string& name, MonoTime until) { stalled_until_[name] = until; }
+  static constexpr const char* kPool = "pool";
+  // Until `until`, adds `sync` to each WAL sync and up to `wake` to each other wake-up of a task.
+  void SlowDown(Span sync, Span wake, MonoTime until) { slow_ = {sync, wake, until}; }
 
   // Makes every WAL sync from now on take exactly `latency`.
   void SetSyncLatency(Span latency) { latencies_.sync_min = latencies_.sync_max = latency; }
@@ -95,6 +99,10 @@ class Process : public Executor, public WorkPool {
   World& world_;
   const MachineClock& clock_;
   Latencies latencies_;
+  struct {
+    Span sync{0}, wake{0};
+    MonoTime until{0};
+  } slow_;
   MonoTime paused_until_{0};
   // For each task name, the time until which Stall() suspends that task.
   std::map<std::string, MonoTime> stalled_until_;

@@ -7,6 +7,7 @@
 #include "api/admin/cluster_status.h"
 #include "base/common/check.h"
 #include "member/server/space_monitor.h"
+#include "member/transport/envelope.h"
 #include "member/transport/router.h"
 
 namespace mainstay::sim {
@@ -20,6 +21,20 @@ constexpr double kDatabasePercent = 25;
 // Mainstay's own format are damaged, not those in etcd's database format.
 constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
+// The copy of a proposal can be late enough to arrive several terms after the original.
+constexpr Span kEchoDelayMax = std::chrono::seconds(5);
+
+bool IsStamped(const raft::Message& message) {
+  return message.type == raft::MessageType::kProp && message.term != Term(0);
+}
+
+size_t PayloadBytesOf(const raft::Message& message) {
+  size_t bytes = 0;
+  for (const raft::Entry& entry : message.entries) {
+    bytes += entry.cost_bytes();
+  }
+  return bytes;
+}
 
 }  // namespace
 
@@ -70,6 +85,7 @@ class Network::Links : public transport::Peers {
     std::map<int, std::vector<raft::Message>> by_node;
     for (raft::Message& message : messages) {
       network_.on_send_(node, message);
+      network_.EchoProposal(node, message);
       if (Links* to = network_.Find(message.to)) {
         by_node[to->node].push_back(std::move(message));
       } else {
@@ -90,7 +106,10 @@ class Network::Links : public transport::Peers {
       return kNever;
     }
     const auto up = network_.up_.find(std::minmax(node, to->node));
-    return up == network_.up_.end() ? kNever : clock_.ToMachine(up->second);
+    const MonoTime open = network_.streams_.OpenSince(to->node, node);
+    return up == network_.up_.end() || open == kNever
+               ? kNever
+               : clock_.ToMachine(std::max(up->second, open));
   }
 
   // Runs a callback after a random delay of at most `within`, unless this process has exited by
@@ -153,13 +172,15 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   }
   if (world.Chance(quality.duplicated_percent)) {
     std::vector<raft::Message> again = messages;
-    std::erase_if(again, [](const raft::Message& m) { return m.type == raft::MessageType::kProp; });
+    std::erase_if(again, [](const raft::Message& m) {
+      return m.type == raft::MessageType::kProp && !IsStamped(m);
+    });
     network_.Deliver(node, to, peer->incarnation, std::move(again));
   }
   network_.Deliver(node, to, peer->incarnation, std::move(messages));
 }
 
-// All lanes of a link share its fate. An envelope is never duplicated, and its loss is not reported.
+// An envelope is never duplicated, and its loss is not reported.
 void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
   if (host == nullptr || !powered_() || !network_.KnowsLineages(node)) {
     return;
@@ -168,6 +189,7 @@ void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
   for (raft::Message& envelope : envelopes) {
     if (const std::optional<raft::Message> message = transport::MessageSentIn(envelope)) {
       network_.on_send_(node, *message);
+      network_.EchoProposal(node, *message);
     }
     if (const Links* to = network_.Find(envelope.to); to && network_.KnowsLineages(to->node)) {
       by_node[to->node].push_back(std::move(envelope));
@@ -182,34 +204,75 @@ void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
   }
 }
 
+void Network::EchoProposal(int from, const raft::Message& message) {
+  if (!IsStamped(message) || !world_.Chance(quality_.duplicated_percent)) {
+    return;
+  }
+  if (Links* const to = Find(message.to); to != nullptr && HaveStream(*links_.at(from), *to)) {
+    world_.After(world_.Between(Span(0), kEchoDelayMax),
+                 [this, from, node = to->node, incarnation = to->incarnation, message] {
+                   Arrive(from, node, incarnation, {message});
+                 });
+  }
+}
+
 void Network::Deliver(int from,
                       int to,
                       Incarnation incarnation,
                       std::vector<raft::Message> messages) {
-  world_.At(Arrival({from, to}), [this, from, to, incarnation,
-                                  messages = std::move(messages)]() mutable {
-    Links* links = Find(to, incarnation);
-    if (links == nullptr || IsCut(from, to)) {
-      return;
+  const MonoTime earliest = Arrival({from, to});
+  std::map<MonoTime, std::vector<std::pair<Streams::Passage, raft::Message>>> by_arrival;
+  for (raft::Message& message : messages) {
+    const bool envelope = transport::IsEnvelope(message);
+    const transport::Lane lane =
+        envelope ? transport::LaneOf(message)
+                 : streams_.LaneFor(from, to, message.type == raft::MessageType::kApp);
+    if (const auto passage = streams_.Send(from, to, lane, PayloadBytesOf(message))) {
+      by_arrival[std::max(earliest, world_.now() + passage->delay)].emplace_back(
+          *passage, std::move(message));
+    } else if (!envelope && lane == transport::Lane::kPosts) {
+      links_.at(from)->Later(kNoticeMax,
+                             [id = message.to](Links& own) { own.host->OnUnreachable(id); });
     }
-    if (const MonoTime until = links->process.paused_until(); until > world_.now()) {
-      // The process is paused, so deliver the messages when it resumes. They stay in order, because
-      // events with the same time run in the order of their creation.
-      return world_.At(until, [this, to, incarnation, messages = std::move(messages)]() mutable {
-        if (Links* awake = Find(to, incarnation)) {
-          for (raft::Message& message : messages) {
-            awake->host->OnMessage(std::move(message));
-          }
+  }
+  for (auto& [at, batch] : by_arrival) {
+    world_.At(at, [this, from, to, incarnation, in_flight = std::move(batch)]() mutable {
+      std::vector<raft::Message> arrived;
+      for (auto& [passage, message] : in_flight) {
+        if (!streams_.Lost(from, to, passage)) {
+          arrived.push_back(std::move(message));
         }
-      });
-    }
-    NotifyTap(from, to, messages, true);
-    for (raft::Message& message : messages) {
-      world_.AddToTrace(static_cast<uint64_t>(message.type) << 32 ^ message.index.value() ^
-                        message.term.value() << 16);
-      links->host->OnMessage(std::move(message));
-    }
-  });
+      }
+      Arrive(from, to, incarnation, std::move(arrived));
+    });
+  }
+}
+
+void Network::Arrive(int from,
+                     int to,
+                     Incarnation incarnation,
+                     std::vector<raft::Message> messages) {
+  Links* links = Find(to, incarnation);
+  if (links == nullptr || IsCut(from, to)) {
+    return;
+  }
+  if (const MonoTime until = links->process.paused_until(); until > world_.now()) {
+    // The process is paused, so deliver the messages when it resumes. They stay in order, because
+    // events with the same time run in the order of their creation.
+    return world_.At(until, [this, to, incarnation, messages = std::move(messages)]() mutable {
+      if (Links* awake = Find(to, incarnation)) {
+        for (raft::Message& message : messages) {
+          awake->host->OnMessage(std::move(message));
+        }
+      }
+    });
+  }
+  NotifyTap(from, to, messages, true);
+  for (raft::Message& message : messages) {
+    world_.AddToTrace(static_cast<uint64_t>(message.type) << 32 ^ message.index.value() ^
+                      message.term.value() << 16);
+    links->host->OnMessage(std::move(message));
+  }
 }
 
 void Network::NotifyTap(int from,
@@ -258,7 +321,7 @@ std::string Network::PeerUrlOf(int node) {
 Network::Links* Network::Reach(int from, const std::string& url) const {
   for (const auto& [node, links] : links_) {
     if (url == PeerUrlOf(node) && !IsCut(from, node) && !IsCut(node, from) &&
-        links->process.paused_until() <= world_.now()) {
+        streams_.CanDial(from, node) && links->process.paused_until() <= world_.now()) {
       return links;
     }
   }
@@ -299,7 +362,8 @@ StatusOr<server::PeerDocument> Network::Get(int from, const std::string& url, co
 
 bool Network::HaveStream(Links& a, Links& b) {
   MonoTime& next_dial = next_dial_[std::minmax(a.incarnation, b.incarnation)];
-  if (world_.now() >= next_dial && !IsCut(a.node, b.node)) {
+  if (world_.now() >= next_dial && !IsCut(a.node, b.node) &&
+      (streams_.CanDial(a.node, b.node) || streams_.CanDial(b.node, a.node))) {
     const bool accepted = Admits(b, a);
     next_dial = Admits(a, b) && accepted ? kNever : world_.now() + kRedial;
   }
@@ -347,42 +411,52 @@ void Network::Links::SendCall(MemberId to,
     return Later(kNotifyDelayMax,
                  [number](Links& own) { own.Complete(number, Unavailable("connection refused")); });
   }
+  const std::optional<Span> slowed = network_.streams_.Request(node, peer->node, call.body.size());
+  if (!slowed) {
+    return;
+  }
   // Deliver the request after a network delay. The request is dropped if the link is cut at the
   // time of its arrival, and the same holds for the response.
-  world.After(
-      network_.Delay(), [&network = network_, from = node, caller_incarnation = incarnation,
-                         self = self, to = peer->node, callee_incarnation = peer->incarnation,
-                         number, for_any_lineage, call = std::move(call)]() mutable {
-        Links* there = network.Find(to, callee_incarnation);
-        if (there == nullptr || network.IsCut(from, to)) {
-          return;
-        }
-        Links* caller = network.Find(from, caller_incarnation);
-        if (caller != nullptr &&
-            (network.implementations_[to] == Implementation::kEtcd
-                 ? call.path.starts_with("/mainstay/")
-                 : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
-                                                  call.path == transport::kFeaturesRoute.path ||
-                                                  call.path == transport::kSpaceRoute.path ||
-                                                  call.path == rpc::admin::kReportRoute.path))) {
-          return caller->Complete(number, transport::CallResponse{kHttpNotFound});
-        }
-        if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&
-            !network.Admits(*there, *caller)) {
-          return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
-        }
-        there->host->OnCall(
-            self, std::move(call),
-            [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
-              network.world_.After(network.Delay(), [&network, from, caller_incarnation, to, number,
-                                                     response = std::move(response)]() mutable {
-                Links* own = network.Find(from, caller_incarnation);
-                if (own != nullptr && !network.IsCut(to, from)) {
-                  own->Complete(number, std::move(response));
-                }
-              });
-            });
-      });
+  world.After(network_.Delay() + *slowed, [&network = network_, from = node,
+                                           caller_incarnation = incarnation, self = self,
+                                           to = peer->node, callee_incarnation = peer->incarnation,
+                                           number, for_any_lineage,
+                                           call = std::move(call)]() mutable {
+    Links* there = network.Find(to, callee_incarnation);
+    if (there == nullptr || network.IsCut(from, to)) {
+      return;
+    }
+    Links* caller = network.Find(from, caller_incarnation);
+    if (caller != nullptr &&
+        (network.implementations_[to] == Implementation::kEtcd
+             ? call.path.starts_with("/mainstay/")
+             : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
+                                              call.path == transport::kFeaturesRoute.path ||
+                                              call.path == transport::kSpaceRoute.path ||
+                                              call.path == rpc::admin::kReportRoute.path))) {
+      return caller->Complete(number, transport::CallResponse{kHttpNotFound});
+    }
+    if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&
+        !network.Admits(*there, *caller)) {
+      return caller->Complete(number, transport::CallResponse{kHttpPreconditionFailed});
+    }
+    there->host->OnCall(
+        self, std::move(call),
+        [&network, from, caller_incarnation, to, number](transport::CallResponse response) {
+          const std::optional<Span> back = network.streams_.Transit(to, from, response.body.size());
+          if (!back) {
+            return;
+          }
+          network.world_.After(network.Delay() + *back,
+                               [&network, from, caller_incarnation, to, number,
+                                response = std::move(response)]() mutable {
+                                 Links* own = network.Find(from, caller_incarnation);
+                                 if (own != nullptr && !network.IsCut(to, from)) {
+                                   own->Complete(number, std::move(response));
+                                 }
+                               });
+        });
+  });
 }
 
 // ---- Snapshots
@@ -452,7 +526,11 @@ void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
     chunk[chunk.size() / 2] ^= 1;
   }
   const Span took(static_cast<int64_t>(chunk.size() * uint64_t{1'000'000'000} / kBytesPerSecond));
-  network_.world_.After(network_.Delay() + took,
+  const std::optional<Span> slowed = network_.streams_.Request(node, transfer->to, chunk.size());
+  if (!slowed) {
+    return;
+  }
+  network_.world_.After(network_.Delay() + took + *slowed,
                         [&network = network_, transfer, chunk = std::move(chunk)] {
                           Links* there = network.Find(transfer->to, transfer->to_incarnation);
                           if (there != nullptr && !network.IsCut(transfer->from, transfer->to) &&
@@ -525,7 +603,7 @@ void Network::Detach(Links& links, bool reset) {
   }
   for (const auto& [other, peer] : links_) {
     up_.erase(std::minmax(links.node, other));
-    if (reset && !IsCut(links.node, other)) {
+    if (reset && !IsCut(links.node, other) && streams_.CanDial(other, links.node)) {
       peer->Later(kNotifyDelayMax,
                   [gone = links.self](Links& own) { own.host->OnDisconnected(gone); });
     }
@@ -553,6 +631,20 @@ void Network::CheckLink(int a, int b) {
   } else if (up_.emplace(direction, world_.now()).second) {
     one->second->host->OnConnected(two->second->self);
     two->second->host->OnConnected(one->second->self);
+  }
+}
+
+void Network::OnStreamChange(int from, int to, bool open) {
+  if (!up_.contains(std::minmax(from, to))) {
+    return;
+  }
+  Links& sender = *links_.at(from);
+  Links& receiver = *links_.at(to);
+  if (open) {
+    sender.host->OnConnected(receiver.self);
+    receiver.host->OnConnected(sender.self);
+  } else if (world_.Chance(50)) {  // The sender reports a loss only if it had messages queued.
+    sender.host->OnUnreachable(receiver.self);
   }
 }
 

@@ -4,7 +4,8 @@
 // Each direction of a link can be cut. Messages are then dropped silently, and the members notice
 // within kNoticeMax. A process that exits resets its connections at once, but a machine that loses
 // power does not. NetworkQuality controls how often messages are lost, duplicated, delayed or
-// reordered. A paused process receives its messages when it resumes.
+// reordered. A paused process receives its messages when it resumes. Streams adds the faults that
+// act on TCP connections.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +20,7 @@
 #include "member/transport/peers.h"
 #include "raft/types.h"
 #include "tests/sim/machine.h"
+#include "tests/sim/streams.h"
 #include "tests/sim/world.h"
 
 namespace mainstay::sim {
@@ -60,6 +62,7 @@ class Network {
   void Heal(int from, int to);
   void HealAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
+  Streams& streams() { return streams_; }
   // The server implementations that a node can imitate. kEtcd and kOlderMainstay (version 0.1.0)
   // neither send nor check a lineage ID. kEtcd also lacks Mainstay's additional peer endpoints.
   enum class Implementation : uint8_t { kCurrent, kOlderMainstay, kEtcd };
@@ -107,12 +110,17 @@ class Network {
   void ScheduleLinkCheck(int a, int b, Span within);
   // Updates the state of the link between two nodes, and notifies both if it has come up.
   void CheckLink(int a, int b);
+  void OnStreamChange(int from, int to, bool open);
+  // Sometimes delivers a copy of `message` much later, if it is a stamped proposal.
+  void EchoProposal(int from, const raft::Message& message);
+  void Arrive(int from, int to, Incarnation incarnation, std::vector<raft::Message> messages);
   void Deliver(int from, int to, Incarnation incarnation, std::vector<raft::Message> messages);
   void NotifyTap(int from, int to, const std::vector<raft::Message>& messages, bool arrive) const;
 
   World& world_;
   NetworkQuality quality_;
   const SendObserver on_send_;
+  Streams streams_{world_, [this](int from, int to, bool open) { OnStreamChange(from, to, open); }};
   Tap tap_;
   Incarnation next_incarnation_ = 1;
   uint64_t next_transfer_ = 1;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "fmt/format.h"
@@ -14,6 +15,7 @@
 #include "tests/sim/conditions.h"
 #include "tests/sim/hostile_run.h"
 #include "tests/sim/load_pattern.h"
+#include "tests/sim/progress_run.h"
 
 namespace mainstay::sim {
 namespace {
@@ -41,15 +43,19 @@ class Runner {
           options_.faults.empty() || std::ranges::count(options_.faults, kTargetFault) > 0);
     }
     cluster_.StartAll();
-    AddClients();
-    for (const std::unique_ptr<Client>& client : clients_) {
-      client->Start();
-    }
-    faults_.Start();
     World& world = cluster_.world;
-    world.RunFor(options_.length);
-    if (!world.failed()) {
-      Heal();
+    const ClientContext context{world,
+                                cluster_.client_network,
+                                cluster_.history,
+                                checker_,
+                                load_,
+                                options_.members,
+                                conditions_.clock_error_ppm,
+                                conditions_.fragment_bytes};
+    if (options_.workload == "progress") {
+      progress_.emplace(cluster_, faults_, context).Run(options_);
+    } else {
+      RunRandomFaults(context);
     }
     if (!world.failed()) {
       Compare();
@@ -78,10 +84,19 @@ class Runner {
   }
 
  private:
-  void AddClients() {
-    const ClientContext context{
-        cluster_.world,   cluster_.client_network,     cluster_.history,          checker_, load_,
-        options_.members, conditions_.clock_error_ppm, conditions_.fragment_bytes};
+  void RunRandomFaults(const ClientContext& context) {
+    AddClients(context);
+    for (const std::unique_ptr<Client>& client : clients_) {
+      client->Start();
+    }
+    faults_.Start();
+    cluster_.world.RunFor(options_.length);
+    if (!cluster_.world.failed()) {
+      Heal();
+    }
+  }
+
+  void AddClients(const ClientContext& context) {
     const bool all = options_.workload == "mixed";
     const Span pause = conditions_.client_pause_max;
     for (int i = 0; i < 3; ++i) {
@@ -224,6 +239,7 @@ class Runner {
   LoadPattern load_;
   ClientChecker checker_;
   Faults faults_;
+  std::optional<ProgressRun> progress_;
   std::vector<std::unique_ptr<Client>> clients_;
 };
 

@@ -13,8 +13,8 @@
 
 namespace mainstay::sim {
 
-inline constexpr std::string_view kWorkloads[] = {"mixed", "kv",    "objects",
-                                                  "watch", "lease", "hostile"};
+inline constexpr std::string_view kWorkloads[] = {"mixed", "kv",      "objects", "watch",
+                                                  "lease", "hostile", "progress"};
 
 struct RunOptions {
   uint64_t seed = 1;

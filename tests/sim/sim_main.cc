@@ -22,7 +22,7 @@ namespace {
 
 constexpr char kUsage[] =
     "mainstay_sim [--seed N] [--seeds COUNT] [--core-seconds MAX] [--seconds SIMULATED]\n"
-    "             [--members N] [--workload mixed|kv|objects|watch|lease|hostile]\n"
+    "             [--members N] [--workload mixed|kv|objects|watch|lease|hostile|progress]\n"
     "             [--faults all|none|NAME,...] [--backups PERCENT] [--log]\n";
 
 // Returns the CPU time that this process has used, in seconds.
