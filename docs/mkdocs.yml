@@ -127,6 +127,7 @@ nav:
       - internals/health.md
       - internals/grpc.md
       - internals/raft.md
+      - internals/leader-placement.md
       - internals/storage-engine.md
       - internals/watch.md
       - internals/bounded-work.md

@@ -58,6 +58,9 @@ void LeaderPolicy::Tick(MonoTime now, bool rejecting) {
   }
   const bool reluctant = own_.unfit || outranked_ || now < reluctant_until_;
   c_.core.SetCampaignDelay(reluctant ? static_cast<int>(timeout_ / 2 / tick_) : 0);
+  if (now < reluctant_until_ && abdication_.term == c_.core.term() && leaving_urgently()) {
+    c_.peers.Send({abdication_});  // The fault may have swallowed it.
+  }
   for (Backoff* pause : {&stall_pause_, &placement_pause_}) {
     if (!pause->Paused(now - 4 * pause->pause())) {
       pause->Reset();  // The last pause ended long ago.
@@ -93,7 +96,7 @@ void LeaderPolicy::OnMessage(const raft::Message& message) {
   }
 }
 
-void LeaderPolicy::Annotate(std::vector<raft::Message>& messages) const {
+void LeaderPolicy::Annotate(std::vector<raft::Message>& messages) {
   for (raft::Message& message : messages) {
     if (message.type == raft::MessageType::kHeartbeatResp) {
       own_.WriteTo(message);
@@ -103,6 +106,9 @@ void LeaderPolicy::Annotate(std::vector<raft::Message>& messages) const {
     } else if (message.type == raft::MessageType::kTimeoutNow) {
       message.index =
           Index(static_cast<uint64_t>(std::max(leaving_, LeaderChangeCause::kHandedOver)));
+      if (c_.core.role() != raft::Role::kLeader) {
+        abdication_ = message;
+      }
     }
   }
 }

@@ -41,7 +41,7 @@ class LeaderPolicy {
 
   // Reads the policy's fields of an incoming message, and sets those of outgoing messages.
   void OnMessage(const raft::Message& message);
-  void Annotate(std::vector<raft::Message>& messages) const;
+  void Annotate(std::vector<raft::Message>& messages);
   // Reports that the leader has queued WAL write number `seq`, whose last entry is `last`.
   void OnWrite(uint64_t seq, Index last) { slow_disk_.OnWrite(seq, last, c_.clock.Now()); }
   // Reports that a leadership transfer has begun.
@@ -120,6 +120,7 @@ class LeaderPolicy {
   std::optional<SlowDiskDetector::Finding> slow_write_;  // The latest one since the last tick.
   LeaderChangeCause leaving_ = LeaderChangeCause::kUnknown;
   Span leaving_since_{0};
+  raft::Message abdication_;  // The kTimeoutNow with which this member stepped down.
 };
 
 }  // namespace mainstay::server

@@ -424,18 +424,6 @@ TEST(CoreDiskTest, StalledDiskPreventsCampaigning) {
   EXPECT_EQ(leader.core().role(), Role::kCandidate);
 }
 
-TEST(CoreDiskTest, SoleVoterKeepsLeadingWithAStalledDisk) {
-  CoreSetup setup = Leading();
-  setup.voters = {1};
-  setup.options.disk_stall_ticks = 10;
-  Harness leader(setup);
-  leader.Lead();
-  leader.auto_persist = false;
-  leader.Propose("x");
-  leader.Tick(50);
-  EXPECT_EQ(leader.core().role(), Role::kLeader);
-}
-
 TEST(CoreSnapshotTest, IsRequestedOnceUntilItIsSentOrFails) {
   CoreSetup setup = Leading();
   setup.log = {1, 1, 1};

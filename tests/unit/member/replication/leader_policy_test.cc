@@ -51,7 +51,7 @@ class LeaderPolicyTest : public ContextFixture<PlacedPeers> {
       response.type = Type::kAppResp;
       response.index = message.index + message.entries.size();
     }
-    if (peer.up) {
+    if (peer.up && response.type != Type::kHup) {
       Step(response);
     }
   }
@@ -118,6 +118,8 @@ TEST_F(LeaderPolicyTest, AbdicatesIfOnlyHeartbeatsArriveAndThenCampaignsLate) {
   EXPECT_EQ(Pass(13), kUnknown);
   EXPECT_EQ(Pass(3), kCannotCommit);
   EXPECT_EQ(told_.to, MemberId(3));
+  Pass(1);
+  EXPECT_EQ(peers_.sent, 1u) << "the abdication is repeated";
   Step({.type = Type::kVote, .from = MemberId(3), .term = c_.core.term().Next()});
   Pass(5);
   EXPECT_EQ(c_.core.role(), raft::Role::kFollower);
