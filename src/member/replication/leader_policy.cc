@@ -53,7 +53,10 @@ void LeaderPolicy::Tick(MonoTime now, bool rejecting) {
   own_ = meter_.Measure(now);
   own_.unfit |= rejecting;
   own_.suspect = now < suspect_until_;
-  if (!chosen_with_.round_trip) {
+  // The operator's consent to a condition ends when the condition does.
+  chosen_with_.impaired &= own_.impaired;
+  chosen_with_.relayed &= own_.relayed;
+  if (!chosen_with_.round_trip || Farther(chosen_with_, own_)) {
     chosen_with_.round_trip = own_.round_trip;
   }
   const bool reluctant = own_.unfit || outranked_ || now < reluctant_until_;

@@ -66,6 +66,7 @@ class RandomCluster {
   void ProposeChange(TestMember& member);
   void Heal();
   bool Converged();
+  bool StrandedByRemoval();
 
   void Check(TestMember& member);
   void CheckWritten(TestMember& member);

@@ -40,10 +40,6 @@ uint64_t FromEnvironment(const char* name, uint64_t otherwise) {
   return text == nullptr ? otherwise : std::strtoull(text, nullptr, 10);
 }
 
-// Known limitation: about one seed in several thousand (for example 6180) fails because the cluster
-// ends without a leader. In those runs, the leader of two voters removes itself, and the remaining
-// voter never learns that the removal was committed. The real server avoids this case by
-// transferring its leadership before it removes itself.
 TEST(RaftClusterTest, IsSafeAndLiveUnderRandomFaults) {
   const uint64_t only = FromEnvironment("RAFT_SEED", 0);
   const uint64_t first = only != 0 ? only : 1;

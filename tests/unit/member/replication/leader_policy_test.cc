@@ -203,6 +203,15 @@ TEST_F(LeaderPolicyTest, RespectsTheOperatorUntilConditionsBecomeClearlyWorse) {
   EXPECT_EQ(Pass(32), kDistant);
 }
 
+TEST_F(LeaderPolicyTest, AConditionThatHasEndedSinceTheOperatorsChoiceCountsAsNew) {
+  peers_.path.round_trip = milliseconds(100);
+  TakeOver(kRequested);
+  peers_.path.round_trip = milliseconds(1);
+  Pass(1);
+  peers_.path.round_trip = milliseconds(100);
+  EXPECT_EQ(Pass(32), kDistant);
+}
+
 TEST_F(LeaderPolicyTest, LeavesLossyLinksOnlyForSoundOnes) {
   TakeOver(kRequested);
   peers_.path.lossy = two_.fitness.impaired = three_.fitness.impaired = true;
