@@ -41,7 +41,7 @@ LeaderPolicy::LeaderPolicy(DriverContext& context, MetricRegistry& metrics)
   add(kApplyStalled, "stalled_apply", 3 * tick_, stall_pause_);
   add(kCannotCommit, "cannot_commit", timeout_ / 2, stall_pause_);
   add(kSlowDisk, "slow_disk", tick_, placement_pause_);
-  add(kLossy, "lossy", timeout_ / 2, placement_pause_);
+  add(kLossy, "lossy", 10 * timeout_, placement_pause_);
   add(kDistant, "distant", 3 * timeout_, placement_pause_);
   add(kRelayed, "relayed", 10 * timeout_, placement_pause_);
 }
@@ -137,6 +137,7 @@ void LeaderPolicy::OnRoleChange() {
   followers_.clear();
   if (c_.core.role() == raft::Role::kLeader) {
     led_for_ = commit_moved_at_ = {};
+    log_ends_.assign(static_cast<size_t>(timeout_ / tick_) + 1, Index(0));
     leaving_ = LeaderChangeCause::kUnknown;
     outranked_ = false;
     for (Rule& rule : rules_) {
@@ -165,6 +166,8 @@ std::optional<LeaderPolicy::Decision> LeaderPolicy::Run(uint64_t persisted_seq) 
   }
   led_for_ += tick_;
   TrackFollowers();
+  log_ends_.push_back(log_end_);
+  log_ends_.pop_front();
   std::optional<Decision> decision;
   if (c_.core.transferee() == raft::kNoMember) {
     leaving_ = LeaderChangeCause::kUnknown;
@@ -179,6 +182,7 @@ std::optional<LeaderPolicy::Decision> LeaderPolicy::Run(uint64_t persisted_seq) 
 
 void LeaderPolicy::TrackFollowers() {
   const raft::CoreStatus status = c_.core.GetStatus();
+  log_end_ = status.last.index;
   if (std::exchange(commit_, status.commit) != status.commit || commit_ == status.last.index) {
     commit_moved_at_ = led_for_;
   }
@@ -217,11 +221,14 @@ std::optional<LeaderPolicy::Decision> LeaderPolicy::Decide() {
   for (Rule& rule : rules_) {
     const MemberId successor = SuccessorFor(rule.cause, now);
     rule.lasted = successor == raft::kNoMember ? Span(0) : rule.lasted + tick_;
-    if (rule.lasted < rule.patience || rule.pause->Paused(now)) {
+    // Loss on the followers' quiet links takes long to show. Wait for that, unless writes are stuck.
+    const bool choked = rule.cause == LeaderChangeCause::kLossy && commit_ < log_ends_.front() &&
+                        OthersHaveQuorum();
+    if (rule.lasted < (choked ? tick_ : rule.patience) || rule.pause->Paused(now)) {
       continue;
     }
     Record(rule, successor, now);
-    if (rule.cause != LeaderChangeCause::kCannotCommit) {
+    if (!choked && rule.cause != LeaderChangeCause::kCannotCommit) {
       return Decision{rule.cause, successor};
     }
     // A transfer would wait in vain for the successor to catch up.

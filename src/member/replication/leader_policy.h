@@ -8,6 +8,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <vector>
@@ -116,6 +117,9 @@ class LeaderPolicy {
   std::map<MemberId, Follower> followers_;
   Index commit_;
   Span commit_moved_at_{0};
+  // The end of the log at each tick of the last election timeout, and at the tick before.
+  std::deque<Index> log_ends_;
+  Index log_end_;
   SlowDiskDetector slow_disk_;
   std::optional<SlowDiskDetector::Finding> slow_write_;  // The latest one since the last tick.
   LeaderChangeCause leaving_ = LeaderChangeCause::kUnknown;

@@ -217,7 +217,18 @@ TEST_F(LeaderPolicyTest, LeavesLossyLinksOnlyForSoundOnes) {
   peers_.path.lossy = two_.fitness.impaired = three_.fitness.impaired = true;
   EXPECT_EQ(Pass(100), kUnknown);
   three_.fitness.impaired = false;
-  EXPECT_EQ(Pass(7), kLossy);
+  EXPECT_EQ(Pass(95), kUnknown);
+  EXPECT_EQ(Pass(10), kLossy);
+  EXPECT_TRUE(Leads());
+}
+
+TEST_F(LeaderPolicyTest, AbdicatesSoonIfLossHoldsUpWrites) {
+  TakeOver();
+  peers_.path.lossy = true;
+  two_.gets_entries = three_.gets_entries = false;
+  EXPECT_EQ(Pass(10), kUnknown);
+  EXPECT_EQ(Pass(2), kLossy);
+  EXPECT_FALSE(Leads());
 }
 
 TEST_F(LeaderPolicyTest, MovesToTheMemberThatNeedsNoRelay) {
