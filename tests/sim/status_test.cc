@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "api/admin/cluster_status.h"
+#include "member/context/context.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/requests.h"
 
@@ -124,6 +125,9 @@ TEST_F(ClusterStatusTest, IsolatedLeaderReportsNoQuorumAndLaterExplainsTheElecti
 }
 
 TEST_F(ClusterStatusTest, LaggingFollowerDoesNotCountForTheQuorum) {
+  // The applier is not judged during an installation, so at first only the lag shows.
+  server::Health& health = At(follower_).server().context().shared.health;
+  health.installing = true;
   At(follower_).process().Stall("apply", cluster_.world.now() + seconds(60));
   for (int i = 0; i < 10'001; ++i) {
     cluster_.client_network.Write(leader_, server::RequestKind::kPut, PutBytes("k", "v"),
@@ -134,6 +138,10 @@ TEST_F(ClusterStatusTest, LaggingFollowerDoesNotCountForTheQuorum) {
   EXPECT_EQ(status.members(follower_).lag_entries(), 10'001U);
   EXPECT_EQ(status.members(follower_).problem(), "is catching up");
   EXPECT_FALSE(status.members(leader_).can_stop());
+  health.installing = false;
+  cluster_.world.RunFor(seconds(2));
+  EXPECT_TRUE(StatusFrom(leader_).members(follower_).problem().starts_with(
+      "has a stalled applier: check the disk of /"));
 }
 
 TEST_F(ClusterStatusTest, NoOtherMemberCanStopWhileOneShutsDown) {

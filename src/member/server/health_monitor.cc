@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <vector>
 
 #include "base/common/log.h"
 
@@ -51,15 +52,22 @@ void HealthMonitor::Tick(const ReplicationProgress& progress, MonoTime now) {
       std::max(leader_.Observe(!progress.hears_leader, 0),
                commit_.Observe(progress.commit < std::max(progress.last, progress.leader_commit),
                                progress.commit.value()));
-  const Ticks longest =
-      std::max({Publish(Stage::kWal, wal, now), Publish(Stage::kApplier, applier, now),
-                Publish(Stage::kWatches, reads, now),
-                Publish(Stage::kReplication, std::max(log, ReplicationDelay(progress)), now)});
+  const Ticks replication = std::max(log, ReplicationDelay(progress));
+  const Ticks longest = std::max(
+      {Publish(Stage::kWal, wal, now), Publish(Stage::kApplier, applier, now),
+       Publish(Stage::kWatches, reads, now), Publish(Stage::kReplication, replication, now)});
   // Having no leader is normal at startup.
+  if (longest > 0 && progress.seen_leader) {
+    wary_until_ = ticks_ + kProbationStep * election_;
+  }
+  const bool falters = replication > election_ / 2 && (ticks_ < wary_until_ || AllLinksLossy());
   const bool probation = OnProbation(longest >= lasting_ && progress.seen_leader);
+  // Over lossy links the leader's commit index arrives late too, so the real lag is greater.
+  const bool trickles =
+      health.Stalled(Stage::kReplication) && leader_.ticks <= election_ / 2 && AllLinksLossy();
   health.set_condition(std::max({wal, applier, log}) >= lasting_ ? Condition::kBlocked
-                       : longest >= lasting_                     ? Condition::kImpaired
-                       : longest > 0 || probation                ? Condition::kSuspect
+                       : longest >= lasting_ || trickles         ? Condition::kImpaired
+                       : longest > 0 || probation || falters     ? Condition::kSuspect
                                                                  : Condition::kSound);
   hung_ = std::max({wal, applier, reads}) * c_.options.heartbeat >=
           kHungRequestTimeouts * c_.options.request_timeout();
@@ -77,13 +85,19 @@ void HealthMonitor::Tick(const ReplicationProgress& progress, MonoTime now) {
 }
 
 HealthMonitor::Ticks HealthMonitor::ReplicationDelay(const ReplicationProgress& progress) {
-  leader_commits_.push_back(progress.leader_commit);
-  if (std::ssize(leader_commits_) > lasting_) {
-    const bool lags = progress.commit < leader_commits_.front();
+  recent_.push_back(progress);
+  if (std::ssize(recent_) > lasting_) {
+    const bool lags = progress.commit < recent_.front().leader_commit;
     lagging_ = lags ? std::max(lagging_ + 1, lasting_) : 0;
-    leader_commits_.pop_front();
+    recent_.pop_front();
   }
-  return std::max({lagging_, reads_.Observe(progress.reads_wait, progress.reads_confirmed),
+  // The age of the oldest uncommitted entry stays below `lasting_`, so a cluster in which all
+  // commits are slow remains ready.
+  const auto unmet = [&progress](const ReplicationProgress& then) {
+    return progress.commit < std::max(then.last, then.leader_commit);
+  };
+  const Ticks age = unmet(progress) ? recent_.end() - std::ranges::find_if(recent_, unmet) - 1 : 0;
+  return std::max({lagging_, age, reads_.Observe(progress.reads_wait, progress.reads_confirmed),
                    proposals_.Observe(progress.proposals_wait, progress.proposals_committed)});
 }
 
@@ -102,6 +116,12 @@ HealthMonitor::Ticks HealthMonitor::Publish(Stage stage, Ticks ticks, MonoTime n
   c_.shared.health.Set(stage, stalled ? now - span : kNever);
   stalled_seconds_[i]->Set(std::chrono::duration<double>(span).count());
   return stalled ? ticks : 0;
+}
+
+bool HealthMonitor::AllLinksLossy() const {
+  const std::vector<MemberId> others = c_.Others();
+  return !others.empty() &&
+         std::ranges::all_of(others, [this](MemberId id) { return c_.peers.PathTo(id).lossy; });
 }
 
 bool HealthMonitor::OnProbation(bool lasting) {

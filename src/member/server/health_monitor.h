@@ -55,6 +55,7 @@ class HealthMonitor : private WorkPool {
   Ticks Publish(Stage stage, Ticks ticks, MonoTime now);
   // Returns true while the member is distrusted because lasting stalls have recurred.
   bool OnProbation(bool lasting);
+  bool AllLinksLossy() const;
   std::string Describe(Stage stage) const;
 
   const Context& c_;
@@ -68,8 +69,10 @@ class HealthMonitor : private WorkPool {
   // ---- Used only on the raft thread
   Ticks ticks_ = 0;
   Standstill leader_, commit_, proposals_, reads_;
-  std::deque<Index> leader_commits_;  // The values of the last `lasting_` ticks, oldest first.
+  std::deque<ReplicationProgress>
+      recent_;  // The reports of the last `lasting_` ticks, oldest first.
   Ticks lagging_ = 0;
+  Ticks wary_until_ = 0;  // Until this tick, even a short delay makes the member suspect.
   int recent_stalls_ = 0;
   Ticks since_stall_ = 1;  // The ticks since the last lasting stall ended.
   bool was_serving_ = true;

@@ -173,7 +173,7 @@ class AnonymousTest(FastTestCase):
         follower.pause()  # The leader now waits in vain for its successor, with its client port open.
         leader.process.terminate()
         leader.expect_log('leadership transfer')
-        self.assert_all_refused(leader, f'{DENIED}|{CLOSED}|no leader|leader changed|timed out|server stopped')
+        self.assert_all_refused(leader, f'{DENIED}|{CLOSED}|no leader|no connection available|leader changed|timed out|server stopped')
 
 
 if __name__ == '__main__':

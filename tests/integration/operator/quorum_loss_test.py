@@ -66,6 +66,8 @@ class QuorumLossTest(FastTestCase):
         leader.begin_call('kv/put', {'key': encode('last'), 'value': encode('v')})
         wait_until(lambda: gauge(leader, 'mainstay_raft_last_entry_index') > gauge(leader, 'etcd_server_proposals_committed_total'))
         other.kill()
+        # While the member still leads, the command would try to log in until its dial timeout.
+        wait_until(lambda: gauge(leader, 'etcd_server_has_leader') == 0)
         self.follow(self.plan([leader], '--user=root:secret'), leader)
         leader.log_in()
         self.assertEqual(leader.contents(), {'last': 'v'})

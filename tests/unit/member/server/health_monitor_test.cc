@@ -9,7 +9,12 @@
 namespace mainstay::server {
 namespace {
 
-class HealthMonitorTest : public ContextFixture<> {
+struct LossyPeers : testing::SilentPeers {
+  transport::Path PathTo(MemberId) const override { return {.lossy = true}; }
+};
+
+// The member has no peers unless a test adds them.
+class HealthMonitorTest : public ContextFixture<LossyPeers> {
  protected:
   Condition After(int ticks) {
     for (int i = 0; i < ticks; ++i) {
@@ -74,6 +79,28 @@ TEST_F(HealthMonitorTest, WaitingRequestsAreAStallOnlyIfNoneCompletes) {
   }
   progress_.reads_wait = false;
   EXPECT_EQ(After(20), Condition::kImpaired);
+}
+
+TEST_F(HealthMonitorTest, SlowCommitsAreSuspectButLeaveTheMemberReady) {
+  progress_.last = Index(100);
+  for (int second = 1; second <= 30; ++second) {
+    progress_.commit = progress_.commit.Next();
+    EXPECT_EQ(After(10), second == 1 ? Condition::kSound : Condition::kSuspect);
+  }
+  progress_.commit = progress_.last;
+  EXPECT_EQ(After(1), Condition::kSound);
+  progress_.hears_leader = false;
+  EXPECT_EQ(After(6), Condition::kSuspect) << "a relapse is noticed sooner";
+}
+
+TEST_F(HealthMonitorTest, AMemberWithLossyLinksGivesUpSooner) {
+  membership::View view;
+  view.members[MemberId(2)].id = MemberId(2);
+  cluster_.Adopt(view);
+  EXPECT_EQ(After(30), Condition::kSound);
+  progress_.leader_commit = Index(5);
+  EXPECT_EQ(After(6), Condition::kSuspect);
+  EXPECT_EQ(After(9), Condition::kImpaired);
 }
 
 TEST_F(HealthMonitorTest, OnlyARecurringStallLeadsToProbation) {
