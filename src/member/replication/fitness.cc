@@ -96,6 +96,7 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
   std::vector<std::chrono::nanoseconds> round_trips(1);
   size_t followers = 1;
   size_t sound = 1;
+  size_t steady = 1;
   size_t proven = 1;
   bool any_lossy = false;
   for (const MemberId id : c_.conf_state.voters) {
@@ -112,13 +113,15 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
       any_lossy = true;
     } else if (active && path.via == raft::kNoMember) {
       ++sound;
-      proven += lossy_at_.contains(id) ? 0 : 1;
+      steady += path.unsteady ? 0 : 1;
+      proven += path.unsteady || lossy_at_.contains(id) ? 0 : 1;
     }
     followers += active && id != c_.core.leader() && path.via != c_.core.leader() ? 1 : 0;
     fitness.relayed |= path.via != raft::kNoMember;
   }
   const size_t quorum = membership::QuorumOf(c_.conf_state.voters.size());
   lossy_ = any_lossy && sound < quorum;
+  unsteady_ = (any_lossy || steady < sound) && steady < quorum;
   fitness.impaired = proven < quorum;
   fitness.independent = followers >= quorum;
   if (round_trips.size() >= quorum) {

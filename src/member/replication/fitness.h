@@ -40,6 +40,8 @@ class FitnessMeter {
   Fitness Measure(MonoTime now);
   // Returns true if, at the last measurement, every quorum needed a link that was losing packets.
   bool lossy() const { return lossy_; }
+  // Like lossy(), but a single late message on a link is enough.
+  bool unsteady() const { return unsteady_; }
   // Returns for how long the WAL, or the applier or the watches, have been stalled, or 0.
   std::chrono::nanoseconds WalStall(MonoTime now) const;
   std::chrono::nanoseconds ApplyStall(MonoTime now) const;
@@ -59,6 +61,7 @@ class FitnessMeter {
   MonoTime period_end_{0};
   std::map<MemberId, MonoTime> lossy_at_;  // When each link last lost packets, if that is recent.
   bool lossy_ = false;
+  bool unsteady_ = false;
 };
 
 }  // namespace mainstay::server

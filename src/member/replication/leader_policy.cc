@@ -60,7 +60,8 @@ void LeaderPolicy::Tick(MonoTime now, bool rejecting) {
     chosen_with_.round_trip = own_.round_trip;
   }
   const bool reluctant = own_.unfit || outranked_ || now < reluctant_until_;
-  c_.core.SetCampaignDelay(reluctant ? static_cast<int>(timeout_ / 2 / tick_) : 0);
+  const Span delay = now < reluctant_until_ && leaving_urgently() ? timeout_ : timeout_ / 2;
+  c_.core.SetCampaignDelay(reluctant ? static_cast<int>(delay / tick_) : 0);
   if (now < reluctant_until_ && abdication_.term == c_.core.term() && leaving_urgently()) {
     c_.peers.Send({abdication_});  // The fault may have swallowed it.
   }
@@ -222,8 +223,8 @@ std::optional<LeaderPolicy::Decision> LeaderPolicy::Decide() {
     const MemberId successor = SuccessorFor(rule.cause, now);
     rule.lasted = successor == raft::kNoMember ? Span(0) : rule.lasted + tick_;
     // Loss on the followers' quiet links takes long to show. Wait for that, unless writes are stuck.
-    const bool choked = rule.cause == LeaderChangeCause::kLossy && commit_ < log_ends_.front() &&
-                        OthersHaveQuorum();
+    const bool choked =
+        rule.cause == LeaderChangeCause::kLossy && CommitsLate() && OthersHaveQuorum();
     if (rule.lasted < (choked ? tick_ : rule.patience) || rule.pause->Paused(now)) {
       continue;
     }
@@ -293,7 +294,8 @@ MemberId LeaderPolicy::SuccessorForCommit() const {
   }
   // A follower is starved if it lacks entries and has no reason of its own for that.
   const auto starved = [&](const Follower& one) {
-    const Span delay = one.fitness.known ? one.fitness.delay : timeout_;
+    const Span delay = std::max<Span>(
+        one.fitness.delay, one.fitness.known && !one.fitness.impaired ? Span(0) : timeout_);
     return one.match <= commit_ && led_for_ - one.moved_at >= timeout_ && !one.fitness.unfit &&
            !one.needs_snapshot && stall > kStallFactor * delay;
   };
@@ -318,7 +320,8 @@ MemberId LeaderPolicy::SuccessorForPlacement(LeaderChangeCause cause) const {
       return false;
     }
     if (cause == LeaderChangeCause::kLossy) {
-      return meter_.lossy() && !(chosen && chosen_with_.impaired);
+      const bool hurts = meter_.unsteady() && CommitsLate() && !Slow(own_) && !Slow(its);
+      return (meter_.lossy() || hurts) && !(chosen && chosen_with_.impaired);
     }
     if (its.suspect || its.relayed || Slow(its)) {
       return false;

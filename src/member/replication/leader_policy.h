@@ -93,6 +93,8 @@ class LeaderPolicy {
   bool Ready(const Follower& follower) const;
   bool Slow(const Fitness& fitness) const;
   bool Farther(const Fitness& a, const Fitness& b) const;
+  // Returns true if an entry has been uncommitted for an election timeout.
+  bool CommitsLate() const { return commit_ < log_ends_.front(); }
   bool OthersHaveQuorum() const;
 
   DriverContext& c_;

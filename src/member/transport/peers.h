@@ -177,6 +177,8 @@ struct Path {
   MemberId via{};      // The member that relays the messages, or kNoMember for the direct link.
   // True if the messages are relayed, or if Lane::kPosts has replaced a stream for some time.
   bool bypassed = false;
+  // True if even one message from the peer was late just now. That alone is no fault.
+  bool unsteady = false;
 };
 
 // The interface through which a member sends Raft messages, snapshots and HTTP requests to the

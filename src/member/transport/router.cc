@@ -355,7 +355,7 @@ void Router::Search(MemberId id, MonoTime now, Output& out) {
 void Router::OnBeacon(const EnvelopeHeader& header, Way way) {
   const EnvelopeHeader::Beacon& in = header.beacon();
   Beacon beacon{.tick = in.tick(),
-                .sent = MonoTime(in.sent_ns()),
+                .sent = MonoTime(std::max<int64_t>(in.sent_ns(), 0)),
                 .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
                 .held = std::chrono::nanoseconds(std::max<int64_t>(in.held_ns(), 0)),
                 .lossy = in.lossy()};

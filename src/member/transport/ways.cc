@@ -44,15 +44,25 @@ void Ways::OnData(Way way) {
 void Ways::OnBeacon(Way way, const Beacon& beacon, MonoTime now) {
   OnData(way);
   heard_at_ = *tick_;
-  incoming_[way].peer_tick = std::max(incoming_[way].peer_tick, beacon.tick);
+  Incoming& incoming = incoming_[way];
+  if (incoming.peer_tick != 0 && now > incoming.due) {
+    late_at_ = *tick_;
+  }
+  incoming.peer_tick = std::max(incoming.peer_tick, beacon.tick);
   if (!way.is_stream()) {
     detour_heard_since_ = std::min(detour_heard_since_, now);
   }
   if (beacon.tick > newest_tick_) {
+    const auto interval = (beacon.sent - newest_sent_) / (beacon.tick - newest_tick_);
+    for (const Lane lane : kStreamLanes) {
+      MonoTime& due = incoming_[Way::Direct(lane)].due;
+      due = std::min(due, now + interval / 2);
+    }
     newest_tick_ = beacon.tick;
     newest_sent_ = beacon.sent;
     newest_arrived_ = now;
   }
+  incoming.due = kNever;
 }
 
 bool Ways::Lags(const Incoming& way, int64_t silent_ticks) const {
@@ -196,6 +206,7 @@ Path Ways::path() const {
   Path out{.lossy = reported_lossy_ || Since(lossy_at_) <= memory_,
            .via = std::max(chosen_[0].via, chosen_[1].via)};
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
+  out.unsteady = delayed_ || Since(late_at_) <= steady_;
   if (!round_trips_.empty()) {
     out.round_trip = std::ranges::min(round_trips_);
   }

@@ -101,6 +101,8 @@ class Ways {
   struct Incoming {
     int64_t data_at = kLongAgo;
     int64_t peer_tick = 0;  // The tick of the newest beacon on this way.
+    // When the copy of a beacon that has arrived on another way becomes late.
+    MonoTime due = kNever;
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
@@ -125,6 +127,7 @@ class Ways {
   MonoTime detour_heard_since_ = kNever;
   bool delayed_ = false;
   std::deque<int64_t> delays_;  // When the last few delays were counted.
+  int64_t late_at_ = kLongAgo;
   int64_t lossy_at_ = kLongAgo;
 
   // From this member to the peer.

@@ -121,7 +121,7 @@ TEST_F(LeaderPolicyTest, AbdicatesIfOnlyHeartbeatsArriveAndThenCampaignsLate) {
   Pass(1);
   EXPECT_EQ(peers_.sent, 1u) << "the abdication is repeated";
   Step({.type = Type::kVote, .from = MemberId(3), .term = c_.core.term().Next()});
-  Pass(5);
+  Pass(10);
   EXPECT_EQ(c_.core.role(), raft::Role::kFollower);
   Pass(1);
   EXPECT_EQ(c_.core.role(), raft::Role::kPreCandidate);
@@ -224,7 +224,7 @@ TEST_F(LeaderPolicyTest, LeavesLossyLinksOnlyForSoundOnes) {
 
 TEST_F(LeaderPolicyTest, AbdicatesSoonIfLossHoldsUpWrites) {
   TakeOver();
-  peers_.path.lossy = true;
+  peers_.path.unsteady = true;
   two_.gets_entries = three_.gets_entries = false;
   EXPECT_EQ(Pass(10), kUnknown);
   EXPECT_EQ(Pass(2), kLossy);

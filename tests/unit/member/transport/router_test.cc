@@ -180,7 +180,7 @@ TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
     At(kB).wire.router->OnData(kA, Lane::kAppends);
     Pass(1);
   }
-  EXPECT_FALSE(PathToB().bypassed || PathToB().lossy);
+  EXPECT_FALSE(PathToB().bypassed || PathToB().lossy || PathToB().unsteady);
   Pass(kSwitch);
   EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
 }
@@ -277,6 +277,17 @@ TEST_F(RouterTest, ACallEndsAtItsDeadlineOrWithEitherProcess) {
   CallB(kVersionRoute);
   At(kA).router->Stop();
   EXPECT_EQ(result_, "error");
+}
+
+TEST_F(RouterTest, OneLateBeaconMakesALinkUnsteadyButNotLossy) {
+  drops_ = AppendsToB;
+  Pass(1);
+  Heal();
+  Pass(kElection);
+  EXPECT_TRUE(At(kB).router->PathTo(kA).unsteady);
+  EXPECT_FALSE(At(kB).router->PathTo(kA).lossy);
+  Pass(3 * kElection);
+  EXPECT_FALSE(At(kB).router->PathTo(kA).unsteady);
 }
 
 TEST_F(RouterTest, MeasuresTheRoundTripAndRepeatedDelays) {
