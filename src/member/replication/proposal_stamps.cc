@@ -14,7 +14,7 @@
 namespace mainstay::server {
 namespace {
 
-constexpr int kFirstRepeatHeartbeats = 3;
+constexpr int kHeartbeatsBeforeProbe = 2;
 constexpr size_t kRepeatedBytesMax = 4 << 20;
 constexpr size_t kRepeatedBatchesMax = 1024;
 constexpr size_t kStampSessionsMax = 16'384;
@@ -53,8 +53,7 @@ StampSender::StampSender(DriverContext& context,
       waiters_(waiters),
       resent_total_(RepeatCounter(metrics, "unacknowledged")),
       restamped_total_(RepeatCounter(metrics, "leader-change")),
-      session_(seed % kStampNumberMax + 1),
-      pauses_(kFirstRepeatHeartbeats * c_.options.heartbeat, c_.options.election_timeout) {}
+      session_(seed % kStampNumberMax + 1) {}
 
 bool StampSender::LeaderChecksStamps() const {
   return c_.core.role() == raft::Role::kFollower && c_.core.leader() != raft::kNoMember &&
@@ -109,19 +108,13 @@ void StampSender::OnMessage(const raft::Message& message) {
   if (std::exchange(checking_term_, message.term) != message.term) {
     settled_below_ = next_sequence_;
   }
-  if (message.type == raft::MessageType::kHeartbeat) {
-    heard_ = true;
-    if (message.log_term.value() == session_) {
-      settled_below_ = std::clamp(message.index.value(), settled_below_, next_sequence_);
-    }
+  if (message.type == raft::MessageType::kHeartbeat && message.log_term.value() == session_) {
+    settled_below_ = std::clamp(message.index.value(), settled_below_, next_sequence_);
   }
 }
 
 void StampSender::Tick(MonoTime now) {
   std::erase_if(stamped_, [this](const Stamped& one) { return !waiters_.Contains(one.id); });
-  // A repetition is pointless while nothing arrives from the leader.
-  const bool heard = std::exchange(heard_, false);
-  const bool reconnected = std::exchange(reconnected_, false);
   const auto oldest =
       std::ranges::find_if(stamped_, [this](const Stamped& one) { return Undelivered(one); });
   if (oldest == stamped_.end()) {
@@ -131,22 +124,36 @@ void StampSender::Tick(MonoTime now) {
   }
   settled_below_ = oldest->sequence;
   undelivered_since_ = oldest->sent;
-  if (std::exchange(awaited_, oldest->sequence) != oldest->sequence) {
-    // The wait begins anew after progress, so that a link that is merely busy gets no extra load.
-    pauses_.Reset();
-    repeat_at_ = now + pauses_.NextPause();
-  }
-  if (LeaderChecksStamps() && (reconnected || (heard && now >= repeat_at_))) {
-    repeat_at_ = now + pauses_.NextPause();
-    Repeat();
+  if (std::max(oldest->sent, probe_ended_) <= now - kHeartbeatsBeforeProbe * c_.options.heartbeat) {
+    Probe();
   }
 }
 
-void StampSender::Repeat() {
+void StampSender::OnReconnected() {
+  if (settled_below_ < next_sequence_) {
+    Probe();
+  }
+}
+
+void StampSender::Probe() {
+  if (probed_below_ == 0 && LeaderChecksStamps()) {
+    probed_below_ = next_sequence_;
+    c_.core.ReadIndex(kProbeToken);
+  }
+}
+
+// The leader sends a heartbeat before it responds, so `settled_below_` is up to date. Batches that
+// are merely slow are therefore not repeated, which would congest their link further.
+void StampSender::OnProbeResult(const raft::ReadResult& result) {
+  const uint64_t lost_below = std::exchange(probed_below_, 0);
+  if (result.outcome != raft::ReadOutcome::kOk || !LeaderChecksStamps()) {
+    return;
+  }
+  probe_ended_ = c_.clock.Now();
   std::vector<raft::Message> messages;
   size_t bytes = 0;
   for (const Stamped& stamped : stamped_) {
-    if (!Undelivered(stamped)) {
+    if (!Undelivered(stamped) || stamped.sequence >= lost_below) {
       continue;
     }
     // The leader takes each number once, so a batch must not be split.

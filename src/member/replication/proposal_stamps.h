@@ -20,7 +20,6 @@
 #include <utility>
 #include <vector>
 
-#include "base/common/backoff.h"
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
 
@@ -28,6 +27,7 @@ namespace mainstay::server {
 
 class StampSender {
  public:
+  static constexpr uint64_t kProbeToken = 0;
   // A proposal that can be appended only in `term`.
   struct Stamped {
     uint64_t id;  // The ID of the waiting request.
@@ -50,10 +50,13 @@ class StampSender {
   bool Propose(std::span<const PendingProposal> batch, MonoTime now);
   // Reads what a leader's heartbeat or append says about stamps. Ignores other messages.
   void OnMessage(const raft::Message& message);
-  // Makes the next Tick() repeat the undelivered batches, because the leader is reachable again.
-  void OnReconnected() { reconnected_ = true; }
-  // Repeats the batches that the leader has not acknowledged in time.
+  // Sends a probe if batches are unacknowledged, because the leader is reachable again.
+  void OnReconnected();
+  // Sends a probe if the leader has not acknowledged a batch in time. A probe is a ReadIndex request,
+  // which travels behind the batches.
   void Tick(MonoTime now);
+  // Repeats the batches that the probe has overtaken. `result` has the token kProbeToken.
+  void OnProbeResult(const raft::ReadResult& result);
   // Reports that a snapshot has replaced committed entries of terms up to `term`.
   void OnEntriesSkipped(Term term);
   // Returns the proposals that can never commit, oldest first. REQUIRES: this member has handled all
@@ -72,7 +75,7 @@ class StampSender {
   bool LeaderChecksStamps() const;
   bool Undelivered(const Stamped& stamped) const;
   raft::Message NewBatch(uint64_t sequence) const;
-  void Repeat();
+  void Probe();
 
   DriverContext& c_;
   const WaitTable& waiters_;
@@ -83,12 +86,10 @@ class StampSender {
   Term checking_term_;           // The latest term whose leader has said that it checks stamps.
   uint64_t next_sequence_ = 1;
   uint64_t settled_below_ = 1;  // Batches with lower numbers are never sent again.
-  uint64_t awaited_ = 0;        // The oldest undelivered batch at the last Tick(), or 0.
+  // The running probe follows the batches below this number. It is 0 if no probe is running.
+  uint64_t probed_below_ = 0;
+  MonoTime probe_ended_ = MonoTime::min();
   MonoTime undelivered_since_ = kNever;
-  MonoTime repeat_at_{0};
-  Backoff pauses_;
-  bool heard_ = false;  // True if a heartbeat has arrived since the last Tick().
-  bool reconnected_ = false;
 };
 
 class StampReceiver {

@@ -422,7 +422,11 @@ void RaftDriver::HandleOutput(raft::Output output) {
       ++progress_.reads_confirmed;
       progress_.leader_commit = std::max(progress_.leader_commit, result.index);
     }
-    reads_.OnResult(result);
+    if (result.token == StampSender::kProbeToken) {
+      proposals_.stamps().OnProbeResult(result);
+    } else {
+      reads_.OnResult(result);
+    }
   }
   for (const raft::LogRequest& request : output.log_requests) {
     ReadLog(request);

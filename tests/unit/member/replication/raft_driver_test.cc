@@ -451,6 +451,12 @@ class StampTest : public RaftDriverTest {
   void Follow(int count) {
     for (int i = 0; i < count; ++i) {
       Receive(heartbeat_);
+      for (const raft::Message& probe : std::exchange(peers_.by_type[Type::kReadIndex], {})) {
+        if (probes_arrive_) {
+          Receive(
+              {.type = Type::kReadIndexResp, .term = heartbeat_.term, .entries = probe.entries});
+        }
+      }
       Pass(options_.heartbeat);
     }
   }
@@ -481,6 +487,7 @@ class StampTest : public RaftDriverTest {
     return shared_.persisted_seq.load() != before;
   }
 
+  bool probes_arrive_ = true;
   raft::Message heartbeat_{.type = Type::kHeartbeat, .term = Term(1), .reject_hint = Index(1)};
 };
 
@@ -491,7 +498,7 @@ TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
   EXPECT_EQ(first.at(0).term, Term(1));
   heartbeat_.log_term = first[0].log_term.Next();  // An acknowledgment for another session.
   heartbeat_.index = first[0].index.Next();
-  Follow(5);
+  Follow(3);
   EXPECT_EQ(Forwarded(), first);
   EXPECT_NE(driver_->proposals().undelivered_since(), kNever);
   heartbeat_.log_term = first[0].log_term;
@@ -500,12 +507,20 @@ TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
   EXPECT_EQ(driver_->proposals().undelivered_since(), kNever);
 }
 
+TEST_F(StampTest, BatchIsNotRepeatedWhileItMayStillBeOnItsWay) {
+  probes_arrive_ = false;
+  Follow(1);
+  Propose(1);
+  Follow(50);
+  EXPECT_EQ(Forwarded().size(), 1U);
+}
+
 TEST_F(StampTest, BatchIsNotRepeatedAfterItsDeadline) {
   Follow(1);
   Propose(1);
   Follow(72);
   EXPECT_EQ(replies_.by_call.at(1), Error::kTimeout);
-  EXPECT_LE(Forwarded().size(), 10U);
+  EXPECT_LE(Forwarded().size(), 36U);
   Follow(30);
   EXPECT_TRUE(Forwarded().empty());
 }
