@@ -1,9 +1,12 @@
 #include "api/etcd/response_streamer.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "api/rpc/handler_util.h"
+#include "api/rpc/services.h"
+#include "member/context/context.h"
 
 namespace mainstay::rpc {
 namespace {
@@ -128,8 +131,17 @@ void ResponseStreamer::Kick() {
   memory.Expect(ahead_max / 2);
   running_ = true;
   call_.trace().works_on = CallPhase::kRead;
+  Services& services = call_.loop().services();
+  const bool observed = &pool_ != &services.maintenance_pool();  // Maintenance may wait for long.
   const bool taken = call_.loop().RunInPool(
-      pool_, [shared = shared_] { shared->step = shared->produce(); },
+      pool_,
+      [shared = shared_, observed, &reads = services.server().context().shared.health.reads] {
+        std::optional<Activity::Scope> working;
+        if (observed) {
+          working.emplace(reads);
+        }
+        shared->step = shared->produce();
+      },
       [shared = shared_] {
         if (shared->owner != nullptr) {
           shared->owner->OnStep();

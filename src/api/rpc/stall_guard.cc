@@ -19,11 +19,17 @@ using server::Stage;
 // A client insists after this many refusals of one request, which take it 0.2 s. A client with three
 // endpoints picks the same one so often for fewer than one request in 6,000.
 constexpr int kRefusalsMax = 8;
+// A suspect member stops refusing a connection on which the client has insisted this often.
+constexpr int kInsistencesMax = 3;
 constexpr size_t kRefusedRequestsMax = 1 << 16;
 // The Go client gives up after this many attempts.
 constexpr int kClientAttempts = 100;
 // A stream that requires a leader ends after this many election timeouts without one, as in etcd.
 constexpr int kLeaderlessTimeouts = 3;
+
+bool HasOtherVoters(const Call& call) {
+  return ServerOf(call).Members()->Voters().size() > 1;
+}
 
 }  // namespace
 
@@ -70,11 +76,17 @@ void StallGuard::Forget(Call& call) {
 bool StallGuard::Movable(const Call& call) const {
   // The Go client does not repeat a server-streaming call.
   return call.method().movable && call.method().type != MethodType::kServerStream &&
-         !call.applied_ && RetriesRefusals(call) && ServerOf(call).Members()->members.size() > 1;
+         !call.applied_ && RetriesRefusals(call) && HasOtherVoters(call);
 }
 
 bool StallGuard::Insists(Call& call, bool admits) {
   if (call.wait_.insisted) {
+    return true;
+  }
+  const auto known = insistences_.find(call.client().id());
+  if (known != insistences_.end() && known->second.count >= kInsistencesMax &&
+      health_.condition() == Condition::kSuspect) {
+    known->second.last = loop_.host().woke_at();
     return true;
   }
   const std::tuple identity(call.client().id(), &call.method(), call.trace().request.view());
@@ -82,6 +94,11 @@ bool StallGuard::Insists(Call& call, bool admits) {
   Refusals& refusals = refusals_[key];
   refusals.last = loop_.host().woke_at();
   call.wait_.insisted = ++refusals.count > kRefusalsMax || refusals_.size() > kRefusedRequestsMax;
+  if (call.wait_.insisted && call.method().type == MethodType::kUnary &&
+      insistences_.size() < kRefusedRequestsMax) {
+    Refusals& total = insistences_[call.client().id()];
+    total = {std::min(total.count + 1, kInsistencesMax), refusals.last};
+  }
   // Equal requests share the count, so each of them has to earn its admission.
   if ((call.wait_.insisted && admits) || refusals_.size() > kRefusedRequestsMax) {
     refusals_.erase(key);
@@ -101,7 +118,8 @@ bool StallGuard::Admit(Call& call, Awaits what) {
         what == Awaits::kDisk ? health_.Stalled(Stage::kWatches) : what != Awaits::kKeepAlives;
     const bool insists = doubtful && Insists(call, /*admits=*/!futile);
     if (futile || (doubtful && !insists)) {
-      SendAway(call, /*after_pause=*/insists);
+      // Go's KeepAliveOnce() retries without a pause of its own.
+      SendAway(call, /*after_pause=*/insists || what == Awaits::kKeepAlives);
       return false;
     }
   }
@@ -126,10 +144,13 @@ void StallGuard::SendAway(Call& call, bool after_pause) {
 }
 
 bool StallGuard::SendsAwayAfter(Call& call, Error error) {
+  // Retries would make an overload worse.
+  const Condition least =
+      error == Error::kTooManyRequests ? Condition::kBlocked : Condition::kSuspect;
   // A write that fails with one of these errors is never applied.
   const bool sends = (error == Error::kNoLeader || error == Error::kTooManyRequests) &&
                      (call.wait_.what == Awaits::kWrite || call.wait_.what == Awaits::kBarrier) &&
-                     health_.condition() != Condition::kSound && Movable(call);
+                     health_.condition() >= least && Movable(call);
   if (sends) {
     SendAway(call, /*after_pause=*/true);
   }
@@ -141,9 +162,8 @@ bool StallGuard::WaitsForLeader(const Call& call) const {
          loop_.host().woke_at() - call.started() < ServerOf(call).options().request_timeout();
 }
 
-bool StallGuard::StalledForLong() const {
-  const MonoTime limit =
-      loop_.host().woke_at() - loop_.services().server().options().request_timeout();
+bool StallGuard::StalledFor(std::chrono::nanoseconds span) const {
+  const MonoTime limit = loop_.host().woke_at() - span;
   return health_.condition() == Condition::kBlocked &&
          std::ranges::any_of(server::kStages,
                              [&](Stage stage) { return health_.StalledSince(stage) <= limit; });
@@ -152,7 +172,8 @@ bool StallGuard::StalledForLong() const {
 bool StallGuard::LacksLeader(const Call& call) const {
   // Whoever requires a leader for a watch wants to learn when no events can arrive.
   return (!ServerOf(call).has_leader() ||
-          (call.method().stream_awaits == Awaits::kEvents && StalledForLong())) &&
+          (call.method().stream_awaits == Awaits::kEvents &&
+           StalledFor(ServerOf(call).options().request_timeout()) && HasOtherVoters(call))) &&
          RequiresLeader(call);
 }
 
@@ -169,7 +190,9 @@ void StallGuard::Sweep() {
   sweep_scheduled_ = false;
   const MonoTime now = loop_.host().woke_at();
   const MonoTime stale = now - loop_.services().server().options().lasting_stall();
-  absl::erase_if(refusals_, [stale](const auto& entry) { return entry.second.last < stale; });
+  const auto is_stale = [stale](const auto& entry) { return entry.second.last < stale; };
+  absl::erase_if(refusals_, is_stale);
+  absl::erase_if(insistences_, is_stale);
   if (health_.condition() != Condition::kSound) {
     // Ending one call can end or begin others.
     std::vector<CallPtr> calls;
@@ -183,7 +206,7 @@ void StallGuard::Sweep() {
       }
     }
   }
-  if (!calls_.empty() || !refusals_.empty()) {
+  if (!calls_.empty() || !refusals_.empty() || !insistences_.empty()) {
     ScheduleSweep();
   }
 }
@@ -198,6 +221,7 @@ void StallGuard::EndIfStuck(Call& call, MonoTime now) {
   const bool had_its_chance = !call.wait_.insisted || waited >= options.lasting_stall();
   // The member's own timeout comes first, because its error is more precise.
   const bool overdue = waited >= options.request_timeout() + options.election_timeout / 2;
+  const bool fresh = now - call.started() < options.lasting_stall();
   bool leaves = false, expires = false;
   switch (call.wait_.what) {
     case Awaits::kNothing:
@@ -217,20 +241,24 @@ void StallGuard::EndIfStuck(Call& call, MonoTime now) {
       leaves = lasting && had_its_chance;
       break;
     case Awaits::kKeepAlives:
-      leaves = lasting && now - call.started() >= options.lasting_stall();
+      // Renewals need no local disk, but the login that precedes a new stream does.
+      leaves = lasting && !fresh && !call.Metadata("token");
       break;
     case Awaits::kRenewal:
-      leaves = lasting && waited >= options.election_timeout / 2;
+      // A client that has come back may have no better endpoint, so a slow renewal gets more time.
+      leaves = lasting && waited >= options.election_timeout * (fresh && !blocked ? 3 : 1) / 2;
       break;
   }
-  if (leaves && Movable(call)) {
+  if (!unary && LacksLeader(call)) {
+    // The client does not resume the stream after this error, so it comes no sooner than in etcd.
+    const std::chrono::nanoseconds patience = kLeaderlessTimeouts * options.election_timeout;
+    if (StalledFor(patience) || member.shared.leadership.LeaderlessFor(now) >= patience) {
+      call.Finish(ToStatus(Error::kNoLeader));
+    }
+  } else if (leaves && Movable(call)) {
     SendAway(call, /*after_pause=*/false);
   } else if (expires) {
     call.Finish(ToStatus(Error::kTimeout));
-  } else if (!unary && LacksLeader(call) &&
-             (StalledForLong() || member.shared.leadership.LeaderlessFor(now) >=
-                                      kLeaderlessTimeouts * options.election_timeout)) {
-    call.Finish(ToStatus(Error::kNoLeader));
   }
 }
 

@@ -11,6 +11,7 @@
 // Sources     docs/internals/health.md, and decision D153.
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <vector>
@@ -64,7 +65,8 @@ class StallGuard {
   // Counts a refusal, and returns true if the client insists. `admits` says whether that helps it.
   bool Insists(Call& call, bool admits);
   void SendAway(Call& call, bool after_pause);
-  bool StalledForLong() const;
+  // Returns true if the member is blocked by a stall that has lasted for `span`.
+  bool StalledFor(std::chrono::nanoseconds span) const;
   void ScheduleSweep();
   void Sweep();
   void EndIfStuck(Call& call, MonoTime now);
@@ -74,6 +76,7 @@ class StallGuard {
   Counter& sent_away_;
   std::vector<Call*> calls_;
   absl::flat_hash_map<size_t, Refusals> refusals_;  // By a hash of connection, method and request.
+  absl::flat_hash_map<uint64_t, Refusals> insistences_;  // By connection.
   bool sweep_scheduled_ = false;
 };
 

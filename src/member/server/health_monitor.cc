@@ -12,6 +12,8 @@ namespace {
 constexpr const char* kStageNames[] = {"wal", "replication", "applier", "reads"};
 // A member counts as hung after a local stall of this many request timeouts.
 constexpr int kHungRequestTimeouts = 3;
+// Installing a snapshot may wait for other threads for this many election timeouts.
+constexpr int kInstallGrace = 60;
 // Each recurrence of a lasting stall adds kProbationStep election timeouts of probation, up to
 // kProbationMax. The stalls are forgotten after kStallMemory election timeouts without one.
 constexpr int kProbationStep = 10, kProbationMax = 30, kStallMemory = 45;
@@ -45,8 +47,9 @@ bool HealthMonitor::TrySubmit(absl::AnyInvocable<void()> work) {
 void HealthMonitor::Tick(const ReplicationProgress& progress, MonoTime now) {
   Health& health = c_.shared.health;
   const Ticks wal = health.wal.Sample(c_.shared.wal_queue.size() > 0);
+  const Ticks grace = health.installing ? kInstallGrace * election_ : 0;
   const Ticks applier =
-      health.installing ? 0 : health.applier.Sample(c_.shared.apply_queue.size() > 0);
+      std::max<Ticks>(0, health.applier.Sample(c_.shared.apply_queue.size() > 0) - grace);
   const Ticks reads = health.reads.Sample(queued_reads_ > 0);
   const Ticks log =
       std::max(leader_.Observe(!progress.hears_leader, 0),

@@ -21,7 +21,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-enum Client { kGo, kGoRequiringLeader, kPython };
+enum Client { kGo, kGoRequiringLeader, kGoWithToken, kPython };
 constexpr char kWaits[] = "(waits)", kAway[] = "there is no connection available";
 constexpr char kTimedOut[] = "etcdserver: request timed out";
 constexpr char kKey[] = "\x0a\x01k", kSerializable[] = "\x0a\x01k\x38\x01";
@@ -31,6 +31,7 @@ class TestCall : public Call {
   using Call::Call;
   std::optional<std::string_view> Metadata(std::string_view key) const override {
     const bool has = key == "hasleader" ? sender == kGoRequiringLeader
+                     : key == "token"   ? sender == kGoWithToken
                                         : key == "client-api-version" && sender != kPython;
     return has ? std::optional<std::string_view>("true") : std::nullopt;
   }
@@ -124,6 +125,7 @@ TEST_F(StallGuardTest, AHungApplierSendsAwayEverythingButProposedWrites) {
   const std::string& read = Send(kGo, "KV/Range", kKey);
   const std::string& watch = Send(kGoRequiringLeader, "Watch/Watch");
   const std::string& keep_alive = Send(kGo, "Lease/LeaseKeepAlive");
+  const std::string& logged_in = Send(kGoWithToken, "Lease/LeaseKeepAlive");
   const std::string& python_read = Send(kPython, "KV/Range", kKey);
   const std::string& python_watch = Send(kPython, "Watch/Watch");
   Wait(2s);
@@ -132,6 +134,7 @@ TEST_F(StallGuardTest, AHungApplierSendsAwayEverythingButProposedWrites) {
   EXPECT_EQ(read, kAway);
   EXPECT_EQ(watch, kAway);
   EXPECT_EQ(keep_alive, kAway);
+  EXPECT_EQ(logged_in, kWaits);
   EXPECT_EQ(python_read, kWaits);
   EXPECT_EQ(Send(kGo, "KV/Range", kSerializable), "");
   EXPECT_EQ(Send(kGo, "Maintenance/Status", ""), "");
@@ -165,6 +168,18 @@ TEST_F(StallGuardTest, AClientThatInsistsIsAdmittedUnlessTheMemberIsBlocked) {
   EXPECT_EQ(At(2).View().revision(), 3) << "no refused write may be applied";
 }
 
+TEST_F(StallGuardTest, ASuspectMemberStopsRefusingAConnectionThatKeepsInsisting) {
+  Start(3);
+  nodes_.at(1)->executor.Hang("apply");
+  Put(2, "other", "");
+  Wait(1500ms);
+  int refusals = 0;
+  for (int i = 0; i < 100; ++i) {
+    refusals += Send(kGo, "KV/Put", kKey) == kAway ? 1 : 0;
+  }
+  EXPECT_EQ(refusals, 3 * 8);
+}
+
 TEST_F(StallGuardTest, ClientsThatDoNotRetryWaitForALeader) {
   Start(3);
   const std::string& watch = Send(kGoRequiringLeader, "Watch/Watch");
@@ -185,7 +200,9 @@ TEST_F(StallGuardTest, TheOnlyMemberSendsNobodyAway) {
   Start(1);
   nodes_.at(1)->executor.Hang("wal");
   Send(kGo, "KV/Put", kKey);
-  Wait(3s);
+  const std::string& watch = Send(kGoRequiringLeader, "Watch/Watch");
+  Wait(9s);
+  EXPECT_EQ(watch, kWaits);
   const std::string& write = Send(kGo, "KV/Put", kKey);
   nodes_.at(1)->executor.Hang("");
   Wait(1s);
