@@ -158,6 +158,9 @@ class Core {
   // to the peer until it has found out which entries the peer has. This corresponds to etcd's
   // RawNode.ReportUnreachable().
   void ReportUnreachable(MemberId peer);
+  // Reports whether the appends to `peer` share another follower's connection. A leader then keeps
+  // only two full messages in flight, so that they do not hold up that follower.
+  void ReportRelayed(MemberId peer, bool relayed);
   // Reports a new connection to `peer`. If this member is the leader and is still probing how much
   // of the log the peer has, it sends the next probe now. Normally the next probe would wait for a
   // heartbeat response. If `peer` is the leader, this member repeats its ReadIndex request.

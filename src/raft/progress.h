@@ -34,6 +34,7 @@ class InflightWindow {
   // Removes the messages whose entries the follower has acknowledged, up to index `last`.
   void FreeUpTo(Index last);
   void Clear();
+  void set_bytes_max(size_t bytes) { bytes_max_ = bytes; }
   bool full() const {
     return items_.size() >= count_max_ || (bytes_max_ != 0 && bytes_ >= bytes_max_);
   }
@@ -101,6 +102,7 @@ class Progress {
   // Records a sent append message with `count` entries, `bytes` of payload and the commit index
   // `commit`. REQUIRES: !paused(), and `count` is 0 if the window is full.
   void Sent(size_t count, size_t bytes, Index commit);
+  void LimitWindow(size_t bytes) { window_.set_bytes_max(bytes); }
   void Pause() { paused_ = true; }
   void Resume() { paused_ = false; }
   // Switches back to the probe state after a snapshot could not be delivered.

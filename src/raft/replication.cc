@@ -278,7 +278,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   }
   Raise(&progress->pending_send, PendingSend::kIfNews);
   const bool wanted = progress->state() == ProgressState::kReplicate &&
-                      progress->next() == request.first && !progress->paused();
+                      progress->next() == request.first && !progress->paused() &&
+                      !progress->window().full();
   if (!wanted) {
     return;
   }
@@ -474,6 +475,12 @@ void Core::ReportUnreachable(MemberId peer) {
   if (progress != nullptr && progress->state() == ProgressState::kReplicate &&
       peer != options_.id) {
     progress->BecomeProbe();
+  }
+}
+
+void Core::ReportRelayed(MemberId peer, bool relayed) {
+  if (Progress* progress = FindProgress(peer)) {
+    progress->LimitWindow(relayed ? 2 * options_.message_bytes_max : options_.inflight_bytes_max);
   }
 }
 

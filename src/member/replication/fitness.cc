@@ -10,7 +10,8 @@ namespace {
 
 // The flags of a report, from the lowest bit up.
 constexpr std::array kFitnessFlags{&Fitness::known,    &Fitness::unfit,   &Fitness::suspect,
-                                   &Fitness::impaired, &Fitness::relayed, &Fitness::independent};
+                                   &Fitness::impaired, &Fitness::relayed, &Fitness::independent,
+                                   &Fitness::receiving};
 // These times are in election timeouts. Loss is remembered for long, because a link between two
 // followers carries too few packets to show it all the time.
 constexpr int kDelayPeriod = 3;
@@ -117,6 +118,7 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
       proven += path.unsteady || lossy_at_.contains(id) ? 0 : 1;
     }
     followers += active && id != c_.core.leader() && path.via != c_.core.leader() ? 1 : 0;
+    fitness.receiving |= id == c_.core.leader() && path.busy;
     fitness.relayed |= path.via != raft::kNoMember;
   }
   const size_t quorum = membership::QuorumOf(c_.conf_state.voters.size());

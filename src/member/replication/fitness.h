@@ -26,6 +26,7 @@ struct Fitness {
   bool impaired = false;     // It lacks a quorum of direct links that have been free of loss.
   bool relayed = false;      // It reaches some voter only through another member.
   bool independent = false;  // It is connected to a quorum that does not include the leader.
+  bool receiving = false;    // Entries are arriving from the leader over a busy link.
   // The longest recent wait for its WAL, applier, watches or processor.
   std::chrono::microseconds delay{0};
   // The time in which it can hear from a quorum.

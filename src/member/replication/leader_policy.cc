@@ -96,6 +96,8 @@ void LeaderPolicy::OnMessage(const raft::Message& message) {
     } else if (cause == kLossy || cause == kDistant) {
       // If the load of leading causes the symptom, leadership must not go round in circles.
       placement_pause_.Failed(c_.clock.Now());
+    } else if (cause == kCannotCommit) {
+      stall_pause_.Failed(c_.clock.Now());
     }
   }
 }
@@ -297,7 +299,7 @@ MemberId LeaderPolicy::SuccessorForCommit() const {
     const Span delay = std::max<Span>(
         one.fitness.delay, one.fitness.known && !one.fitness.impaired ? Span(0) : timeout_);
     return one.match <= commit_ && led_for_ - one.moved_at >= timeout_ && !one.fitness.unfit &&
-           !one.needs_snapshot && stall > kStallFactor * delay;
+           !one.needs_snapshot && !one.fitness.receiving && stall > kStallFactor * delay;
   };
   size_t able = 0;
   bool witnessed = false;

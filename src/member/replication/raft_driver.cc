@@ -180,6 +180,11 @@ bool RaftDriver::Tick(MonoTime now) {
   }
   c_.core.Tick();
   c_.peers.Tick();
+  for (const raft::Voters* members : {&c_.conf_state.voters, &c_.conf_state.learners}) {
+    for (const MemberId id : *members) {
+      c_.core.ReportRelayed(id, c_.peers.PathTo(id).via != raft::kNoMember);
+    }
+  }
   if (std::exchange(wal_is_behind_, false)) {
     c_.shared.wal.Wake();
   }

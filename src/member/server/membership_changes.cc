@@ -103,6 +103,13 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
       .Error(detail->text);
 }
 
+// Returns true if `change` removes a member that bypasses a broken link for the member `id`.
+bool RemovesRelayOf(const Context& context, const MemberChange& change, MemberId id) {
+  const transport::Path path = context.peers.PathTo(id);
+  return change.kind == MemberChange::Kind::kRemove && change.id != raft::kNoMember &&
+         (change.id == context.self ? path.dependent : path.via == change.id);
+}
+
 }  // namespace
 
 MembershipChanges::MembershipChanges(const Context& context, Consensus& consensus)
@@ -314,7 +321,11 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
   }
   if (change.kind == Kind::kRemove) {
     if (member == nullptr || member->is_learner) {
-      return {};  // Removing a learner or an unknown member cannot affect the quorum.
+      // Removing a learner or an unknown member cannot affect the quorum, unless it is a relay.
+      const auto needs_it = [&](MemberId id) { return RemovesRelayOf(c_, change, id); };
+      return std::ranges::any_of(cluster->Voters(), needs_it)
+                 ? EvaluateQuorum(*cluster, change, probes)
+                 : Reply();
     }
     if (cluster->IsOnlyVoter(change.id)) {
       return Refusal(Error::kMemberNotEnoughStarted,
@@ -348,12 +359,15 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
   const MonoTime steady_since = c_.clock.Now() - kHealthyFor;
   const std::vector<MemberId> voters = RemainingVoters(cluster, change);
   std::vector<std::string> causes;
-  bool any_down = false;
+  std::string_view advice = "try again in a few seconds";
   for (const MemberId id : voters) {
     const std::string name = NameOf(*cluster.Find(id));
     if (const std::string_view reason = UnhealthyReason(id, probes); !reason.empty()) {
       causes.push_back(fmt::format("{} {}", name, reason));
-      any_down = true;
+      advice = "first repair or remove the members that are down";
+    } else if (RemovesRelayOf(c_, change, id)) {
+      causes.push_back(name + " has a broken link and needs this member as its relay");
+      advice = "first repair the link";
     } else if (needs_steady_members && id != c_.self && ActiveSince(id) >= steady_since) {
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
@@ -368,9 +382,7 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
   return Refusal(
       Error::kUnhealthy,
       fmt::format("{}; the change would leave {} of {} members healthy, and a quorum needs {}; {}",
-                  Join(causes, ", "), healthy, total, membership::QuorumOf(total),
-                  any_down ? "first repair or remove the members that are down"
-                           : "try again in a few seconds"));
+                  Join(causes, ", "), healthy, total, membership::QuorumOf(total), advice));
 }
 
 std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& probes) const {

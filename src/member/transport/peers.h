@@ -179,6 +179,8 @@ struct Path {
   bool bypassed = false;
   // True if even one message from the peer was late just now. That alone is no fault.
   bool unsteady = false;
+  bool busy = false;  // The peer's appends are queued on the link, and their bytes keep arriving.
+  bool dependent = false;  // This member has recently relayed the peer's messages or calls.
 };
 
 // The interface through which a member sends Raft messages, snapshots and HTTP requests to the

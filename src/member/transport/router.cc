@@ -4,6 +4,7 @@
 #include <array>
 #include <atomic>
 #include <map>
+#include <set>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -175,11 +176,12 @@ class Router final : public Peers, private Host {
   MemberId self_;
   std::atomic<bool> running_{false};
   std::atomic<bool> any_detour_{false};
-  std::atomic<size_t> serving_{0};
 
   mutable Mutex mu_;
   int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
+  // The calls that the host is serving, by the origin's process and its ID for the call.
+  std::set<std::pair<uint64_t, uint64_t>> serving_ ABSL_GUARDED_BY(mu_);
   uint64_t last_call_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<uint64_t, OpenCall> calls_ ABSL_GUARDED_BY(mu_);
 };
@@ -460,6 +462,9 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
       return;
     }
     relayed_bytes_.Add(static_cast<double>(PayloadIn(envelope).size()));
+    if (!header.has_beacon()) {
+      Find(envelope.from)->ways.OnRelayed();
+    }
     envelope.from = self_;
     envelope.to = target->id;
     envelope.index = Index(static_cast<uint64_t>(*lane));
@@ -503,6 +508,10 @@ bool Router::Deliver(MemberId origin, const Buffer& payload) {
 // A lease renewal is urgent and may be repeated, so it never depends on an HTTP connection alone, which
 // may have died unnoticed. Other calls use envelopes only while the link is in trouble.
 void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
+  if (kStoreRoute.Matches(call.path)) {
+    // A snapshot cannot take a detour, so the caller must find a member that it reaches directly.
+    return p_.network.SendCall(to, std::move(call), timeout, std::move(done));
+  }
   const bool renews = kLeaseRenewRoute.Matches(call.path);
   Output out;
   const bool refused = running_.load() && host_->Refuses(to);
@@ -582,7 +591,6 @@ void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
   const EnvelopeHeader::Request& request = header.request();
   auto respond = [this, origin, process = header.origin_process(),
                   id = request.id()](const CallResponse& response) {
-    --serving_;
     const bool fits = response.body.size() <= kCallResponseBytesMax;
     EnvelopeHeader reply;
     reply.mutable_response()->set_id(id);
@@ -592,13 +600,22 @@ void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
     Output out;
     {
       MutexLock lock(mu_);
+      serving_.erase({process, id});
       if (const Peer* const peer = Find(origin); peer != nullptr && peer->process == process) {
         Pack(*peer, peer->ways.For(StreamForBody(payload)), reply, payload, out);
       }
     }
     Emit(std::move(out));
   };
-  if (++serving_ > kCallsMax) {
+  size_t serving = 0;
+  {
+    MutexLock lock(mu_);
+    if (!serving_.emplace(header.origin_process(), request.id()).second) {
+      return;  // The origin has repeated a call that is still running.
+    }
+    serving = serving_.size();
+  }
+  if (serving > kCallsMax) {
     return respond({.status = kHttpUnavailable, .body = "too many requests\n"});
   }
   if (body.size() > kCallBytesMax) {

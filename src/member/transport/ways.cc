@@ -207,6 +207,10 @@ Path Ways::path() const {
            .via = std::max(chosen_[0].via, chosen_[1].via)};
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
   out.unsteady = delayed_ || Since(late_at_) <= steady_;
+  const Incoming& appends = incoming_.at(Way::Direct(Lane::kAppends));
+  out.busy =
+      Since(appends.data_at) <= 1 && newest_tick_ - appends.peer_tick > patience_ && !out.lossy;
+  out.dependent = Since(relayed_at_) <= memory_ + election_;
   if (!round_trips_.empty()) {
     out.round_trip = std::ranges::min(round_trips_);
   }

@@ -61,6 +61,8 @@ class Ways {
   void OnBeacon(Way way, const Beacon& beacon, MonoTime now);
   // Takes in the report of a beacon that is meant for this process, and may choose other ways.
   void OnReport(const Beacon& beacon, MonoTime now);
+  // Records that this member has relayed a message or a call of the peer.
+  void OnRelayed() { relayed_at_ = *tick_; }
   // Records that a connection was lost or replaced.
   void OnInterrupted() { interrupted_at_ = *tick_; }
   // Records that the peer's address refuses connections.
@@ -129,6 +131,7 @@ class Ways {
   std::deque<int64_t> delays_;  // When the last few delays were counted.
   int64_t late_at_ = kLongAgo;
   int64_t lossy_at_ = kLongAgo;
+  int64_t relayed_at_ = kLongAgo;
 
   // From this member to the peer.
   std::map<Way, int64_t> working_;  // For each working way, the tick since which it works.

@@ -50,6 +50,19 @@ TEST_F(SlowNetworkTest, AResponseConfirmsItsRoundAndEarlierOnesButNoLaterOne) {
   EXPECT_EQ(reads.at(2).index, Index(3));
 }
 
+TEST_F(SlowNetworkTest, ARelayedFollowerHasASmallWindow) {
+  Lead();
+  Step(Acknowledge(2, Term(1), 1));
+  Step(Acknowledge(3, Term(1), 1));
+  core().ReportRelayed(MemberId(3), true);
+  for (int i = 0; i < 4; ++i) {
+    Propose(std::string(1 << 20, 'x'));
+  }
+  const std::vector<PeerStatus> peers = core().GetStatus().peers;
+  EXPECT_EQ(peers.at(1).inflight_count, 4u);
+  EXPECT_EQ(peers.at(2).inflight_count, 2u);
+}
+
 TEST_F(SlowNetworkTest, ARetryHasANewIdAndLeavesTheFirstRequestValid) {
   Step(Append(2, 1, Id(0, 0), {1}, 0));
   Read(1);

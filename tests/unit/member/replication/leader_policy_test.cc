@@ -136,6 +136,13 @@ TEST_F(LeaderPolicyTest, StaysIfTheFollowersAreWhyNothingCommits) {
   EXPECT_EQ(Pass(100), kUnknown);
 }
 
+TEST_F(LeaderPolicyTest, StaysWhileALargeEntryIsArrivingOverSlowLinks) {
+  TakeOver();
+  two_.gets_entries = three_.gets_entries = false;
+  two_.fitness.receiving = three_.fitness.receiving = true;
+  EXPECT_EQ(Pass(100), kUnknown);
+}
+
 TEST_F(LeaderPolicyTest, GivesFollowersThatReportNothingMoreTime) {
   two_.fitness = three_.fitness = {};
   peers_.path = {.round_trip = milliseconds(100), .lossy = true};
