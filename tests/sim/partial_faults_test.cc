@@ -1,4 +1,4 @@
-// Tests the model of TCP streams, and that the RequestChecker can fail.
+// Tests the model of TCP streams, a case that it has found, and that the RequestChecker can fail.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -61,6 +61,28 @@ TEST_F(StreamsTest, ABlockedPortStopsOnlyTheConnectionsOfOneDialer) {
   EXPECT_NE(streams_.OpenSince(1, 0), kNever);
   EXPECT_FALSE(streams_.Request(1, 0, 1));
   EXPECT_TRUE(Append(1));
+}
+
+// Followers whose timers were restarted by late heartbeats would otherwise wait for up to 2 s more.
+TEST(Abdication, ALeaderThatLostItsQuorumSaysSoWhenTheNetworkReturns) {
+  Cluster cluster(1, {});
+  cluster.StartAll();
+  cluster.world.RunFor(seconds(10));
+  const int leader = cluster.Leader();
+  for (int from = 0; from < 3; ++from) {
+    cluster.network.Cut(from, (from + 1) % 3);
+    cluster.network.Cut(from, (from + 2) % 3);
+  }
+  cluster.world.RunFor(seconds(3));
+  bool told = false;
+  cluster.network.SetTap([&](int from, int, const raft::Message& message, bool arrives) {
+    told = told || (arrives && from == leader && message.type == raft::MessageType::kTimeoutNow);
+  });
+  cluster.network.Heal(leader, (leader + 1) % 3);
+  cluster.network.Heal(leader, (leader + 2) % 3);
+  cluster.world.RunFor(milliseconds(200));
+  cluster.network.SetTap(nullptr);
+  EXPECT_TRUE(told);
 }
 
 // The request deletes a missing key, so it leaves no trace in the store.

@@ -62,7 +62,7 @@ void LeaderPolicy::Tick(MonoTime now, bool rejecting) {
   const bool reluctant = own_.unfit || outranked_ || now < reluctant_until_;
   const Span delay = now < reluctant_until_ && leaving_urgently() ? timeout_ : timeout_ / 2;
   c_.core.SetCampaignDelay(reluctant ? static_cast<int>(delay / tick_) : 0);
-  if (now < reluctant_until_ && abdication_.term == c_.core.term() && leaving_urgently()) {
+  if (now < reluctant_until_ && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});  // The fault may have swallowed it.
   }
   for (Backoff* pause : {&stall_pause_, &placement_pause_}) {
