@@ -222,6 +222,7 @@ Conditions DrawConditions(const RunOptions& options) {
   out.cluster.members = options.members;
   if (options.workload == "progress") {
     // Its goals assume default flags and no second fault.
+    out.cluster.server.wal_segment_bytes = 4 << 20;  // As by default, no victim needs a snapshot.
     out.fragment_bytes = 2'000'000;
     return out;
   }

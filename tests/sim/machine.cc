@@ -58,7 +58,11 @@ std::unique_ptr<TaskHandle> Process::Start(std::string name, Task& task) {
 Span Process::WakeDelay(const Thread& thread) {
   const bool slow = world_.now() < slow_.until;
   if (thread.is_wal) {
-    return world_.Between(latencies_.sync_min, latencies_.sync_max) + (slow ? slow_.sync : Span(0));
+    // A simulated write joins the sync that is under way. Equally slow disks must therefore finish
+    // together, or one of them would seem to be fast.
+    const Span rest =
+        slow && slow_.sync > Span(0) ? slow_.sync - world_.now() % slow_.sync : Span(0);
+    return rest + world_.Between(latencies_.sync_min, latencies_.sync_max);
   }
   if (slow) {
     return world_.Between(Span(0), latencies_.wake_max + slow_.wake);

@@ -78,7 +78,7 @@ class Process : public Executor, public WorkPool {
   // The name kPool suspends the work that is submitted from now on.
   void Stall(const std::string& name, MonoTime until) { stalled_until_[name] = until; }
   static constexpr const char* kPool = "pool";
-  // Until `until`, adds `sync` to each WAL sync and up to `wake` to each other wake-up of a task.
+  // Until `until`, completes one WAL sync in each `sync`, and wakes other tasks up to `wake` late.
   void SlowDown(Span sync, Span wake, MonoTime until) { slow_ = {sync, wake, until}; }
 
   // Makes every WAL sync from now on take exactly `latency`.

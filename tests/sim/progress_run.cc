@@ -50,6 +50,8 @@ constexpr ProgressScenario kProgressScenarios[] = {
 
 constexpr Span kFaultMin = seconds(15);
 constexpr Span kVerdictWithin = seconds(4);
+// A leader's stall can begin anew after its handover, because it commits the new term's first entry.
+constexpr Span kLeaderVerdictWithin = seconds(5);
 constexpr Span kRecoveryWithin = seconds(5);
 constexpr Span kVerdictInterval = milliseconds(50);
 
@@ -110,10 +112,10 @@ void ProgressRun::RunFault(const ProgressScenario& scenario, Node& victim, Span 
   } else if (scenario.goal >= Goal::kDegraded) {
     clients_.back().Tolerate(Tolerance{.failures = 15, .latency = Span::max()});
   }
+  const Span grace = cluster_.Leader() == victim.number() ? kLeaderVerdictWithin : kVerdictWithin;
   faults_.Inject(scenario.fault, victim, length);
-  WatchVerdicts(kVerdictWithin, exempt);
-  WatchVerdicts(length - kVerdictWithin - kVerdictInterval, exempt,
-                scenario.goal == Goal::kContained);
+  WatchVerdicts(grace, exempt);
+  WatchVerdicts(length - grace - kVerdictInterval, exempt, scenario.goal == Goal::kContained);
   if (scenario.must_not_lead && cluster_.Leader() == victim.number()) {
     c_.world.Violation("the victim leads at the end of the fault");
   }
