@@ -72,6 +72,17 @@ TEST_P(ConcurrentChangesTest, AdditionsKeepTheQuorum) {
   EXPECT_TRUE(At(0).server().GetStatus().leader != MemberId(0));
 }
 
+TEST_P(ConcurrentChangesTest, ARelayThatTheQuorumNeedsIsNotRemoved) {
+  Start(3);
+  cluster_->network.Cut(At(0).number(), At(1).number());
+  cluster_->network.Cut(At(1).number(), At(0).number());
+  cluster_->world.RunFor(seconds(20));
+  Request(2, {.kind = ChangeKind::kRemove, .id = At(2).id()});
+  EXPECT_EQ(Accepted(), 0U);
+  Request(2, {.kind = ChangeKind::kRemove, .id = At(1).id()});
+  EXPECT_EQ(Accepted(), 1U);
+}
+
 TEST_P(ConcurrentChangesTest, PromotionAdditionAndRemovalsKeepTheQuorum) {
   Start(5);
   Kill(4);

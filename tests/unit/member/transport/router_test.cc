@@ -181,7 +181,9 @@ TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
     Pass(1);
   }
   EXPECT_FALSE(PathToB().bypassed || PathToB().lossy || PathToB().unsteady);
+  EXPECT_TRUE(At(kB).router->PathTo(kA).busy);
   Pass(kSwitch);
+  EXPECT_FALSE(At(kB).router->PathTo(kA).busy);
   EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
 }
 
