@@ -82,6 +82,11 @@ bool PendingProposals::Admit() {
 }
 
 bool PendingProposals::Run() {
+  // The driver reports a new leader only at the end of its round. FailLostWithLeader() would then
+  // take the proposals of this round for those of the old leader.
+  if (c_.core.leader() != raft::kNoMember && c_.core.term() != last_leader_term_) {
+    OnNewLeader(c_.clock.Now());
+  }
   // If the Raft core has refused earlier proposals, it would refuse the new ones too. They then wait
   // for Retry().
   const bool core_accepts = held_.empty();
