@@ -98,6 +98,7 @@ class Router final : public Peers, private Host {
     MonoTime deadline;
     int64_t sent_at;  // A tick.
     CallDone done;
+    bool dialed = false;  // True once the call has been sent over HTTP.
   };
   // What is left to do after `mu_` is released. The host and the network may call the router back.
   struct Output {
@@ -528,6 +529,7 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
       if (peer->ways.Responds()) {
         PackCall(*peer, id, open, out);
       }
+      open.dialed = out.envelopes.empty();
     }
   }
   if (out.envelopes.empty()) {
@@ -551,6 +553,7 @@ void Router::PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out) 
 
 void Router::TickCalls(MonoTime now, Output& out) {
   std::vector<std::tuple<MemberId, uint64_t, Status>> failed;
+  std::vector<std::tuple<MemberId, uint64_t, Call, std::chrono::nanoseconds>> to_dial;
   {
     MutexLock lock(mu_);
     for (auto& [id, open] : calls_) {
@@ -561,14 +564,27 @@ void Router::TickCalls(MonoTime now, Output& out) {
       } else if (peer == nullptr || peer->process != open.process ||
                  (!renews && peer->ways.Silent())) {
         failed.emplace_back(open.to, id, Unavailable("the contact with the member was lost"));
-      } else if (renews && peer->ways.MayHaveLost() && peer->ways.Responds() &&
-                 tick_ - open.sent_at >= kRepeatTicks) {
-        PackCall(*peer, id, open, out);
+      } else if (renews && peer->ways.MayHaveLost() && tick_ - open.sent_at >= kRepeatTicks) {
+        if (peer->ways.Responds()) {
+          PackCall(*peer, id, open, out);
+        }
+        // With a wrong MTU, all ways may be stuck behind entries while a small request passes.
+        if (!std::exchange(open.dialed, true)) {
+          to_dial.emplace_back(open.to, id, open.call, open.deadline - now);
+        }
       }
     }
   }
   for (const auto& [to, id, error] : failed) {
     Complete(to, id, error);
+  }
+  for (auto& [to, id, call, timeout] : to_dial) {
+    p_.network.SendCall(to, std::move(call), timeout,
+                        [this, peer = to, number = id](StatusOr<CallResponse> result) {
+                          if (result.ok()) {  // Otherwise an envelope may still bring the response.
+                            Complete(peer, number, std::move(result));
+                          }
+                        });
   }
 }
 
