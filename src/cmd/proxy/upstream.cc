@@ -188,8 +188,8 @@ class ChannelPool::CallState : public std::enable_shared_from_this<CallState> {
         timer_(pool.loop_) {
     ++pool_.calls_;
     if (head.caller.retries) {
-    context_.AddMetadata("client-api-version", kEtcdVersion);
-}
+      context_.AddMetadata("client-api-version", kEtcdVersion);
+    }
     if (!head.caller.token.empty()) {
       context_.AddMetadata("token", head.caller.token);
     }

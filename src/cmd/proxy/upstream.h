@@ -35,7 +35,9 @@ struct CallerMetadata {
   std::string token{};
   bool require_leader = false;
   bool retries = false;  // The client repeats a call that a stalled member has sent away.
-  std::string key() const { return std::string(require_leader ? "L" : "-") + (retries ? "R" : "-") + token + '\0'; }
+  std::string key() const {
+    return std::string(require_leader ? "L" : "-") + (retries ? "R" : "-") + token + '\0';
+  }
 };
 
 // The method, metadata and timeout of a call to a member.
