@@ -304,6 +304,10 @@ LogLine& LogLine::Raw(std::string_view key, std::string_view json) {
   return *this;
 }
 
+// Gives every program a .tdata section. Without one, mold 1.10 starts the RELRO segment too early, and
+// a program whose code ends at a page boundary cannot be loaded.
+[[gnu::used]] thread_local int tdata_anchor = 1;
+
 [[noreturn]] void CheckFailed(const char* file,
                               int line,
                               const char* claim,
