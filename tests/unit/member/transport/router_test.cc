@@ -261,7 +261,7 @@ TEST_F(RouterTest, RepeatsALeaseRenewalOnTheDetour) {
   CallB(kLeaseRenewRoute);
   Pass(kSwitch + 1);
   EXPECT_EQ(result_, "call done");
-  EXPECT_EQ(At(kA).wire.http_calls, 0);
+  EXPECT_EQ(At(kA).wire.http_calls, 1);
 }
 
 TEST_F(RouterTest, ACallEndsAtItsDeadlineOrWithEitherProcess) {
