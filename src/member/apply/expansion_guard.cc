@@ -10,15 +10,21 @@
 #include "member/space/tombstone_size.h"
 
 namespace mainstay::server {
+namespace {
+
+// Returns by how much the applier's current batch has enlarged the store.
+int64_t UnwrittenBytesOf(const mvcc::Store& store) {
+  return std::max<int64_t>(store.logical_bytes() - store.published_logical_bytes(), 0);
+}
+
+}  // namespace
 
 ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::PutRequest& put) const {
   if (!put.ignore_value) {
     return {};
   }
   // The view lacks the current batch, which may have enlarged the value. A retry sees that batch.
-  const int64_t unseen =
-      std::max<int64_t>(store_.logical_bytes() - store_.published_logical_bytes(), 0);
-  return {.values = store_.View().UsageOf({put.key, {}}).live_bytes + unseen};
+  return {.values = store_.View().UsageOf({put.key, {}}).live_bytes + UnwrittenBytesOf(store_)};
 }
 
 ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::DeleteRangeRequest& range) const {
@@ -69,9 +75,9 @@ bool ExpansionGuard::Fits(Expansion expansion) {
     return true;
   }
   unchecked_bytes_ = 0;
-  // The later entries in the log were promised their space.
-  const int64_t needed =
-      bytes + unit / 2 + (disk_.logged.load() - disk_.applied.load()) / DiskCostOf(1);
+  // The later entries in the log were promised their space, and so was the current batch.
+  const int64_t needed = bytes + UnwrittenBytesOf(store_) + unit / 2 +
+                         (disk_.logged.load() - disk_.applied.load()) / DiskCostOf(1);
   const auto unflushed = static_cast<int64_t>(stores_.backend()->unflushed_bytes());
   const int64_t missing = needed - FreeBytesOf(c_.files, c_.member_dir);
   if (missing + unflushed <= 0) {
