@@ -129,8 +129,9 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
     const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
-    if (before / kSpaceCheckBytes != received_bytes_ / kSpaceCheckBytes) {
-      MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
+    const uint64_t step = std::min(kSpaceCheckBytes, static_cast<uint64_t>(c_.options.disk_unit()));
+    if (before / step != received_bytes_ / step) {
+      MS_RETURN_IF_ERROR(EnsureFreeSpace(chunks[i].size()));
     }
     MS_RETURN_IF_ERROR(store_->Feed(chunks[i].view()));
     fed_bytes_ += chunks[i].size();
