@@ -73,6 +73,10 @@ bool StreamReader::up() const {
   return current_ != nullptr && current_->decoder != nullptr;
 }
 
+net::ResponseSink* StreamReader::sink() {
+  return current_.get();
+}
+
 void StreamReader::Dial() {
   if (up() || urls_.size() == 0) {
     return;

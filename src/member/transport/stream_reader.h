@@ -54,6 +54,8 @@ class StreamReader {
   // Must be called at the interval LinkTimes::heartbeat. Silence is measured by counting these calls,
   // so that a pause of this process does not count against the peer.
   void CheckSilence();
+  // Returns the receiver of the running request's response, or null. Tests feed it directly.
+  net::ResponseSink* sink();
 
  private:
   struct Request;

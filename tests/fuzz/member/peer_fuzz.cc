@@ -84,12 +84,15 @@ class PeerPort : private net::SessionHost,
 
   // Passes a response to a stream that the member has dialed.
   void Stream(const StreamResponse& response) {
-    transport::StreamReader reader(context_, response.from, response.type, no_urls_, *this, *this);
-    reader.OnHead(response.status, response.headers);
-    const bool was_up = reader.up();
-    reader.OnBody(response.body);
-    if (reader.up() == was_up) {
-      reader.OnEnd({});
+    transport::UrlPicker urls;  // The reader ends before the event loop could connect.
+    urls.Set({"http://127.0.0.1:1"});
+    transport::StreamReader reader(context_, response.from, response.type, urls, *this, *this);
+    reader.sink()->OnHead(response.status, response.headers);
+    if (reader.sink() != nullptr) {
+      reader.sink()->OnBody(response.body);
+    }
+    if (reader.sink() != nullptr) {
+      reader.sink()->OnEnd({});
     }
   }
 
@@ -118,7 +121,7 @@ class PeerPort : private net::SessionHost,
   void OnSent(size_t) override {}
   void OnDropped(size_t) override {}
   void OnRefused(const net::Url&) override {}
-  void OnMessages(std::vector<raft::Message> messages, size_t) override {
+  void OnMessages(transport::Lane, std::vector<raft::Message> messages, size_t) override {
     for (raft::Message& message : messages) {
       if (message.to == identity_.self) {  // transport::Link makes the same check.
         rig_.peers.host->OnMessage(std::move(message));
