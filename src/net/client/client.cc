@@ -24,6 +24,9 @@ namespace {
 
 // Limits how much one connection reads per loop iteration, so that it cannot starve the others.
 constexpr size_t kResponseBytesPerWakeup = 1 << 20;
+// A GET is repeated if the server closes the connection just then, so it can use an old connection.
+// This limit is above the interval of the polls between members, which thus need no TLS handshake.
+constexpr std::chrono::seconds kIdleTimeoutForGet{15};
 
 std::string ErrorText(int error) {
   std::string text = std::generic_category().message(error);
@@ -80,7 +83,8 @@ class Exchange::Connection : public Pollable {
   void OnHangup() override { hung_up_ = true; }
   void OnFlush() override;
   void OnTick(MonoTime now) override {
-    if (kept() && now - idle_since_ > client_.options_.idle_timeout) {
+    if (kept() && now - idle_since_ > std::max<std::chrono::nanoseconds>(
+                                          client_.options_.idle_timeout, kIdleTimeoutForGet)) {
       Close();
     } else if (phase_ == Phase::kOpen && io_.ssl() != nullptr) {
       if (const std::string reason = RecheckTls(io_.ssl(), now); !reason.empty()) {
@@ -439,7 +443,8 @@ void Exchange::Begin() {
       if (idle->second.empty()) {
         client_.idle_.erase(idle);
       }
-      if (client_.loop_.clock().Now() - kept->idle_since() <= client_.options_.idle_timeout) {
+      if (request_.method == "GET" ||
+          client_.loop_.clock().Now() - kept->idle_since() <= client_.options_.idle_timeout) {
         return kept->Serve(*this);
       }
       kept->Close();

@@ -45,7 +45,7 @@ struct ClientOptions {
   std::chrono::nanoseconds redial_interval{0};  // See DialOptions::redial_interval.
   // The time limit for the TLS handshake.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);
-  // How long an idle connection is kept for reuse.
+  // Only a GET reuses a connection that has been idle for longer. etcd closes one after 5 seconds.
   std::chrono::nanoseconds idle_timeout = std::chrono::milliseconds(4500);
   size_t idle_max = 4;  // Maximum number of idle connections kept for each server.
   // Closes a connection if sent data stays unacknowledged for this long (TCP_USER_TIMEOUT). 0 keeps

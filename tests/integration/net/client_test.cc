@@ -111,7 +111,8 @@ class ClientTest : public NetTest {
   }
   std::string url() const { return "http://127.0.0.1:" + std::to_string(port); }
 
-  Loop loop_{"client", SystemClock()};
+  ShiftClock client_clock_;
+  Loop loop_{"client", client_clock_};
   std::unique_ptr<Client> client_;
   std::vector<std::unique_ptr<Record>> records_;
 };
@@ -128,6 +129,30 @@ TEST_F(ClientTest, ReusesConnectionsWhenAllowed) {
   clock.Advance(std::chrono::minutes(6));
   ASSERT_TRUE(Eventually([&] { return server->connection_count() == 0; }));
   EXPECT_EQ(RoundTrip(url(), {.path = "/d", .reuse = true}), "200 /d");
+}
+
+TEST_F(ClientTest, OnlyAGetReusesAConnectionThatEtcdMayBeClosing) {
+  std::string target;
+  const int listener = BindLoopback(&target);
+  ASSERT_EQ(::listen(listener, 10), 0);
+  // Each response has the number of its connection.
+  std::jthread peer([listener] {
+    for (int number = 1, left = 3; left > 0; ++number) {
+      const int fd = ::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
+      const std::string response =
+          "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n" + std::to_string(number);
+      for (char request[512]; left > 0 && ::read(fd, request, sizeof request) > 0; --left) {
+        EXPECT_EQ(::write(fd, response.data(), response.size()), std::ssize(response));
+      }
+      ::close(fd);
+    }
+    ::close(listener);
+  });
+  for (const std::string method : {"GET", "GET", "POST"}) {
+    EXPECT_EQ(RoundTrip(target, {.method = method, .reuse = true}),
+              method == "GET" ? "200 1" : "200 2");
+    client_clock_.Advance(seconds(5));
+  }
 }
 
 // Plays a server that closes an idle connection just as the client reuses it. It responds to the
