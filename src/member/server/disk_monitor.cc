@@ -23,6 +23,7 @@ constexpr int64_t kWorkingUnits = 16;
 constexpr int64_t kShortageBeginUnits = 128, kShortageEndUnits = 256;
 
 constexpr std::chrono::milliseconds kMeasureInterval{1000}, kMeasureIntervalInShortage{50};
+constexpr std::chrono::seconds kIdleReadingAgeMax{10};
 // A version's logical size exceeds its size in the value log by at least this much.
 constexpr int64_t kLogicalOverheadBytes = 25;
 
@@ -164,7 +165,11 @@ Status DiskMonitor::Measure(MonoTime now) {
     c_.shared.disk_limit_bytes = kNoLimit;
     return absl::OkStatus();
   }
-  const Reading reading = ReadDisks();
+  if (!MayKeepReading(now)) {
+    reading_ = ReadDisks();
+    reading_expires_ = now + kIdleReadingAgeMax;
+  }
+  const Reading& reading = reading_;
   const int64_t spare = SetBudgets(reading);
   LimitWal(reading, spare - reading.wanted);
   // The budgets are renewed even if the files cannot be listed. The limit then stays as it is.
@@ -172,6 +177,20 @@ Status DiskMonitor::Measure(MonoTime now) {
   const int64_t growth = SetLimits(reading, now);
   RequestCollection(reading, growth);
   return RefillBallast(reading);
+}
+
+bool DiskMonitor::MayKeepReading(MonoTime now) const {
+  const auto steady = [this](const std::string& dir, int64_t before) {
+    return before > kShortageEndUnits * unit_ &&
+           std::abs(FreeBytesOf(c_.files, dir) - before) < before / 100;
+  };
+  return now < reading_expires_ && reading_.listed.ok() &&
+         reading_.applied == disk_.applied.load() &&
+         reading_.wanted + reading_.apply_wanted + disk_.wanted.load() +
+                 disk_.apply_wanted.load() ==
+             0 &&
+         !disk_.short_of_space() && !requested_collection_ && !snapshots_.busy() &&
+         steady(c_.member_dir, reading_.free) && steady(wal_dir_, reading_.wal_free);
 }
 
 int64_t DiskMonitor::Reading::BesideCopy() const {

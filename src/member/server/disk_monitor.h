@@ -84,6 +84,8 @@ class DiskMonitor : public Task {
   void RequestCollection(const Reading& reading, int64_t growth);
   Status RefillBallast(const Reading& reading);
 
+  // Returns true if `reading_` is still good enough. That saves an idle member the listing of files.
+  bool MayKeepReading(MonoTime now) const;
   Needs NeedsOf(const Files& files);
   // Returns the space that garbage collection needs for a value log of `bytes`.
   int64_t CopyBytes(int64_t bytes) const;
@@ -101,6 +103,8 @@ class DiskMonitor : public Task {
   const SpaceState& space_;
   const SnapshotReceiver& snapshots_;
   MonoTime next_{0};
+  Reading reading_;  // The latest one.
+  MonoTime reading_expires_{0};
   // The limit follows a loss of capacity slowly, because a lower limit can cost history.
   RecentMax lasting_capacity_{std::chrono::seconds(15)};
   // The space of a deleted file is missing from the capacity for a moment.
