@@ -334,7 +334,7 @@ Status FinishSavedPlan(const undelete::Cluster& cluster,
 // Adjusts the layout of `selection` to the Kubernetes that the cluster has there, if it has one.
 Status FindLayout(const FlagSet& flags, const undelete::Cluster& cluster, Selection& selection) {
   const bool given = flags.Changed("etcd-prefix") || selection.kind == Selection::Kind::kNamespace;
-  const std::string prefix = flags.String("etcd-prefix");
+  const std::string& prefix = flags.String("etcd-prefix");
   const std::string key = given ? prefix + (prefix.ends_with('/') ? "" : "/") : selection.name;
   MS_ASSIGN_OR_RETURN(const std::string_view root, undelete::RootFinder(cluster).RootOf(key));
   if (given ? root == key : !root.empty()) {
