@@ -8,13 +8,13 @@
 
 namespace mainstay::transport {
 
-Links::Links(const LinkContext& context) : context_(context), beat_(context.loop) {
-  ScheduleHeartbeat();
-}
+Links::Links(const LinkContext& context) : context_(context), beat_(context.loop) {}
 
 void Links::ScheduleHeartbeat() {
   beat_.Set(context_.times.heartbeat, [this] {
-    ScheduleHeartbeat();
+    if (!links_.empty()) {
+      ScheduleHeartbeat();
+    }
     for (const auto& [id, link] : links_) {
       link->Tick();
     }
@@ -50,6 +50,9 @@ void Links::SetMembers(const Members& members) {
         .Strings("remote-peer-urls", member.peer_urls)
         .Str("remote-peer-id", HexId(member.id.value()));  // Hex() would add the URLs again.
     link = std::make_unique<Link>(context_, member.id, member.peer_urls, Link::Kind::kMember);
+  }
+  if (!beat_.armed()) {
+    ScheduleHeartbeat();
   }
 }
 

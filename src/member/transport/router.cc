@@ -28,6 +28,8 @@ constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
 constexpr size_t kSmallBodyBytesMax = 1024;
 // The pause before a lease renewal that may have been lost is sent again.
 constexpr int64_t kRepeatTicks = 2;
+// A member is idle after it has sent nothing but heartbeats for this many election timeouts.
+constexpr int64_t kIdleElectionTimeouts = 2;
 
 Lane StreamForBody(const Buffer& body) {
   return body.size() <= kSmallBodyBytesMax ? Lane::kMessages : Lane::kAppends;
@@ -45,6 +47,7 @@ EnvelopeHeader HeaderOf(const Beacon& beacon) {
   out.set_echo_ns(beacon.echo.count());
   out.set_held_ns(beacon.held.count());
   out.set_lossy(beacon.lossy);
+  out.set_resting(beacon.resting);
   for (const Way way : beacon.working) {
     EnvelopeHeader::Way& added = *out.add_working();
     added.set_via(way.via.value());
@@ -57,6 +60,11 @@ EnvelopeHeader HeaderOf(const Beacon& beacon) {
 bool IsSentForOthers(raft::MessageType type) {
   using enum raft::MessageType;
   return type == kProp || type == kReadIndex || type == kTransferLeader;
+}
+
+bool IsHeartbeatTraffic(const raft::Message& message) {
+  return message.type == raft::MessageType::kHeartbeat ||
+         message.type == raft::MessageType::kHeartbeatResp;
 }
 
 class Router final : public Peers, private Host {
@@ -177,9 +185,11 @@ class Router final : public Peers, private Host {
   MemberId self_;
   std::atomic<bool> running_{false};
   std::atomic<bool> any_detour_{false};
+  std::atomic<bool> busy_{false};  // True if more than heartbeats were sent since the last tick.
 
   mutable Mutex mu_;
   int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
+  int64_t busy_at_ ABSL_GUARDED_BY(mu_) = 0;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
   // The calls that the host is serving, by the origin's process and its ID for the call.
   std::set<std::pair<uint64_t, uint64_t>> serving_ ABSL_GUARDED_BY(mu_);
@@ -281,6 +291,9 @@ void Router::Emit(Output out) {
 }
 
 void Router::Send(std::vector<raft::Message> messages) {
+  if (!std::ranges::all_of(messages, IsHeartbeatTraffic)) {
+    busy_.store(true, std::memory_order_relaxed);
+  }
   if (any_detour_.load(std::memory_order_acquire)) {
     Output out;
     std::erase_if(messages, [&](const raft::Message& message) {
@@ -312,11 +325,21 @@ void Router::Tick() {
   {
     MutexLock lock(mu_);
     ++tick_;
+    if (busy_.exchange(false, std::memory_order_relaxed)) {
+      busy_at_ = tick_;
+    }
+    bool resting = tick_ - busy_at_ > kIdleElectionTimeouts * p_.election_ticks;
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
       peer.ways.Tick();
       Announce(peer, out);
       bypassed += peer.ways.path().bypassed ? 1 : 0;
+      resting = resting && peer.ways.Calm();
+    }
+    for (auto& [id, peer] : peers_) {
+      if (!peer.ways.PlanBeacon(resting)) {
+        continue;
+      }
       EnvelopeHeader header = HeaderOf(peer.ways.NextBeacon(now));
       for (const Lane lane : {Lane::kMessages, Lane::kAppends, Lane::kPosts}) {
         if (lane != Lane::kPosts || peer.ways.Searches()) {
@@ -361,7 +384,8 @@ void Router::OnBeacon(const EnvelopeHeader& header, Way way) {
                 .sent = MonoTime(std::max<int64_t>(in.sent_ns(), 0)),
                 .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
                 .held = std::chrono::nanoseconds(std::max<int64_t>(in.held_ns(), 0)),
-                .lossy = in.lossy()};
+                .lossy = in.lossy(),
+                .resting = in.resting()};
   const MonoTime now = p_.clock.Now();
   Output out;
   {

@@ -145,14 +145,14 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     return DialAfter(kAfterRefusal);
   }
   // Choose how long the stream may be silent before it counts as broken. If the peer announces its
-  // keepalive interval, allow four intervals, but at least 7/8 of the election timeout.
+  // keepalive interval, allow seven intervals, but at least 7/8 of the election timeout.
   // If the peer announces no interval, use --raft-read-timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
   request.silence_max = beat_ms > 0
                             ? std::max<std::chrono::nanoseconds>(
-                                  context_.times.silence, 4 * std::chrono::milliseconds(beat_ms))
+                                  context_.times.silence, 7 * std::chrono::milliseconds(beat_ms))
                             : context_.times.read;
   request.decoder = NewStreamDecoder(type_, context_.identity.self, remote_);
   if (AgreesToCompress(headers)) {

@@ -14,6 +14,8 @@ namespace {
 // bytes. Further messages for a slow peer then stay in the StreamWriter's queue, whose size is
 // limited.
 constexpr size_t kWindowBytes = 1 << 20;
+// Keepalive frames begin only when even the beacon of a resting member (ways.h) is overdue.
+constexpr int kIdleIntervalsWithBeacons = 4;
 
 }  // namespace
 
@@ -135,12 +137,14 @@ void StreamWriter::Flush() {
   // queue_bytes_ must match the contents of the queue (invariant I1).
   MS_CHECK(queue_.empty() == (queue_bytes_ == 0));
   events_.OnSent(out.size());
-  sent_since_heartbeat_ = true;
+  idle_intervals_ = 0;
   stream_->SendBody(std::move(out));
 }
 
 void StreamWriter::SendHeartbeat() {
-  if (up() && !std::exchange(sent_since_heartbeat_, false) && stream_->unsent_bytes() == 0) {
+  if (idle_intervals_ < (takes_envelopes_ ? kIdleIntervalsWithBeacons : 1)) {
+    ++idle_intervals_;
+  } else if (up() && stream_->unsent_bytes() == 0) {
     BufferChain out;
     encoder_->EncodeHeartbeat(&out);
     events_.OnSent(out.size());

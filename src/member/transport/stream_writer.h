@@ -56,7 +56,7 @@ class StreamWriter {
   // Writes as many queued messages as the connection accepts. Call it after a batch of Offer()
   // calls.
   void Flush();
-  // Sends a keepalive frame, unless Raft messages were sent since the previous call.
+  // Sends a keepalive frame if the stream is idle. Must be called once per LinkTimes::heartbeat.
   void SendHeartbeat();
 
  private:
@@ -72,7 +72,7 @@ class StreamWriter {
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
   bool takes_envelopes_ = false;
-  bool sent_since_heartbeat_ = false;
+  int idle_intervals_ = 0;  // The calls of SendHeartbeat() since the last message.
 };
 
 // Returns the approximate memory that `message` uses, for the queue's byte limit.

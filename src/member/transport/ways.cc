@@ -19,6 +19,7 @@ Ways::Ways(const int64_t& tick, int64_t election_ticks)
     : tick_(&tick),
       election_(election_ticks),
       patience_(std::max<int64_t>(2, election_ticks * 3 / 10)),
+      rest_(std::max<int64_t>(1, election_ticks * 4 / 10)),
       steady_(3 * election_ticks),
       memory_(5 * election_ticks),
       heard_at_(tick),
@@ -48,6 +49,7 @@ void Ways::OnBeacon(Way way, const Beacon& beacon, MonoTime now) {
   if (incoming.peer_tick != 0 && now > incoming.due) {
     late_at_ = *tick_;
   }
+  incoming.resting = beacon.resting;
   incoming.peer_tick = std::max(incoming.peer_tick, beacon.tick);
   if (!way.is_stream()) {
     detour_heard_since_ = std::min(detour_heard_since_, now);
@@ -65,14 +67,15 @@ void Ways::OnBeacon(Way way, const Beacon& beacon, MonoTime now) {
   incoming.due = kNever;
 }
 
-bool Ways::Lags(const Incoming& way, int64_t silent_ticks) const {
-  return Since(way.data_at) > silent_ticks && newest_tick_ - way.peer_tick >= kLagBeaconsMin;
+bool Ways::Lags(const Incoming& way, int64_t ahead) const {
+  return Since(way.data_at) + ahead > PatienceFor(way.resting) &&
+         newest_tick_ - way.peer_tick >= kLagBeaconsMin;
 }
 
 // Counts a delay when a stream falls behind, and again for each election timeout that this lasts.
 void Ways::CountDelays() {
   const bool delayed = Responds() && std::ranges::any_of(kStreamLanes, [this](Lane lane) {
-                         return Lags(incoming_.at(Way::Direct(lane)), patience_ - 1);
+                         return Lags(incoming_.at(Way::Direct(lane)), /*ahead=*/1);
                        });
   const bool continues = std::exchange(delayed_, delayed);
   if (!delayed || (continues && Since(delays_.back()) < election_)) {
@@ -87,14 +90,32 @@ void Ways::CountDelays() {
   }
 }
 
+bool Ways::Calm() const {
+  return !reported_lossy_ &&
+         Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_, relayed_at_})) >
+             steady_;
+}
+
+bool Ways::PlanBeacon(bool resting) {
+  if (resting) {
+    rested_at_ = *tick_;
+    if (*tick_ < next_beacon_at_) {
+      return false;
+    }
+  }
+  next_beacon_at_ = *tick_ + (resting ? rest_ : 1);
+  return true;
+}
+
 Beacon Ways::NextBeacon(MonoTime now) const {
   Beacon beacon{.tick = *tick_,
                 .sent = now,
                 .echo = newest_sent_,
                 .held = now - newest_arrived_,
-                .lossy = Since(lossy_at_) <= memory_};
+                .lossy = Since(lossy_at_) <= memory_,
+                .resting = rested_at_ == *tick_};
   for (const auto& [way, incoming] : incoming_) {
-    if (!Lags(incoming, patience_)) {
+    if (!Lags(incoming, /*ahead=*/0)) {
       beacon.working.push_back(way);
     }
   }
@@ -134,6 +155,11 @@ void Ways::OnReport(const Beacon& beacon, MonoTime now) {
   report_tick_ = beacon.tick;
   reported_at_ = *tick_;
   reported_lossy_ = beacon.lossy;
+  peer_rests_ = beacon.resting;
+  if (Since(rested_at_) <= patience_) {
+    // There may be no new beacon to echo. If one was lost, the peer notices that and searches.
+    echoed_at_ = *tick_;
+  }
   if (beacon.echo > echo_ && beacon.echo <= now) {
     echo_ = beacon.echo;
     echoed_at_ = *tick_;
@@ -172,8 +198,10 @@ Way Ways::Choose(Lane stream) const {
 }
 
 bool Ways::InDoubt() const {
-  return Since(echoed_at_) > patience_ || detoured() || !working_.contains(chosen_[0]) ||
-         !working_.contains(chosen_[1]);
+  // A resting member learns of a lost beacon from the peer's search.
+  const bool sought = Since(rested_at_) <= patience_ && Since(detour_heard_at_) <= 1;
+  return sought || Since(echoed_at_) > PatienceFor(peer_rests_) || detoured() ||
+         !working_.contains(chosen_[0]) || !working_.contains(chosen_[1]);
 }
 
 // The search outlasts the doubt, because the first report on a detour may predate the peer's verdict.

@@ -1,6 +1,7 @@
 // Ways finds out which ways to one peer work, and chooses among them. A way is a direct Lane, or a
 // third member that relays. Both members send a beacon on each stream at every tick, and on all other
 // ways while they are in doubt. Each beacon lists the ways that work in the opposite direction.
+// An idle member rests, which means that it skips most beacons.
 //
 // Invariants  I1 A way counts as broken only if it is silent while another way delivers newer
 //                beacons. A peer that is dead, paused or flooded therefore causes no detour.
@@ -44,6 +45,7 @@ struct Beacon {
   std::chrono::nanoseconds held{};
   std::vector<Way> working{};
   bool lossy = false;
+  bool resting = false;
 };
 
 class Ways {
@@ -73,6 +75,10 @@ class Ways {
 
   // ---- Beacons to send
 
+  // Returns true if nothing has been wrong with this link for some time.
+  bool Calm() const;
+  // Returns true if this tick has a beacon. Must be called once after each Tick().
+  bool PlanBeacon(bool resting);
   Beacon NextBeacon(MonoTime now) const;
   // Returns true if this tick's beacon must be sent on all ways, and not only on the streams.
   bool Searches() const;
@@ -87,7 +93,7 @@ class Ways {
   // Returns the lane for one hop of relayed traffic, or nullopt if no direct lane works.
   std::optional<Lane> HopLane() const;
   // Returns true if the peer's reports are arriving right now.
-  bool Responds() const { return Since(reported_at_) <= patience_; }
+  bool Responds() const { return Since(reported_at_) <= PatienceFor(peer_rests_); }
   // Returns true if the peer's router has not been heard for an election timeout.
   bool Silent() const { return Since(heard_at_) > election_; }
   // Returns true if a stream in either direction has recently been silent or bypassed.
@@ -103,12 +109,15 @@ class Ways {
   struct Incoming {
     int64_t data_at = kLongAgo;
     int64_t peer_tick = 0;  // The tick of the newest beacon on this way.
+    bool resting = false;   // That beacon announced a rest.
     // When the copy of a beacon that has arrived on another way becomes late.
     MonoTime due = kNever;
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
-  bool Lags(const Incoming& way, int64_t silent_ticks) const;
+  int64_t PatienceFor(bool resting) const { return resting ? rest_ + 1 : patience_; }
+  // Returns true if `way` is broken, or will be if it stays silent for `ahead` more ticks.
+  bool Lags(const Incoming& way, int64_t ahead) const;
   bool InDoubt() const;
   void CountDelays();
   Way Choose(Lane stream) const;
@@ -117,6 +126,7 @@ class Ways {
   const int64_t* tick_;
   int64_t election_;
   int64_t patience_;  // How long a way may be silent.
+  int64_t rest_;      // The time between the beacons of a resting member.
   int64_t steady_;    // How long a better way must work before the traffic returns to it.
   int64_t memory_;    // How long delays and a silent peer are of interest.
 
@@ -139,6 +149,9 @@ class Ways {
   int64_t report_tick_ = 0;
   int64_t reported_at_ = kLongAgo;
   bool reported_lossy_ = false;
+  bool peer_rests_ = false;
+  int64_t rested_at_ = kLongAgo;
+  int64_t next_beacon_at_ = kLongAgo;
   MonoTime echo_ = MonoTime::min();
   int64_t echoed_at_;
   std::deque<std::chrono::nanoseconds> round_trips_;

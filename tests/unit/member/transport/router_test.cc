@@ -87,6 +87,9 @@ class RouterTest : public ::testing::Test {
       clock_.Advance(std::chrono::milliseconds(100) - delay_);
       for (const auto& member : members_) {
         if (!member->paused) {
+          // This message only shows the router whether the member is idle.
+          member->router->Send({{.type = traffic_}});
+          queue_.pop_back();
           member->router->Tick();
         }
       }
@@ -114,6 +117,22 @@ class RouterTest : public ::testing::Test {
   void Heal() {
     drops_ = [](const Message&) { return false; };
   }
+  void Rest() {
+    Heal();
+    traffic_ = MessageType::kHeartbeat;
+    Pass(20 * kElection);
+  }
+  // Returns the number of messages that A sends in the next `ticks`.
+  int SentByAIn(int ticks) {
+    int sent = 0;
+    drops_ = [&sent](const Message& m) {
+      sent += m.from == kA ? 1 : 0;
+      return false;
+    };
+    Pass(ticks);
+    Heal();
+    return sent;
+  }
   // Cuts the link between A and B, and returns an envelope for B on its way from A to C.
   Message CutAndIntercept() {
     drops_ = BetweenAAndB;
@@ -131,6 +150,7 @@ class RouterTest : public ::testing::Test {
   std::deque<Message> queue_;
   std::function<bool(const Message&)> drops_ = [](const Message&) { return false; };
   std::chrono::milliseconds delay_{0};
+  MessageType traffic_ = MessageType::kApp;
   uint64_t processes_ = 0;
   std::string result_;
   std::array<std::unique_ptr<Member>, 3> members_;
@@ -154,6 +174,30 @@ TEST_F(RouterTest, BypassesACutLinkUntilItIsSteady) {
   EXPECT_EQ(MetricValue(At(kA).metrics, "mainstay_peer_links_bypassed"), 1);
   Pass(2 * kElection);
   EXPECT_EQ(MetricValue(At(kA).metrics, "mainstay_peer_links_bypassed"), 0);
+}
+
+TEST_F(RouterTest, OnlyAnIdleMemberSkipsBeacons) {
+  const int busy = SentByAIn(2 * kElection);
+  Rest();
+  EXPECT_EQ(SentByAIn(2 * kElection), busy / 4);
+  EXPECT_TRUE(PathToB().round_trip);
+  ASSERT_TRUE(Reaches(kB, kA));
+  EXPECT_EQ(SentByAIn(2 * kElection), busy / 4);
+  ASSERT_TRUE(Reaches(kA, kB));
+  EXPECT_EQ(SentByAIn(2 * kElection), busy);
+}
+
+TEST_F(RouterTest, RestingMembersBypassAFaultBeforeAnElection) {
+  const auto one_way = +[](const Message& m) { return m.from == kA && m.to == kB; };
+  for (const auto fault : {BetweenAAndB, AppendsToB, one_way}) {
+    for (int phase = 0; phase < 4; ++phase) {
+      Rest();
+      Pass(phase);
+      drops_ = fault;
+      Pass(kElection - 1);
+      EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp)) << phase;
+    }
+  }
 }
 
 TEST_F(RouterTest, BypassesOnlyTheBrokenDirection) {
