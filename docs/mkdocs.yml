@@ -152,7 +152,7 @@ nav:
       - internals/fault-testing.md
       - internals/partial-failures.md
       - internals/kubeadm-tests.md
-      - internals/kubernetes-benchmark.md
+      - internals/scorecard.md
       - internals/rejoin-model.md
       - internals/repeated-proposals.md
       - internals/dependencies.md

@@ -1,4 +1,4 @@
-# The benchmark tools: two load generators, the floor program, and microbenchmarks.
+# The benchmark tools: two load generators and the microbenchmarks.
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 
@@ -18,10 +18,8 @@ foreach(generator load kubeload)
   endif()
 endforeach()
 
-add_subdirectory(floor)
-
-mainstay_script_test(bench_tools tools_test.py)
-mainstay_script_test(bench_kubernetes kubernetes_test.py)
+mainstay_script_test(bench_generators generators_test.py)
+mainstay_script_test(bench_scorecard scorecard_test.py)
 
 # The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
 if(MAINSTAY_BENCH)

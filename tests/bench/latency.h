@@ -4,10 +4,18 @@
 
 #include <array>
 #include <bit>
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 
 namespace mainstay::bench {
+
+// The clock of all measurements.
+using Clock = std::chrono::steady_clock;
+
+inline uint64_t Microseconds(Clock::duration duration) {
+  return static_cast<uint64_t>(duration / std::chrono::microseconds(1));
+}
 
 class LatencyHistogram {
  public:

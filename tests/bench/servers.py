@@ -3,6 +3,7 @@
     with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
         result = server.load(work='put', seconds=5)
 """
+import contextlib
 import http.client
 import json
 import os
@@ -18,7 +19,7 @@ import tempfile
 import time
 
 import harness
-from harness import ROOT, Cluster, http_get, tls_context, wait_until
+from harness import ROOT, Cluster, Member, http_get, tls_context, wait_until
 
 QUOTA = 16 << 30
 SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.
@@ -28,8 +29,6 @@ def common_options(parser):
     """Adds the options that all benchmark scripts accept."""
     parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='the directory that contains the load generators')
     parser.add_argument('--dir', default=ROOT / 'build', help='a directory on the disk to measure (default: build)')
-    parser.add_argument('--docs', type=pathlib.Path, default=ROOT / 'build/benchmarks/results.md', help='the results file to update')
-    parser.add_argument('--no-docs', action='store_true', help='only print the results')
 
 
 def say(text):
@@ -37,7 +36,10 @@ def say(text):
 
 
 def _cpu_seconds(pid):
-    """Returns the user and system time of all threads of a process, in seconds with nanosecond resolution."""
+    """Returns the user and system time of all threads of a process, in seconds.
+
+    This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that have ended.
+    """
     return time.clock_gettime(~pid << 3 | 2)  # This is the clock that clock_getcpuclockid() returns on Linux.
 
 
@@ -46,11 +48,16 @@ def _proc_number(pid, file, name):
     for line in pathlib.Path(f'/proc/{pid}/{file}').read_text().splitlines():
         if line.startswith(name):
             return int(line.split()[1])
-    raise RuntimeError(f'/proc/{pid}/{file} has no {name}')
+    raise ProcessLookupError(f'process {pid} has ended: /proc/{pid}/{file} has no {name}')
 
 
 def _space_bytes(directory):
-    return 512 * sum(path.stat().st_blocks for path in directory.rglob('*') if path.is_file())
+    total = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):  # A running member may have deleted the file meanwhile.
+                total += 512 * os.stat(os.path.join(parent, name)).st_blocks
+    return total
 
 
 class Bench:
@@ -58,7 +65,7 @@ class Bench:
 
     def __init__(self, directory, binaries):
         harness.set_bin_dir(binaries)
-        self.dir = pathlib.Path(tempfile.mkdtemp(prefix='bench.', dir=directory))
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix='bench.', dir=directory)).resolve()
         self._certificates = None
 
     def __enter__(self):
@@ -107,72 +114,72 @@ class Bench:
         subprocess.run(['sync', '--file-system', self.dir], check=True)
 
     def device_bytes(self):
-        """Returns the bytes that anything has written to the measured device, or None if there is no single device."""
+        """Syncs, and returns the bytes that anything has written to the measured device, or None if there is no single device."""
+        self.sync()
         device = self.dir.stat().st_dev
         counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
         return 512 * int(counters.read_text().split()[6]) if counters.exists() else None
 
-    def start(self, binary, members=1, tls=False, quota=QUOTA):
-        return Server(self, binary, members, tls, quota)
+    def start(self, binary, members=1, tls=False):
+        """Returns a new, running Server."""
+        with contextlib.ExitStack() as on_failure:
+            server = on_failure.enter_context(Server(self, binary, members, tls))
+            server.start()
+            on_failure.pop_all()
+        return server
 
 
 class Server:
-    """A running cluster of one or more members on this machine. `load` sends its requests to the leader."""
+    """A cluster of one or more members on this machine. The constructor starts nothing. Loads go to the leader."""
 
-    def __init__(self, bench, binary, members=1, tls=False, quota=QUOTA):
-        self.create(bench, binary, pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir)), members, quota)
-        try:
-            if tls:
-                self._use_tls()
-            self._start()
-        except BaseException:
-            self.__exit__()
-            raise
-
-    def create(self, bench, binary, directory, members, quota=QUOTA):
-        """Sets up the cluster without starting it."""
-        self.bench, self.binary, self.dir = bench, str(binary), directory
-        self.cluster = Cluster(members, f'--quota-backend-bytes={quota}', work=directory)
-        self.members, self.leader = self.cluster.members, self.cluster.members[0]
-        for member in self.members:
-            member.binary, member.flags = self.binary, []
+    def __init__(self, bench, binary, members=1, tls=False):
+        self.bench, self.binary, self.tls = bench, str(binary), tls
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix='data.', dir=bench.dir))
+        self.cluster = Cluster(0, f'--quota-backend-bytes={QUOTA}', work=self.dir)
+        self.members, self._generators = self.cluster.members, []
+        self.leader = [self.add_member() for _ in range(members)][0]
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
+        self.kill()
         self.cluster.close()
         shutil.rmtree(self.dir)
 
-    def _use_tls(self):
-        """Requires mutual TLS from clients and from peers."""
-        pki = self.bench.certificates()
-        context = tls_context(pki / 'ca.crt')
-        context.load_cert_chain(pki / 'client.crt', pki / 'client.key')
-        for member in self.members:
-            member.tls = context
+    def add_member(self):
+        """Returns a further Member, which is not running yet. With `tls`, it requires mutual TLS from clients and peers."""
+        member = Member(self.cluster, f'm{len(self.members) + 1}')
+        member.binary, member.flags = self.binary, []
+        if self.tls:
+            pki = self.bench.certificates()
+            member.tls = tls_context(pki / 'ca.crt')
+            member.tls.load_cert_chain(pki / 'client.crt', pki / 'client.key')
             member.peer_url = member.peer_url.replace('http:', 'https:')
             for prefix, stem in ('--', 'server'), ('--peer-', 'peer'):
                 member.flags += [f'{prefix}cert-file', pki / f'{stem}.crt', f'{prefix}key-file', pki / f'{stem}.key',
                                  f'{prefix}trusted-ca-file', pki / 'ca.crt', f'{prefix}client-cert-auth']
+        self.members.append(member)
+        return member
 
-    def _start(self):
+    def start(self):
+        """Starts all members, and waits until they are healthy."""
         begin = time.monotonic()
         for member in self.members:
             member.launch()
-        self._wait_until(lambda: all('"true"' in self.get(member, '/health') for member in self.members))
+        self.wait_until(lambda: all('"true"' in self.get(member, '/health') for member in self.members))
         self.seconds_to_health = time.monotonic() - begin
-        self.leader = self._wait_until(lambda: [m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')])[0]
+        self.leader = self.wait_until(lambda: [m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')])[0]
 
     def _leader_first(self):
         return sorted(self.members, key=lambda member: member is not self.leader)
 
-    def _wait_until(self, condition):
+    def wait_until(self, condition, interval=0.01):
         """Like wait_until(), but fails immediately if a member exits."""
         def poll():
             assert all(member.is_running() for member in self.members), f'{self.binary} exited:\n{self.cluster.logs()}'
             return condition()
-        return wait_until(poll, self.cluster.logs, timeout=120, interval=0.005)
+        return wait_until(poll, self.cluster.logs, timeout=120, interval=interval)
 
     @staticmethod
     def get(member, path):
@@ -189,6 +196,10 @@ class Server:
         return self.leader.process.pid
 
     def kill(self):
+        """Kills the members and the load generators."""
+        while self._generators:
+            with self._generators.pop() as generator:
+                generator.kill()
         for member in self.members:
             member.kill(timeout=None)
 
@@ -198,7 +209,7 @@ class Server:
             member.process.terminate()
         for member in self.members:
             member.process.wait()
-        self._start()
+        self.start()
 
     def shut_down(self):
         """Shuts the members down cleanly, with the leader last. Returns their final written_bytes()."""
@@ -209,9 +220,7 @@ class Server:
         return self.written_bytes()
 
     def cpu_seconds(self):
-        return _cpu_seconds(self.pid)
-
-    def cluster_cpu_seconds(self):
+        """Returns the CPU time that all members have used."""
         return sum(_cpu_seconds(member.process.pid) for member in self.members)
 
     def written_bytes(self):
@@ -229,32 +238,25 @@ class Server:
         return total - wal, wal
 
     def settle(self, seconds_max=60):
-        """Waits until the leader is idle, which means that it has finished the background work of earlier loads."""
+        """Waits until the members are idle, which means that they have finished the background work of earlier loads."""
         end = time.monotonic() + seconds_max
         busy = True
         while busy and time.monotonic() < end:
             before = self.cpu_seconds()
-            time.sleep(1)
-            busy = self.cpu_seconds() - before > 0.05
+            time.sleep(0.3)
+            busy = self.cpu_seconds() - before > 0.02
 
-    def memory_mb(self, line='VmRSS:'):
-        return _proc_number(self.pid, 'status', line) / 1024
-
-    def peak_mb(self):
-        return self.memory_mb('VmHWM:')
-
-    def forget_peak(self):
-        pathlib.Path(f'/proc/{self.pid}/clear_refs').write_text('5')
-
-    def disk_mb(self):
-        return _space_bytes(self.leader.dir) / (1 << 20)
+    def peak_bytes(self):
+        """Returns the most resident memory that the leader has had, including mapped files."""
+        return 1024 * _proc_number(self.pid, 'status', 'VmHWM:')
 
     def _start_generator(self, name, flags, **options):
         if self.leader.tls:
             directory = self.bench.certificates()
             flags.update(ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key')
-        return subprocess.Popen([harness.binary(name), *(f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())],
-                                stdout=subprocess.PIPE, text=True, **options)
+        command = [harness.binary(name), *(f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())]
+        self._generators.append(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options))
+        return self._generators[-1]
 
     def start_load(self, **options):
         """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""

@@ -26,6 +26,7 @@ STEPS = {
     'old_etcd': ReleaseStep(f'{SUITE} old_etcd', minutes=10),
     'clients': ReleaseStep(f'{SUITE} clients', minutes=10),
     'apiserver': ReleaseStep(f'{SUITE} apiserver', minutes=40),
+    'scorecard': ReleaseStep(f'{SUITE} scorecard', minutes=20),
     'seaweedfs': ReleaseStep(f'{SUITE} seaweedfs', minutes=5),
     'packages': ReleaseStep(f'{SUITE} packages', minutes=15),
     'debian12': ReleaseStep(f'{SUITE} debian12', minutes=25),

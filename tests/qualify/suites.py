@@ -76,6 +76,13 @@ def apiserver():
     print('A real API server works with the store, also under faults and after an undelete.')
 
 
+def scorecard():
+    require_root('a memory cgroup')
+    run('tools/install_dependencies', 'go')
+    # With a results file of its own, the scorecard leaves the checkout unchanged.
+    run('tools/scorecard', '--kube', conda.kubernetes(), '--results', 'build/qualify/scorecard.json')
+
+
 def seaweedfs():
     binaries = build_programs()
     prepare('building the contract tests', lambda: build_preset('release', 'objstore_test'))
@@ -142,7 +149,7 @@ def faults():
     print('Three members lost nothing in 1,000 process, network and disk faults.')
 
 
-SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, seaweedfs, packages, conda_forge, faults)} | {
+SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, scorecard, seaweedfs, packages, conda_forge, faults)} | {
     'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13)}
 
 if __name__ == '__main__':

@@ -1,5 +1,5 @@
 // The `kubeload` command sends the load of a Kubernetes cluster to a store with the etcd v3 API.
-// tests/bench/kubernetes drives it, and docs/internals/kubernetes-benchmark.md describes the load.
+// The scorecard drives it, and docs/internals/scorecard.md describes the load.
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -23,11 +23,13 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --nodes=500 --pods=1000  the size of the cluster
   --pod-bytes=0            the size of every pod; 0 selects sizes from 4 to 30 KB
   --encrypted=0            1 makes the values incompressible
+  --compressed=0           1 makes the values resemble the base64 of compressed data
   --seed=1                 the seed of all objects and times
   --ports=2379             the members' client ports on 127.0.0.1, separated by commas
   --ca= --cert= --key=     the files for mutual TLS
   --preload=1              1 first writes the cluster's objects; the store must be empty
   --history=0              then writes this many seconds of the load as fast as possible
+  --updates=0              or updates random pods this many times; needs --seconds=0
   --seconds=10             then measures the load at its real rate for this long
   --compact=1              1 compacts the history after a third of the measurement
   --updaters=0             if not 0, measures this many clients that update pods back to back
@@ -48,6 +50,7 @@ struct Options {
   TlsFiles tls;
   bool preload = true;
   double history = 0;
+  int64_t updates = 0;
   double seconds = 0;
   bool compact = true;
   int64_t updaters = 0;
@@ -56,9 +59,10 @@ struct Options {
 
 std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
   StringMap texts = {{"ports", "2379"}, {"ca", ""}, {"cert", ""}, {"key", ""}, {"dump", ""}};
-  std::map<std::string, double> numbers = {
-      {"nodes", 500}, {"pods", 1000}, {"pod-bytes", 0}, {"encrypted", 0}, {"seed", 1},
-      {"preload", 1}, {"history", 0}, {"seconds", 10},  {"compact", 1},   {"updaters", 0}};
+  std::map<std::string, double> numbers = {{"nodes", 500},   {"pods", 1000},  {"pod-bytes", 0},
+                                           {"encrypted", 0}, {"seed", 1},     {"preload", 1},
+                                           {"history", 0},   {"seconds", 10}, {"compact", 1},
+                                           {"updaters", 0},  {"updates", 0},  {"compressed", 0}};
   for (const std::string& argument : arguments) {
     const size_t equals = argument.find('=');
     if (!argument.starts_with("--") || equals == std::string::npos) {
@@ -80,11 +84,13 @@ std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
                     .pods = static_cast<int64_t>(numbers["pods"]),
                     .pod_bytes = static_cast<size_t>(numbers["pod-bytes"]),
                     .encrypted = numbers["encrypted"] != 0,
+                    .compressed = numbers["compressed"] != 0,
                     .seed = static_cast<uint64_t>(numbers["seed"])},
             .ports = {},
             .tls = {texts["ca"], texts["cert"], texts["key"]},
             .preload = numbers["preload"] != 0,
             .history = numbers["history"],
+            .updates = static_cast<int64_t>(numbers["updates"]),
             .seconds = numbers["seconds"],
             .compact = numbers["compact"] != 0,
             .updaters = static_cast<int64_t>(numbers["updaters"]),
@@ -93,8 +99,8 @@ std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
   for (std::string port; std::getline(ports, port, ',');) {
     o.ports.push_back(std::atoi(port.c_str()));
   }
-  const bool valid =
-      o.mix.nodes > 0 && o.mix.pods > 0 && !o.ports.empty() && o.updaters <= o.mix.pods;
+  const bool valid = o.mix.nodes > 0 && o.mix.pods > 0 && !o.ports.empty() &&
+                     o.updaters <= o.mix.pods && (o.updates == 0 || o.history + o.seconds == 0);
   return valid ? std::optional(o) : std::nullopt;
 }
 
@@ -103,7 +109,11 @@ void ForEachEarlierWrite(const Options& o, Mix& mix, const std::function<void(Re
   while (std::optional<Request> request = o.preload ? mix.NextInitial() : std::nullopt) {
     write(std::move(*request));
   }
-  while (mix.NextTime() < o.history) {
+  Random random(o.mix.seed);
+  for (int64_t i = 0; i < o.updates; ++i) {
+    write(mix.FlipReadiness(random.Index(static_cast<size_t>(o.mix.pods))));
+  }
+  while (o.history > 0 && mix.NextTime() < o.history) {
     if (Request request = mix.Next(); request.type != Request::kGet) {
       write(std::move(request));
     }

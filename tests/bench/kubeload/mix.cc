@@ -67,7 +67,7 @@ Request Mix::Next() {
 
 Request Mix::FlipReadiness(size_t pod) {
   Pod& chosen = **pod_slots_[pod];
-  now_ += 0.001;
+  now_ += 0.01;
   Advance(chosen, chosen.stage == PodStage::kReady ? PodStage::kRunning : PodStage::kReady);
   return TakeReady();
 }
@@ -274,6 +274,10 @@ void Mix::Emit(Request::Type type, Resource resource, const Identity& id, std::s
   if (options_.encrypted && type == Request::kWrite) {
     constexpr size_t kNonceAndTag = 28;
     value = "k8s:enc:aesgcm:v1:key1:" + noise_.Bytes(value.size() + kNonceAndTag);
+  } else if (options_.compressed && type == Request::kWrite) {
+    // Helm stores a release like this.
+    const StringMap data = {{"release", noise_.Base64(value.size())}};
+    value = Stored("v1", "Secret", Proto().Message(1, Meta(id)).Map(2, data));
   }
   ready_.push_back({.type = type,
                     .resource = resource,

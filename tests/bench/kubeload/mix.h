@@ -1,6 +1,6 @@
 // Mix simulates a Kubernetes cluster, and yields the requests that its API servers send to their
 // store. It does no I/O, and the same options give the same requests. docs/internals/
-// kubernetes-benchmark.md lists the rates. Not thread-safe.
+// scorecard.md lists the rates. Not thread-safe.
 #pragma once
 
 #include <deque>
@@ -50,8 +50,9 @@ struct Request {
 struct MixOptions {
   int64_t nodes = 500;
   int64_t pods = 1000;
-  size_t pod_bytes = 0;    // The size of every pod. 0 selects sizes from 4 to 30 KB.
-  bool encrypted = false;  // Makes values incompressible, as encryption at rest does.
+  size_t pod_bytes = 0;     // The size of every pod. 0 selects sizes from 4 to 30 KB.
+  bool encrypted = false;   // Makes values incompressible, as encryption at rest does.
+  bool compressed = false;  // Makes values resemble the base64 of compressed data.
   uint64_t seed = 1;
 };
 

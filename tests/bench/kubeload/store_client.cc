@@ -5,7 +5,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
-#include "base/common/response_header.h"
+#include "tests/bench/responses.h"
 
 namespace mainstay::bench {
 namespace {
@@ -18,25 +18,6 @@ constexpr double kLeaseReuseSeconds = 60;
 
 constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
-
-// Returns a reader at the first field `number` of `message`. If there is no such field, the
-// reader's values are zero and empty.
-WireReader Find(std::string_view message, uint32_t number) {
-  for (WireReader reader(message); reader.Next();) {
-    if (reader.field() == number) {
-      return reader;
-    }
-  }
-  return WireReader("");
-}
-
-int64_t HeaderRevision(std::string_view response) {
-  return Find(Find(response, field::response::kHeader).bytes(), ResponseHeader::kRevision).i64();
-}
-
-int64_t ModRevision(std::string_view key_value) {
-  return Find(key_value, field::key_value::kModRevision).i64();
-}
 
 Proto GetOperation(std::string_view key) {
   return Proto().Message(field::op::kRange, Proto().Text(field::range::kKey, key));
@@ -63,10 +44,6 @@ Proto GuardedWrite(const Request& request, int64_t expected_revision, int64_t le
     txn.Message(field::txn::kFailure, GetOperation(request.key));
   }
   return txn;
-}
-
-uint64_t Microseconds(Clock::duration duration) {
-  return static_cast<uint64_t>(duration / std::chrono::microseconds(1));
 }
 
 }  // namespace

@@ -17,8 +17,6 @@
 
 namespace mainstay::bench {
 
-using Clock = std::chrono::steady_clock;
-
 struct Results {
   // Latencies count from the time at which the request was due. A write includes any retry.
   LatencyHistogram writes, reads, events;

@@ -12,12 +12,7 @@
 
 namespace mainstay::bench {
 
-// The request categories that the mixed workload reports separately.
-enum class Kind : uint8_t { kWrite, kRead, kList };
-inline constexpr size_t kKinds = 3;
-
 struct Response {
-  Kind kind = Kind::kRead;
   int status = 0;  // The gRPC status code.
   std::string error;
   uint64_t bytes = 0;
@@ -37,8 +32,8 @@ class Caller {
 
 // Returns a Caller for a workload of unary calls, or null if `options.work` is not one.
 std::unique_ptr<Caller> MakeUnaryCaller(const Options& options, Client& client);
-// Returns a Caller for the streaming workloads lease-keepalive and watch-catch-up, or null if
-// `options.work` is neither.
+// Returns a Caller for lease-keepalive, watch-catch-up or paged-list, or null if `options.work` is
+// none of them.
 std::unique_ptr<Caller> MakeStreamCaller(const Options& options, Client& client);
 
 }  // namespace mainstay::bench

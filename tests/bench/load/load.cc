@@ -56,9 +56,9 @@ class Load {
       std::fputs(kUsage, stderr);
       return 2;
     }
-    static const std::set<std::string> kNeedKeys = {"txn",   "get",   "get-serializable",
-                                                    "list",  "page",  "count",
-                                                    "mixed", "watch", "watch-catch-up"};
+    static const std::set<std::string> kNeedKeys = {"txn",        "get",        "get-serializable",
+                                                    "list",       "paged-list", "count",
+                                                    "get-listed", "watch",      "watch-catch-up"};
     if (o_.fill && kNeedKeys.contains(o_.work)) {
       Fill();
       if (tally_.failed != 0) {
@@ -79,6 +79,7 @@ class Load {
     ServerProbe probe(o_.pids, o_.count);
     const double own_before = OwnCpu();
     begin_ = Clock::now();
+    last_success_ = begin_;
     end_ = begin_ +
            std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(o_.seconds));
     if (o_.work == "fill") {
@@ -87,6 +88,9 @@ class Load {
       FixedRate();
     } else {
       ClosedLoop();
+    }
+    if (o_.drain) {
+      Drain();
     }
     if (o_.work == "watch") {
       tally_.missing_events = watchers_.Await(tally_.all.count() - tally_.failed);
@@ -102,7 +106,7 @@ class Load {
   // servers reject requests beyond their limits.
   void Fill() {
     Requests puts(o_);
-    int64_t next = o_.first;
+    int64_t next = 0;
     const std::function<void(int)> start = [&](int connection) {
       if (next >= o_.keys) {
         return;
@@ -111,7 +115,7 @@ class Load {
       const Request put = puts.PutBatch(&next);
       client_.Start(connection, put.path, put.message).on_done =
           [&, connection, intended = Clock::now()](Call& c) {
-            Record({Kind::kWrite, c.grpc_status, c.grpc_message, c.response_bytes, 0}, intended);
+            Record({c.grpc_status, c.grpc_message, c.response_bytes, 0}, intended);
             start(connection);
           };
     };
@@ -121,16 +125,20 @@ class Load {
     Drain();
   }
 
+  bool IsOver() const { return Clock::now() >= end_ || stop_requested != 0; }
+
   void ClosedLoop() {
     for (int worker = 0; worker < o_.workers(); ++worker) {
       Again(worker);
     }
-    Drain();
+    while (!IsOver()) {
+      client_.RunOnce(10);
+    }
   }
   void Again(int worker) {
     const Clock::time_point now = Clock::now();
     Start(worker, now, [this, worker] {
-      if (Clock::now() < end_ && stop_requested == 0) {
+      if (!IsOver()) {
         Again(worker);
       }
     });
@@ -152,7 +160,6 @@ class Load {
       const Clock::duration until = std::min(due(next), end_) - Clock::now();
       client_.RunOnce(std::max(until, Clock::duration::zero()));
     }
-    Drain();
   }
 
   void Start(int worker, Clock::time_point intended, std::function<void()> then) {
@@ -170,10 +177,12 @@ class Load {
     if (response.status != 0 && tally_.failed++ == 0) {
       std::fprintf(stderr, "load: status %d %s\n", response.status, response.error.c_str());
     }
-    const auto took =
-        std::chrono::duration_cast<std::chrono::microseconds>(Clock::now() - intended);
-    tally_.all.Record(static_cast<uint64_t>(took.count()));
-    tally_.of_kind[static_cast<size_t>(response.kind)].Record(static_cast<uint64_t>(took.count()));
+    const Clock::time_point now = Clock::now();
+    tally_.all.Record(Microseconds(now - intended));
+    if (response.status == 0) {
+      tally_.gaps.Record(Microseconds(now - last_success_));
+      last_success_ = now;
+    }
     tally_.bytes += response.bytes;
     tally_.events += response.events;
   }
@@ -190,6 +199,7 @@ class Load {
   std::unique_ptr<Caller> caller_;
   Clock::time_point begin_;
   Clock::time_point end_;
+  Clock::time_point last_success_ = Clock::now();
   int64_t in_flight_ = 0;
   Tally tally_;
 };

@@ -18,7 +18,7 @@ void PrintReport(const Options& o, const Tally& tally, const ServerUse& use) {
   const double units = tally.events > 0 ? static_cast<double>(tally.events) : requests;
   const auto per = [](double amount, double count) { return count > 0 ? amount / count : 0; };
   fmt::print(
-      R"({{"work":"{}","connections":{},"streams":{},"requests":{},"seconds":{:.2f},"per_second":{:.1f},{})",
+      R"({{"work":"{}","connections":{},"streams":{},"requests":{},"seconds":{:.4f},"per_second":{:.1f},{})",
       o.work, o.connections, o.streams, tally.all.count(), tally.seconds, requests / tally.seconds,
       Latencies(tally.all));
   fmt::print(R"(,"server_cpu_us":{:.2f},"cluster_cpu_us":{:.2f},"rss_kb":{},"peak_rss_kb":{})",
@@ -35,11 +35,7 @@ void PrintReport(const Options& o, const Tally& tally, const ServerUse& use) {
   if (tally.of_events.count() > 0) {
     fmt::print(R"(,"event_p99_us":{})", tally.of_events.Quantile(0.99));
   }
-  constexpr std::array<const char*, kKinds> kNames = {"writes", "reads", "lists"};
-  for (size_t i = 0; i < kKinds && o.work == "mixed"; ++i) {
-    fmt::print(R"(,"{}":{{"requests":{},{}}})", kNames[i], tally.of_kind[i].count(),
-               Latencies(tally.of_kind[i]));
-  }
+  fmt::print(R"(,"longest_gap_us":{})", tally.gaps.max());
   fmt::print("}}\n");
 }
 

@@ -1,8 +1,6 @@
 // The results of a load generator run and their JSON report.
 #pragma once
 
-#include <array>
-
 #include "tests/bench/latency.h"
 #include "tests/bench/load/caller.h"
 #include "tests/bench/load/server_use.h"
@@ -12,7 +10,7 @@ namespace mainstay::bench {
 // The measurements that the clients collect during a run.
 struct Tally {
   LatencyHistogram all;
-  std::array<LatencyHistogram, kKinds> of_kind;
+  LatencyHistogram gaps;  // The times between two successful responses.
   // The time from a put to its watch event. It is measured only with --noise=1, which puts a
   // timestamp into each value.
   LatencyHistogram of_events;

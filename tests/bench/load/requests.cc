@@ -1,7 +1,7 @@
 #include "tests/bench/load/requests.h"
 
-#include <algorithm>
 #include <chrono>
+#include <cstdio>
 #include <cstdlib>
 #include <map>
 #include <utility>
@@ -9,45 +9,12 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
+#include "tests/bench/responses.h"
 
 namespace mainstay::bench {
 namespace {
 
 constexpr size_t kLetters = 1 << 20;
-
-// Decodes a KeyValue. Returns its mod_revision and stores its key in `key`.
-int64_t ReadKeyValue(std::string_view message, std::string_view* key) {
-  int64_t revision = 0;
-  for (WireReader kv(message); kv.Next();) {
-    if (kv.field() == 1) {
-      *key = kv.bytes();
-    } else if (kv.field() == 3) {
-      revision = kv.i64();
-    }
-  }
-  return revision;
-}
-
-int64_t HeaderRevision(std::string_view header) {
-  int64_t revision = 0;
-  for (WireReader r(header); r.Next();) {
-    revision = r.field() == 3 ? r.i64() : revision;
-  }
-  return revision;
-}
-
-// Returns the mod_revision of the key that a transaction read in its failure branch, or 0 if the
-// key does not exist. `response_op` is an encoded ResponseOp.
-int64_t RevisionInFailureBranch(std::string_view response_op) {
-  std::string_view key;
-  int64_t revision = 0;
-  for (WireReader op(response_op); op.Next();) {
-    for (WireReader range(op.bytes()); range.Next();) {
-      revision = range.field() == 2 ? ReadKeyValue(range.bytes(), &key) : revision;
-    }
-  }
-  return revision;
-}
 
 }  // namespace
 
@@ -56,43 +23,69 @@ std::string PrefixEnd(std::string prefix) {
   return prefix;
 }
 
-Requests::Maker Requests::Find(const std::string& work) {
+std::string RangeFrom(const std::string& from, const Options& options) {
+  std::string out;
+  AppendBytesField(&out, field::range::kKey, from);
+  AppendBytesField(&out, field::range::kRangeEnd, PrefixEnd(options.prefix));
+  AppendVarintField(&out, field::range::kLimit, static_cast<uint64_t>(options.limit));
+  return out;
+}
+
+std::string CallAndWait(Client& client, std::string_view path, std::string_view message) {
+  std::string response;
+  bool done = false;
+  Call& call = client.Start(0, path, message);
+  call.on_message = [&](std::string_view m) { response = m; };
+  call.on_done = [&](Call& c) {
+    if (c.grpc_status != 0) {
+      std::fprintf(stderr, "load: status %d %s\n", c.grpc_status, c.grpc_message.c_str());
+      std::exit(1);
+    }
+    done = true;
+  };
+  while (!done) {
+    client.RunOnce(1000);
+  }
+  return response;
+}
+
+Requests::Maker Requests::FindMaker(const std::string& work) {
   static const std::map<std::string, Maker> kWorks = {
-      {"put", &Requests::PutNext},       {"watch", &Requests::PutNext},
-      {"fill", &Requests::PutNext},      {"txn", &Requests::Update},
-      {"get", &Requests::Get},           {"get-serializable", &Requests::GetSerializable},
-      {"list", &Requests::List},         {"count", &Requests::Count},
-      {"mixed", &Requests::Mixed},       {"lease-grant", &Requests::LeaseGrant},
-      {"compact", &Requests::Compact},   {"defragment", &Requests::Defragment},
-      {"snapshot", &Requests::Snapshot}, {"page", &Requests::Page}};
+      {"put", &Requests::PutNext},
+      {"watch", &Requests::PutNext},
+      {"fill", &Requests::PutNext},
+      {"txn", &Requests::Update},
+      {"get", &Requests::Get},
+      {"get-serializable", &Requests::GetSerializable},
+      {"list", &Requests::List},
+      {"count", &Requests::Count},
+      {"get-listed", &Requests::GetListed},
+      {"lease-grant", &Requests::LeaseGrant},
+      {"snapshot", &Requests::Snapshot}};
   const auto found = kWorks.find(work);
   return found == kWorks.end() ? nullptr : found->second;
 }
 
 bool Requests::Knows(const std::string& work) {
-  return Find(work) != nullptr;
+  return FindMaker(work) != nullptr;
 }
 
 Requests::Requests(const Options& options)
     : o_(options),
-      next_(Find(o_.work)),
+      next_(FindMaker(o_.work)),
       random_(7 + o_.seed),
-      // The txn and fill workloads visit the keys sequentially by default. Each key then has one
-      // writer at a time, as is typical under a kube-apiserver.
-      order_(!o_.order.empty()                       ? o_.order
-             : o_.work == "txn" || o_.work == "fill" ? "sequential"
-                                                     : "random",
-             o_.keys,
-             11 + o_.seed) {
+      // The txn workload visits the keys sequentially by default. Each key then has one writer at a
+      // time, as is typical under a kube-apiserver.
+      sequential_(o_.order.empty() ? o_.work == "txn" : o_.order == "sequential") {
   letters_.resize((o_.noise ? sizeof(uint64_t) : kLetters) + static_cast<size_t>(o_.value_bytes));
   for (char& c : letters_) {
     c = static_cast<char>('a' + random_.Below(26));
   }
-  if (o_.work == "txn" || o_.work == "mixed" || o_.work == "compact") {
-    // Track some spare keys beyond o_.keys, which the mixed workload creates and deletes. There are
-    // many more spare keys than workers, so no spare key has two requests in flight.
-    revisions_.resize(static_cast<size_t>(o_.keys + 1000 + 4 * o_.workers()));
-  }
+}
+
+int64_t Requests::NextKey() {
+  return sequential_ ? next_key_++
+                     : static_cast<int64_t>(random_.Below(static_cast<uint64_t>(o_.keys)));
 }
 
 std::string Requests::Key(int64_t i) const {
@@ -119,74 +112,62 @@ Request Requests::Put(int64_t key) {
   std::string out;
   AppendBytesField(&out, 1, Key(key));
   AppendBytesField(&out, 2, Value());
-  return {"/etcdserverpb.KV/Put", std::move(out), Kind::kWrite};
+  return {"/etcdserverpb.KV/Put", std::move(out)};
 }
 
 Request Requests::PutBatch(int64_t* next) {
   constexpr uint32_t kTxnSuccess = 2;
   constexpr uint32_t kRequestPut = 2;
   if (o_.batch == 1) {
-    return Put(std::exchange(*next, *next + o_.step));
+    return Put((*next)++);
   }
   std::string out;
   std::string op;
-  for (int i = 0; i < o_.batch && *next < o_.keys; ++i, *next += o_.step) {
+  for (int i = 0; i < o_.batch && *next < o_.keys; ++i, ++*next) {
     op.clear();
     AppendBytesField(&op, kRequestPut, Put(*next).message);
     AppendBytesField(&out, kTxnSuccess, op);
   }
-  return {"/etcdserverpb.KV/Txn", std::move(out), Kind::kWrite};
+  return {"/etcdserverpb.KV/Txn", std::move(out)};
 }
 
-Request Requests::PointRead(bool serializable) {
+Request Requests::PointRead(const std::string& key, bool serializable) {
   std::string out;
-  AppendBytesField(&out, 1, Key(ExistingKey()));
-  AppendVarintField(&out, 7, serializable ? 1 : 0);
-  return {"/etcdserverpb.KV/Range", std::move(out), Kind::kRead};
+  AppendBytesField(&out, field::range::kKey, key);
+  AppendVarintField(&out, field::range::kSerializable, serializable ? 1 : 0);
+  return {kRange, std::move(out)};
 }
 
-Request Requests::Range(const std::string& from, int64_t limit, bool count_only) const {
-  std::string out;
-  AppendBytesField(&out, 1, from);
-  AppendBytesField(&out, 2, PrefixEnd(o_.prefix));
-  AppendVarintField(&out, 3, static_cast<uint64_t>(limit));
-  AppendVarintField(&out, 9, count_only ? 1 : 0);
-  return {"/etcdserverpb.KV/Range", std::move(out), Kind::kList};
+Request Requests::Count() {
+  Request request = List();
+  AppendVarintField(&request.message, field::range::kCountOnly, 1);
+  return request;
 }
 
-std::vector<Request> Requests::ListRevisions() const {
-  // List in pages, because one large response would inflate the server's measured memory.
-  constexpr int64_t kPage = 10000;
-  std::vector<Request> pages;
-  for (int64_t from = 0; from < static_cast<int64_t>(revisions_.size()); from += kPage) {
-    std::string out;
-    AppendBytesField(&out, 1, Key(from));
-    AppendBytesField(&out, 2, Key(std::min(from + kPage, static_cast<int64_t>(revisions_.size()))));
-    AppendVarintField(&out, 8, 1);  // RangeRequest.keys_only
-    pages.push_back({"/etcdserverpb.KV/Range", std::move(out), Kind::kList});
+void Requests::Prepare(Client& client) {
+  if (o_.work != "txn" && o_.work != "get-listed") {
+    return;
   }
-  return pages;
-}
-
-void Requests::LearnAll(std::string_view response) {
+  std::string request = RangeFrom(o_.prefix, o_);
+  AppendVarintField(&request, field::range::kKeysOnly, 1);
+  const std::string response = CallAndWait(client, kRange, request);
+  std::map<std::string, int64_t> revisions;
   for (WireReader r(response); r.Next();) {
-    if (r.field() == 1) {
-      // Aim the first compaction one below the current revision, because the second compaction may
-      // target the current revision. The server would reject two compactions at the same revision.
-      store_revision_ = HeaderRevision(r.bytes()) - 1;
-    } else if (r.field() == 2) {
-      std::string_view key;
-      const int64_t revision = ReadKeyValue(r.bytes(), &key);
-      revisions_[std::strtoull(std::string(key.substr(o_.prefix.size())).c_str(), nullptr, 10)] =
-          revision;
+    if (r.field() == field::range_response::kKvs) {
+      listed_.emplace_back(Find(r.bytes(), field::key_value::kKey).bytes());
+      revisions[listed_.back()] = ModRevision(r.bytes());
     }
+  }
+  if (o_.work == "get-listed" && listed_.empty()) {
+    Die("no key has the prefix " + o_.prefix);
+  }
+  for (int64_t i = 0; i < o_.keys; ++i) {
+    revisions_.push_back(revisions[Key(i)]);
   }
 }
 
 // Builds a write transaction for key number `slot`, as a kube-apiserver does. The transaction puts
 // the key if its mod_revision is unchanged, and reads the key otherwise.
-// The mixed workload creates and deletes spare keys, which have numbers from o_.keys upward. If
-// such a key exists, the transaction deletes it instead of putting it.
 Request Requests::GuardedWrite(int64_t slot) {
   const int64_t revision = revisions_[static_cast<size_t>(slot)];
   std::string compare;
@@ -198,71 +179,32 @@ Request Requests::GuardedWrite(int64_t slot) {
   AppendVarint(&compare, static_cast<uint64_t>(revision));
   std::string key;
   AppendBytesField(&key, 1, Key(slot));
-  const bool remove = slot >= o_.keys && revision != 0;
   std::string success;
-  AppendBytesField(&success, remove ? 3 : 2, remove ? key : Put(slot).message);
+  AppendBytesField(&success, 2, Put(slot).message);
   std::string failure;
   AppendBytesField(&failure, 1, key);
   std::string out;
   AppendBytesField(&out, 1, compare);
   AppendBytesField(&out, 2, success);
   AppendBytesField(&out, 3, failure);
-  return {"/etcdserverpb.KV/Txn", std::move(out), Kind::kWrite, slot};
+  return {"/etcdserverpb.KV/Txn", std::move(out), slot};
 }
 
 void Requests::Learn(const Request& request, std::string_view response) {
-  int64_t revision = 0;
-  int64_t revision_read = 0;
-  bool succeeded = false;
-  for (WireReader r(response); r.Next();) {
-    if (r.field() == 1) {
-      revision = HeaderRevision(r.bytes());
-    } else if (r.field() == 2) {
-      succeeded = r.varint() != 0;
-    } else if (r.field() == 3) {
-      revision_read = RevisionInFailureBranch(r.bytes());
-    }
-  }
-  if (request.compaction) {
-    store_revision_ = revision;
+  int64_t& known = revisions_[static_cast<size_t>(request.slot)];
+  if (Find(response, field::txn_response::kSucceeded).varint() != 0) {
+    known = HeaderRevision(response);
     return;
   }
-  int64_t& known = revisions_[static_cast<size_t>(request.slot)];
-  const bool removed = succeeded && request.slot >= o_.keys && known != 0;
-  known = removed ? 0 : succeeded ? revision : revision_read;
-}
-
-// Imitates a Kubernetes control plane: 60 % updates, 25 % point reads, 10 % list pages, and 5 %
-// creations and deletions.
-Request Requests::Mixed() {
-  const uint64_t dice = random_.Below(100);
-  if (dice < 60) {
-    return Update();
-  }
-  if (dice < 85) {
-    return PointRead(false);
-  }
-  if (dice < 95) {
-    return Range(Key(ExistingKey()), 500, false);
-  }
-  const int64_t spare = static_cast<int64_t>(revisions_.size()) - o_.keys;
-  return GuardedWrite(o_.keys + next_spare_++ % spare);
+  const std::string_view operation = Find(response, field::txn_response::kResponses).bytes();
+  const std::string_view range = Find(operation, field::op::kRange).bytes();
+  known = ModRevision(Find(range, field::range_response::kKvs).bytes());
 }
 
 Request Requests::LeaseGrant() {
   std::string out;
   AppendVarintField(&out, 1, 3660);
-  return {"/etcdserverpb.Lease/LeaseGrant", std::move(out), Kind::kWrite};
-}
-
-// Compacts to the store revision that the response to the previous compaction reported. This keeps
-// the history since the previous compaction, as a kube-apiserver does.
-Request Requests::Compact() {
-  std::string out;
-  AppendVarintField(&out, 1, static_cast<uint64_t>(store_revision_));
-  Request request{"/etcdserverpb.KV/Compact", std::move(out), Kind::kWrite};
-  request.compaction = true;
-  return request;
+  return {"/etcdserverpb.Lease/LeaseGrant", std::move(out)};
 }
 
 }  // namespace mainstay::bench

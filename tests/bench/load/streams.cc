@@ -1,4 +1,4 @@
-// The streaming workloads of the load generator: lease-keepalive and watch-catch-up.
+// The workloads whose requests are not single calls: lease-keepalive, watch-catch-up and paged-list.
 #include <cstdio>
 #include <cstdlib>
 #include <deque>
@@ -7,28 +7,10 @@
 #include "base/common/coding.h"
 #include "tests/bench/load/caller.h"
 #include "tests/bench/load/requests.h"
+#include "tests/bench/responses.h"
 
 namespace mainstay::bench {
 namespace {
-
-// Makes a unary call and returns its response. Exits the process if the call fails.
-std::string CallAndWait(Client& client, std::string_view path, std::string_view message) {
-  std::string response;
-  bool done = false;
-  Call& call = client.Start(0, path, message);
-  call.on_message = [&](std::string_view m) { response = m; };
-  call.on_done = [&](Call& c) {
-    if (c.grpc_status != 0) {
-      std::fprintf(stderr, "load: status %d %s\n", c.grpc_status, c.grpc_message.c_str());
-      std::exit(1);
-    }
-    done = true;
-  };
-  while (!done) {
-    client.RunOnce(1000);
-  }
-  return response;
-}
 
 [[noreturn]] void Ended(const Call& call) {
   std::fprintf(stderr, "load: the server ended a stream: status %d %s\n", call.grpc_status,
@@ -69,7 +51,7 @@ class KeepAliveCaller : public Caller {
     stream.call->on_message = [&stream](std::string_view m) {
       const Done callback = std::move(stream.waiting.front());
       stream.waiting.pop_front();
-      callback({Kind::kWrite, 0, {}, m.size(), 0});
+      callback({0, {}, m.size(), 0});
     };
   }
 
@@ -86,27 +68,19 @@ class KeepAliveCaller : public Caller {
   std::vector<Stream> streams_;
 };
 
-// Gives each worker its own watch stream. Each request is a watch that replays the history, from
-// the oldest available revision to the last revision written before the run.
+// Gives each worker its own watch stream. Each request is a watch with prev_kv that replays the last
+// --keys revisions. The store's last revision must have changed a key with the prefix.
 class CatchUpCaller : public Caller {
  public:
   CatchUpCaller(const Options& options, Client& client) : o_(options), client_(client) {}
 
   void Prepare() override {
     streams_.resize(static_cast<size_t>(o_.workers()));
-    std::string newest;
-    AppendBytesField(&newest, 1, o_.prefix);
-    AppendBytesField(&newest, 2, PrefixEnd(o_.prefix));
-    AppendVarintField(&newest, 3, 1);  // RangeRequest.limit
-    AppendVarintField(&newest, 5, 2);  // RangeRequest.sort_order = DESCEND
-    AppendVarintField(&newest, 6, 3);  // RangeRequest.sort_target = MOD
-    const std::string response = CallAndWait(client_, "/etcdserverpb.KV/Range", newest);
-    for (WireReader r(response); r.Next();) {
-      last_ = r.field() == 2 ? ModRevision(r.bytes()) : last_;
-    }
-    if (last_ == 0) {
-      std::fprintf(stderr, "load: there is no key to watch\n");
-      std::exit(1);
+    std::string get;
+    AppendBytesField(&get, field::range::kKey, o_.prefix);
+    last_ = HeaderRevision(CallAndWait(client_, kRange, get));
+    if (last_ <= o_.keys) {
+      Die("the store has fewer revisions than --keys");
     }
   }
 
@@ -123,25 +97,19 @@ class CatchUpCaller : public Caller {
     Call* call = nullptr;
     uint64_t watch_id = 0;
     uint64_t events = 0;
+    uint64_t bytes = 0;
     // The callbacks of this worker's requests, oldest first. Only the oldest request has an open
     // watch. The others wait until it has finished.
     std::deque<Done> waiting;
   };
-
-  static int64_t ModRevision(std::string_view key_value) {
-    int64_t revision = 0;
-    for (WireReader kv(key_value); kv.Next();) {
-      revision = kv.field() == 3 ? kv.i64() : revision;
-    }
-    return revision;
-  }
 
   void Watch(int worker) {
     Stream& stream = streams_[static_cast<size_t>(worker)];
     std::string create;
     AppendBytesField(&create, 1, o_.prefix);
     AppendBytesField(&create, 2, PrefixEnd(o_.prefix));
-    AppendVarintField(&create, 3, static_cast<uint64_t>(first_));
+    AppendVarintField(&create, 3, static_cast<uint64_t>(last_ - o_.keys + 1));
+    AppendVarintField(&create, 6, 1);  // WatchCreateRequest.prev_kv
     std::string request;
     AppendBytesField(&request, 1, create);
     const int connection = worker % o_.connections;
@@ -157,46 +125,19 @@ class CatchUpCaller : public Caller {
 
   void OnMessage(int worker, std::string_view m) {
     Stream& stream = streams_[static_cast<size_t>(worker)];
-    uint64_t id = 0;
-    bool created = false;
-    int64_t compacted = 0;
     std::string_view event;
-    uint64_t events = 0;
     for (WireReader r(m); r.Next();) {
-      switch (r.field()) {
-        case 2:
-          id = r.varint();
-          break;
-        case 3:
-          created = r.varint() != 0;
-          break;
-        case 5:
-          compacted = r.i64();
-          break;
-        case 11:
-          event = r.bytes();
-          ++events;
-          break;
-        default:
-          break;
+      if (r.field() == field::watch_response::kCreated) {
+        stream.watch_id = Find(m, field::watch_response::kWatchId).varint();
+      } else if (r.field() == field::watch_response::kCompactRevision) {
+        Die("the revisions to replay have been compacted");
+      } else if (r.field() == field::watch_response::kEvents) {
+        event = r.bytes();
+        ++stream.events;
       }
     }
-    if (created) {
-      stream.watch_id = id;
-    }
-    // The server canceled the watch because its start revision has been compacted. Watch again from
-    // the compact revision.
-    if (compacted != 0) {
-      first_ = compacted;
-      Watch(worker);
-      return;
-    }
-    stream.events += events;
-    int64_t seen = 0;
-    for (WireReader r(event); r.Next();) {
-      seen = r.field() == 2 ? ModRevision(r.bytes()) : seen;
-    }
-    if (seen >= last_) {
+    stream.bytes += m.size();
+    if (ModRevision(Find(event, field::event::kKv).bytes()) >= last_) {
       Finish(worker);
     }
   }
@@ -213,14 +154,61 @@ class CatchUpCaller : public Caller {
     if (!stream.waiting.empty()) {
       Watch(worker);
     }
-    callback({Kind::kRead, 0, {}, 0, std::exchange(stream.events, 0)});
+    callback({0, {}, std::exchange(stream.bytes, 0), std::exchange(stream.events, 0)});
   }
 
   const Options o_;
   Client& client_;
-  int64_t first_ = 1;
   int64_t last_ = 0;
   std::vector<Stream> streams_;
+};
+
+// Each request reads all keys with the prefix at one revision, in pages of --limit keys.
+class PagedListCaller : public Caller {
+ public:
+  PagedListCaller(const Options& options, Client& client) : o_(options), client_(client) {}
+
+  void Prepare() override {}
+
+  void Start(int worker, Done done) override {
+    NextPage(std::make_shared<List>(List{worker % o_.connections, std::move(done), o_.prefix}));
+  }
+
+ private:
+  struct List {
+    int connection = 0;
+    Done done;
+    std::string from;  // The start of the next page. It is empty after the last page.
+    int64_t revision = 0;
+    uint64_t bytes = 0;
+  };
+
+  void NextPage(const std::shared_ptr<List>& list) {
+    std::string request = RangeFrom(std::exchange(list->from, ""), o_);
+    AppendVarintField(&request, field::range::kRevision, static_cast<uint64_t>(list->revision));
+    Call& call = client_.Start(list->connection, kRange, request);
+    call.on_message = [list](std::string_view page) {
+      list->revision = list->revision != 0 ? list->revision : HeaderRevision(page);
+      std::string_view last;
+      for (WireReader r(page); r.Next();) {
+        last = r.field() == field::range_response::kKvs ? r.bytes() : last;
+      }
+      if (Find(page, field::range_response::kMore).varint() != 0) {
+        list->from = std::string(Find(last, field::key_value::kKey).bytes()) + '\0';
+      }
+    };
+    call.on_done = [this, list](Call& ended) {
+      list->bytes += ended.response_bytes;
+      if (ended.grpc_status != 0 || list->from.empty()) {
+        list->done({ended.grpc_status, ended.grpc_message, list->bytes, 0});
+      } else {
+        NextPage(list);
+      }
+    };
+  }
+
+  const Options o_;
+  Client& client_;
 };
 
 }  // namespace
@@ -231,6 +219,9 @@ std::unique_ptr<Caller> MakeStreamCaller(const Options& options, Client& client)
   }
   if (options.work == "watch-catch-up") {
     return std::make_unique<CatchUpCaller>(options, client);
+  }
+  if (options.work == "paged-list") {
+    return std::make_unique<PagedListCaller>(options, client);
   }
   return nullptr;
 }

@@ -10,33 +10,19 @@ class UnaryCaller : public Caller {
   UnaryCaller(const Options& options, Client& client)
       : o_(options), client_(client), requests_(options) {}
 
-  void Prepare() override {
-    if (o_.work != "txn" && o_.work != "mixed" && o_.work != "compact") {
-      return;
-    }
-    for (const Request& request : requests_.ListRevisions()) {
-      bool done = false;
-      Call& call = client_.Start(0, request.path, request.message);
-      call.on_message = [this](std::string_view m) { requests_.LearnAll(m); };
-      call.on_done = [&done](Call&) { done = true; };
-      while (!done) {
-        client_.RunOnce(1000);
-      }
-    }
-  }
+  void Prepare() override { requests_.Prepare(client_); }
 
   void Start(int worker, Done done) override {
     Request request = requests_.Next();
     Call& call = client_.Start(worker % o_.connections, request.path, request.message);
-    const Kind kind = request.kind;
-    if (request.slot >= 0 || request.compaction) {
+    if (request.slot >= 0) {
       request.message.clear();
       call.on_message = [this, request = std::move(request)](std::string_view m) {
         requests_.Learn(request, m);
       };
     }
-    call.on_done = [kind, done = std::move(done)](Call& c) {
-      done({kind, c.grpc_status, std::move(c.grpc_message), c.response_bytes, 0});
+    call.on_done = [done = std::move(done)](Call& c) {
+      done({c.grpc_status, std::move(c.grpc_message), c.response_bytes, 0});
     };
   }
 

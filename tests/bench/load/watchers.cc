@@ -4,8 +4,6 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "fmt/format.h"
-
 #include "base/common/coding.h"
 #include "tests/bench/load/requests.h"
 
@@ -15,12 +13,8 @@ void Watchers::Open() {
   std::vector<Call*> streams;
   for (int w = 0; w < o_.watchers; ++w) {
     std::string create;
-    if (o_.watch_each) {
-      AppendBytesField(&create, 1, fmt::format("{}{:012}", o_.prefix, w % o_.keys));
-    } else {
-      AppendBytesField(&create, 1, o_.prefix);
-      AppendBytesField(&create, 2, PrefixEnd(o_.prefix));
-    }
+    AppendBytesField(&create, 1, o_.prefix);
+    AppendBytesField(&create, 2, PrefixEnd(o_.prefix));
     std::string request;
     AppendBytesField(&request, 1, create);
     const int stream = w % o_.watch_streams;
@@ -44,8 +38,7 @@ void Watchers::Open() {
 }
 
 uint64_t Watchers::Await(uint64_t puts) {
-  const auto each = static_cast<uint64_t>(o_.watch_each ? o_.watchers / o_.keys : o_.watchers);
-  const uint64_t wanted = puts * each;
+  const uint64_t wanted = puts * static_cast<uint64_t>(o_.watchers);
   const Clock::time_point deadline = Clock::now() + std::chrono::seconds(30);
   while (events_ < wanted && Clock::now() < deadline) {
     client_.RunOnce(50);

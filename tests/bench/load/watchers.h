@@ -1,16 +1,12 @@
 // Watchers creates the watches of the load generator's watch workload and counts their events.
 #pragma once
 
-#include <chrono>
 #include <vector>
 
 #include "tests/bench/latency.h"
 #include "tests/bench/load/options.h"
 
 namespace mainstay::bench {
-
-// The clock with which the load generator stamps its puts, and with which Watchers times the events.
-using Clock = std::chrono::steady_clock;
 
 class Watchers {
  public:

@@ -1,22 +1,16 @@
 #!/usr/bin/env python3
-"""Usage: kubernetes_test.py BIN_DIR
+"""Usage: generators_test.py BIN_DIR
 
-Runs the Kubernetes benchmark briefly, and checks its load, its verification and its report. Asserts nothing about speed.
+Runs the load generators briefly, and checks their loads and their verification. Asserts nothing about speed.
 """
 import json
 import pathlib
-import runpy
 import struct
-import subprocess
 import sys
 import tempfile
 import zlib
-from xml.etree import ElementTree
 
-import report
-from servers import ROOT, Bench, harness
-
-SCRIPT = ROOT / 'tests/bench/kubernetes'
+from servers import Bench, harness
 
 
 def dump(directory, *flags):
@@ -38,6 +32,8 @@ def check_values_are_repeatable_and_have_the_stated_sizes(directory):
     assert len(sizes) >= 1000 and min(sizes) < 10_000 and 20_000 < max(sizes) < 33_000, (min(sizes), max(sizes))
     encrypted = b''.join(value for _, value in dump(directory, '--encrypted=1')[:200])
     assert len(zlib.compress(encrypted)) > 0.98 * len(encrypted)
+    compressed = b''.join(value for _, value in dump(directory, '--compressed=1')[:200])
+    assert 0.7 < len(zlib.compress(compressed)) / len(compressed) < 0.8
 
 
 def run_generator(server, **flags):
@@ -46,7 +42,7 @@ def run_generator(server, **flags):
 
 
 def check_every_event_arrives(bench, binary):
-    with bench.start(binary, members=3, tls=True) as server:
+    with bench.start(binary, members=3) as server:
         result = run_generator(server, nodes=1000, pods=50, history=2, seconds=1)
     assert result['lost'] == 0 and result['compactions'] == 1 and result['reads'] > 0, result
     assert 100 < result['writes'] < result['events'] <= 2 * result['writes'], result
@@ -67,35 +63,29 @@ def check_a_wrong_compare_result_is_reported(bench, binary):
     assert result['wrong'] > 0 and result['lost'] > 0, result
 
 
-def check_search_brackets_the_limit():
-    search = runpy.run_path(str(SCRIPT))['search']
-    for limit in 3000, 10_000, 50_000:
-        good, bad = search(lambda size: size <= limit, 10_000, trials=6)
-        assert good <= limit < bad <= 1.2 * good, (limit, good, bad)
-    assert search(lambda size: False, 100)[0] is None and search(lambda size: True, 100)[1] is None
+def check_reads_return_the_pods(bench, binary):
+    with bench.start(binary) as server:
+        run_generator(server, nodes=1, pods=50, pod_bytes=8000, updates=300, seconds=0)
 
-
-def check_report_has_tables_and_a_chart(directory, binaries):
-    page, server = directory / 'results.md', binaries / 'mainstay'
-    subprocess.run([SCRIPT, f'Mainstay={server}', '--etcd', server, '--only', 'cost,space,pods', '--nodes', '200', '--pods', '10',
-                    '--seconds', '0.3', '--binaries', binaries, '--dir', directory, '--docs', page], check=True, stdout=subprocess.DEVNULL)
-    _, header, rows, _ = report.find_table(page, 'kubernetes: 200 nodes')
-    assert header == ['200 nodes', 'Mainstay', 'etcd', 'Floor', 'Times better'], header
-    cpu = next(row for row in rows if row[0].startswith('CPU time'))
-    assert all(report.leading_number(cell) > 0 for cell in cpu[1:]), cpu
-    assert 'Disk space, 200 nodes' in ElementTree.parse(directory / 'images/benchmarks.svg').getroot().itertext()
+        def read(work, **flags):
+            return server.load(work=work, prefix='/registry/pods/', fill=0, connections=1, streams=1, seconds=0, **flags)
+        pod_bytes = read('list')['response_bytes'] / 50
+        assert 7000 < pod_bytes < 10_000, pod_bytes
+        assert round(read('paged-list', limit=7)['response_bytes'] / pod_bytes) == 50
+        assert round(read('get-listed')['response_bytes'] / pod_bytes) == 1
+        assert read('count')['response_bytes'] < 100
+        replay = read('watch-catch-up', keys=5)
+        assert replay['events'] == 5 and replay['response_bytes'] > 7 * pod_bytes, replay  # The events include prev_kv.
 
 
 def main():
     binaries = pathlib.Path(sys.argv[1]).resolve()
-    # The floor program needs direct I/O, which /tmp may lack.
-    with tempfile.TemporaryDirectory(dir=binaries.parent) as directory, Bench(directory, binaries) as bench:
+    with tempfile.TemporaryDirectory() as directory, Bench(directory, binaries) as bench:
         check_values_are_repeatable_and_have_the_stated_sizes(bench.dir)
         check_every_event_arrives(bench, binaries / 'mainstay')
         check_a_wrong_compare_result_is_reported(bench, binaries / 'mainstay')
         check_a_refused_certificate_is_reported(bench, binaries / 'mainstay')
-        check_search_brackets_the_limit()
-        check_report_has_tables_and_a_chart(bench.dir, binaries)
+        check_reads_return_the_pods(bench, binaries / 'mainstay')
 
 
 if __name__ == '__main__':

@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""Usage: scorecard_test.py BIN_DIR
+
+Runs the scorecard at a tiny scale, and checks its verdicts and its pages. Asserts nothing about speed. The parts that need
+root or a kube-apiserver run only in tools/qualify.
+"""
+import argparse
+import json
+import pathlib
+import tempfile
+from xml.etree import ElementTree
+
+import harness
+from scorecard import pages
+from scorecard.__main__ import PARTS, measure_part
+from scorecard.figures import ETCD, KILLED, OURS, Row
+from servers import Bench
+
+
+class ScorecardTest(harness.TestCase):
+    def setUp(self):
+        super().setUp()
+        self.dir = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.server = harness.binary('mainstay')
+
+    def measure(self, trials, servers, runs):
+        with Bench(self.dir, self.server.parent) as bench:
+            return measure_part(trials, bench, dict.fromkeys(servers, self.server), argparse.Namespace(runs=runs, scale=0.002))
+
+    def command(self, parts):
+        done = harness.run(harness.ROOT / 'tools/scorecard', f'{OURS}={self.server}', f'{ETCD}={self.server}', '--only', parts,
+                           '--runs=1', '--scale=0.002', '--binaries', self.server.parent, '--dir', self.dir, '--kube', self.dir,
+                           '--results', self.dir / 'results.json')
+        return done, json.loads((self.dir / 'results.json').read_text())
+
+    def test_trials_run(self):
+        trials = [PARTS[name][0] for name in ('kubernetes', 'throughput', 'lists', 'large', 'floods', 'failover')]
+        part = self.measure(trials, [OURS], runs=1)
+        self.assertEqual(part['failures'], [])
+        self.assertIn('A member joins', part['loads'])
+
+    def test_servers_alternate(self):
+        turns = iter(range(6))
+        part = self.measure([lambda _: [('load', {'turn': next(turns)})]], [OURS, ETCD], runs=3)
+        self.assertEqual(part['loads']['load']['turn'], {OURS: [0, 3, 4], ETCD: [1, 2, 5]})
+
+    def test_other_parts_survive_a_failed_part(self):
+        done, first = self.command('apiserver,idle')
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertRegex(done.stdout, '(?s)An idle member.*FAILED apiserver, Mainstay: .* has no kube-apiserver')
+        self.assertEqual(first['idle']['failures'], [])
+        self.assertEqual(self.command('apiserver')[1]['idle'], first['idle'])
+
+    def test_verdicts(self):
+        for figure, ours, theirs, expected in [
+                ('ms', [4, 5, 6], [9, 10, 11], 'ahead, 0.50 ×'), ('Requests/s', [4, 5, 6], [9, 10, 11], '**behind**, 0.50 ×'),
+                ('ms', [4, 5, 9], [9, 10, 11], 'tie'), ('ms', [1, 1, 1], [2, 4, 100], 'ahead, 0.010–0.50 ×'),
+                ('failures', [0, 0, 0], [0, 0, 0], 'tie'), ('failures', [1, 1, 1], [0, 0, 0], '**behind**'),
+                ('MB', [1, 1, KILLED], [9, 9, 9], '**behind**'), ('ms', [1, 1], [9, 9, 9], 'unknown')]:
+            self.assertEqual(Row('load', figure, {OURS: ours, ETCD: theirs}, 3).comparison(), expected)
+
+    def test_a_loss_reaches_the_pages(self):
+        load, figure = pages.HEADLINES[0]
+        part = self.measure([lambda candidate: [(load, {figure: 30 if candidate.name == OURS else 20})]], [OURS, ETCD], runs=1)
+        readme, page, chart = pages.render({'kubernetes': part}).values()
+        self.assertIn('**behind**, 1.50 ×', readme)
+        self.assertIn(load, page.split('scorecard: losses')[1].split('<!-- end')[0])
+        self.assertIn('150%', ElementTree.fromstring(chart).itertext())
+        for name in PARTS:
+            self.assertIn(f'<!-- scorecard: {name} -->', page)
+
+    def test_pages_show_the_saved_results(self):
+        for path, text in pages.render(json.loads(pages.RESULTS.read_text())).items():
+            self.assertEqual(path.read_text(), text, 'run `tools/scorecard --report`')
+
+
+if __name__ == '__main__':
+    harness.main()
