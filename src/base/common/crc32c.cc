@@ -38,10 +38,34 @@ uint32_t ExtendSoftware(uint32_t state, std::string_view bytes) {
 }
 
 #if defined(__x86_64__)
+uint32_t MultiplyModP(uint32_t a, uint32_t b);
+
+// The CRC32 instruction takes three cycles, but a new one can start in every cycle. A long input is
+// therefore processed in three stripes at a time, whose results are joined as in Crc32cCombine().
+constexpr size_t kStripeBytes = 512;
+constexpr uint32_t kStripePower = [] {  // x^(8 * kStripeBytes) modulo kPolynomial
+  uint32_t power = 0x80000000;
+  for (size_t i = 0; i < kStripeBytes; ++i) {
+    power = kTable[power & 0xFF] ^ power >> 8;
+  }
+  return power;
+}();
+
 __attribute__((target("sse4.2"))) uint32_t ExtendHardware(uint32_t state, std::string_view bytes) {
   const char* at = bytes.data();
   size_t left = bytes.size();
   uint64_t wide = state;
+  for (; left >= 3 * kStripeBytes; left -= 3 * kStripeBytes, at += 3 * kStripeBytes) {
+    uint64_t first = 0, second = 0, third = 0;
+    for (size_t i = 0; i < kStripeBytes; i += 8) {
+      first = _mm_crc32_u64(first, LoadLE<uint64_t>(at + i));
+      second = _mm_crc32_u64(second, LoadLE<uint64_t>(at + kStripeBytes + i));
+      third = _mm_crc32_u64(third, LoadLE<uint64_t>(at + 2 * kStripeBytes + i));
+    }
+    for (const uint64_t stripe : {first, second, third}) {
+      wide = MultiplyModP(kStripePower, static_cast<uint32_t>(wide)) ^ stripe;
+    }
+  }
   for (; left >= 8; left -= 8, at += 8) {
     wide = _mm_crc32_u64(wide, LoadLE<uint64_t>(at));
   }

@@ -74,6 +74,16 @@ TEST(Crc32cTest, MatchesKnownValues) {
   EXPECT_EQ(Crc32c(""), 0u);
 }
 
+TEST(Crc32cTest, ALongInputEqualsItsBytesOneByOne) {
+  std::mt19937_64 random(1);
+  std::string bytes;
+  for (uint32_t crc = 0; bytes.size() < 5000;) {
+    bytes.push_back(static_cast<char>(random()));
+    crc = Crc32cExtend(crc, {&bytes.back(), 1});
+    ASSERT_EQ(Crc32c(bytes), crc) << bytes.size();
+  }
+}
+
 TEST(Crc32cTest, CombineEqualsConcatenation) {
   std::mt19937_64 random(1);
   for (int round = 0; round < 500; ++round) {
