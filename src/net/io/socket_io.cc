@@ -1,16 +1,46 @@
 #include "net/io/socket_io.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <array>
 #include <cerrno>
+#include <optional>
 
 namespace mainstay::net {
 namespace {
+
 constexpr size_t kTlsRecord = 16 << 10;
-}
+
+// Makes a series of TLS records cheaper while it exists. OpenSSL writes each record separately and
+// then frees its buffer. During a burst it keeps the buffer, and the kernel joins the records into
+// large packets.
+class TlsBurst {
+ public:
+  // The two extra system calls pay off for this much output.
+  static constexpr size_t kBytesMin = 4 * kTlsRecord;
+
+  TlsBurst(int fd, SSL* ssl) : fd_(fd), ssl_(ssl) {
+    SetOption(fd_, IPPROTO_TCP, TCP_CORK, 1);
+    SSL_clear_mode(ssl_, SSL_MODE_RELEASE_BUFFERS);
+  }
+  TlsBurst(const TlsBurst&) = delete;
+  TlsBurst& operator=(const TlsBurst&) = delete;
+  ~TlsBurst() {
+    ReleaseBufferAfterNextRecord();
+    SetOption(fd_, IPPROTO_TCP, TCP_CORK, 0);
+  }
+  void ReleaseBufferAfterNextRecord() { SSL_set_mode(ssl_, SSL_MODE_RELEASE_BUFFERS); }
+
+ private:
+  const int fd_;
+  SSL* const ssl_;
+};
+
+}  // namespace
 
 SocketIo::~SocketIo() {
   SSL_free(ssl_);
@@ -60,6 +90,10 @@ IoResult SocketIo::Receive(char* to, size_t size, size_t* got) {
 }
 
 IoResult SocketIo::Write(OutQueue& out) {
+  std::optional<TlsBurst> burst;
+  if (ssl_ != nullptr && out.size() >= TlsBurst::kBytesMin) {
+    burst.emplace(fd_, ssl_);
+  }
   while (!out.empty()) {
     size_t done = 0;
     if (ssl_ == nullptr) {
@@ -87,6 +121,9 @@ IoResult SocketIo::Write(OutQueue& out) {
       std::string_view front = out.front();
       if (front.size() < record.size() && front.size() < out.size()) {
         front = {record.data(), out.Peek(record.data(), record.size())};
+      }
+      if (burst && out.size() <= kTlsRecord) {
+        burst->ReleaseBufferAfterNextRecord();
       }
       if (const int n = SSL_write_ex(ssl_, front.data(), front.size(), &done); n != 1) {
         return TlsResult(n);
