@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstring>
-#include <map>
 #include <optional>
 #include <utility>
 
@@ -75,6 +74,10 @@ std::optional<BlockHeader> ParseBlockHeader(std::string_view bytes, uint32_t sal
              : std::nullopt;
 }
 
+Status EndsBefore(uint64_t offset) {
+  return DataLoss(fmt::format("ends before offset {}", offset));
+}
+
 uint32_t CheckedOffset(uint64_t offset) {
   MS_CHECK_LE(offset, uint64_t{UINT32_MAX});
   return static_cast<uint32_t>(offset);
@@ -82,118 +85,131 @@ uint32_t CheckedOffset(uint64_t offset) {
 
 }  // namespace
 
-// Reads and decompresses blocks, and remembers the base blocks that it has needed.
-class CompressedFile::Reader {
- public:
-  // If `cached_only` is true, a read fails instead of waiting for the disk.
-  Reader(const CompressedFile& file, bool cached_only) : file_(file), cached_only_(cached_only) {}
-
-  // Fills `out` with the content at `offset`. REQUIRES: as for BlocksOf().
-  Status Read(uint64_t offset, size_t length, std::string* out) {
-    const std::vector<Block> blocks = file_.BlocksOf(offset, length);
-    const uint64_t end = offset + length;
-    const auto [from, to] = StoredRange(blocks, offset, end);
-    if (blocks.size() == 2 && blocks.front().base == kRawBlock) {
-      return ReadStored(from, to, out);
-    }
-    std::string stored, content;
-    MS_RETURN_IF_ERROR(ReadStored(from, to, &stored));
-    out->clear();
-    out->reserve(length);
-    for (size_t i = 0; i + 1 < blocks.size(); ++i) {
-      const Block& block = blocks[i];
-      const uint64_t begin = offset + out->size();
-      const size_t bytes = std::min<uint64_t>(end, blocks[i + 1].offset) - begin;
-      if (block.base == kRawBlock) {
-        out->append(stored, RawPosition(block, begin) - from, bytes);
-      } else {
-        MS_ASSIGN_OR_RETURN(const std::string_view base, Base(block.base));
-        MS_RETURN_IF_ERROR(Decompress({block, blocks[i + 1]},
-                                      std::string_view(stored).substr(block.position - from), base,
-                                      &content));
-        out->append(content, begin - block.offset, bytes);
-      }
-    }
-    return absl::OkStatus();
+StatusOr<std::string_view> CompressedFile::Reader::Read(const CompressedFile& file,
+                                                        uint64_t offset,
+                                                        size_t length) {
+  Select(file);
+  const uint64_t end = offset + length;
+  const std::optional<uint32_t> number = file.BlocksOf(offset, length, &blocks_);
+  if (!number) {
+    return EndsBefore(end);
   }
-
-  // Returns the content of the base block `number`, or nothing if `number` is kBaseBlock. The
-  // result is valid until the next call.
-  StatusOr<std::string_view> Base(uint32_t number) {
-    if (number == kBaseBlock) {
-      return std::string_view();
-    }
-    if (const auto cached = bases_.find(number); cached != bases_.end()) {
-      return cached->second;
-    }
-    const std::pair<Block, Block> bounds = file_.BlockAt(number);
-    std::string stored, content;
-    MS_RETURN_IF_ERROR(ReadStored(bounds.first.position, bounds.second.position, &stored));
-    MS_RETURN_IF_ERROR(Decompress(bounds, stored, {}, &content));
-    for (base_bytes_ += content.size(); base_bytes_ > kCachedBaseBytesMax;) {
-      base_bytes_ -= bases_.extract(bases_.begin()).mapped().size();
-    }
-    return bases_[number] = std::move(content);
+  const Block first = blocks_.front();
+  if (blocks_.size() == 2 && first.base == kBaseBlock && length >= kLargePieceBytes) {
+    // Similar pieces are likely to be read next, and they need this one as their base block.
+    MS_ASSIGN_OR_RETURN(const std::string_view content, Base(*number));
+    return content.substr(offset - first.offset, length);
   }
-
-  // Returns the range of the file that holds the content from `offset` to `end`. `blocks` is as
-  // from BlocksOf(). Of a raw block, the range covers only the requested part.
-  static std::pair<uint64_t, uint64_t> StoredRange(std::span<const Block> blocks,
-                                                   uint64_t offset,
-                                                   uint64_t end) {
-    const Block& first = blocks.front();
-    const Block& last = blocks[blocks.size() - 2];
-    return {first.base == kRawBlock ? RawPosition(first, offset) : first.position,
-            last.base == kRawBlock ? RawPosition(last, end) : blocks.back().position};
+  const auto [from, to] = StoredRange(blocks_, offset, end);
+  MS_ASSIGN_OR_RETURN(const std::string_view stored, Read(file.file_, from, to - from));
+  if (blocks_.size() == 2 && first.base == kRawBlock) {
+    return stored;
   }
-
- private:
-  // Returns where the raw block `block` keeps the content at `offset` in the file.
-  static uint64_t RawPosition(const Block& block, uint64_t offset) {
-    return block.position + sizeof(BlockHeader) + (offset - block.offset);
+  const uint64_t origin = first.base == kRawBlock ? offset : first.offset;  // That of content_[0].
+  if (content_.capacity() < end - origin) {
+    content_.clear();
+    content_.reserve(end - origin);
   }
-
-  Status ReadStored(uint64_t from, uint64_t to, std::string* out) const {
-    if (cached_only_) {
-      out->resize(to - from);
-      return file_.file_.ReadCached(from, *out) ? absl::OkStatus() : Unavailable("not cached");
+  for (size_t i = 0; i + 1 < blocks_.size(); ++i) {
+    const Block& block = blocks_[i];
+    const uint64_t begin = std::max<uint64_t>(origin, block.offset);
+    if (block.base == kRawBlock) {
+      content_.resize(begin - origin);
+      content_.append(stored, RawPosition(block, begin) - from,
+                      std::min<uint64_t>(end, blocks_[i + 1].offset) - begin);
+    } else {
+      MS_ASSIGN_OR_RETURN(const std::string_view base, Base(block.base));
+      MS_RETURN_IF_ERROR(Decompress({block, blocks_[i + 1]}, stored.substr(block.position - from),
+                                    base, begin - origin, &content_));
     }
-    MS_RETURN_IF_ERROR(file_.file_.ReadAt(from, to - from, out));
-    return out->size() == to - from ? absl::OkStatus()
-                                    : DataLoss(fmt::format("ends before offset {}", to));
   }
+  return std::string_view(content_).substr(offset - origin, length);
+}
 
-  // Verifies and decompresses the block at the start of `stored`. `bounds` is as from BlockAt().
-  Status Decompress(const std::pair<Block, Block>& bounds,
-                    std::string_view stored,
-                    std::string_view base,
-                    std::string* content) const {
-    const auto& [block, next] = bounds;
-    const std::optional<BlockHeader> header = ParseBlockHeader(stored, file_.salt_);
-    const std::string_view frame =
-        header ? stored.substr(sizeof(BlockHeader), header->stored_bytes) : "";
-    if (!header || header->offset != block.offset || header->base != block.base ||
-        header->content_bytes < next.offset - block.offset || header->stored_crc != Crc32c(frame)) {
-      return DataLoss(fmt::format("does not match its checksum at offset {}", block.position));
-    }
-    thread_local compress::Decompressor decompressor;
-    content->resize(header->content_bytes);
-    const Status status = decompressor.DecompressInto(frame, *content, base);
-    return status.ok() ? status
-                       : Annotate(absl::StatusCode::kDataLoss, status,
-                                  fmt::format("has a block at offset {} that ", block.position));
+StatusOr<std::string_view> CompressedFile::Reader::Read(const File& file,
+                                                        uint64_t offset,
+                                                        size_t length) {
+  MS_RETURN_IF_ERROR(ReadStored(file, offset, offset + length, &stored_));
+  return std::string_view(stored_);
+}
+
+void CompressedFile::Reader::Select(const CompressedFile& file) {
+  if (std::exchange(file_, &file) != &file && !bases_.empty()) {
+    spare_ = std::exchange(bases_, {});
+    base_bytes_ = 0;
   }
+}
 
-  const CompressedFile& file_;
-  const bool cached_only_;
-  std::map<uint32_t, std::string> bases_;
-  size_t base_bytes_ = 0;
-};
+StatusOr<std::string_view> CompressedFile::Reader::Base(uint32_t number) {
+  if (number == kBaseBlock) {
+    return std::string_view();
+  }
+  if (const auto cached = bases_.find(number); cached != bases_.end()) {
+    return cached->second;
+  }
+  const std::pair<Block, Block> bounds = file_->BlockAt(number);
+  MS_RETURN_IF_ERROR(
+      ReadStored(file_->file_, bounds.first.position, bounds.second.position, &stored_base_));
+  std::string content =
+      spare_.empty() ? std::string() : std::move(spare_.extract(spare_.begin()).mapped());
+  MS_RETURN_IF_ERROR(Decompress(bounds, stored_base_, {}, 0, &content));
+  for (base_bytes_ += content.capacity(); base_bytes_ > kCachedBaseBytesMax;) {
+    base_bytes_ -= bases_.extract(bases_.begin()).mapped().capacity();
+  }
+  return bases_.emplace(number, std::move(content)).first->second;
+}
+
+std::pair<uint64_t, uint64_t> CompressedFile::Reader::StoredRange(std::span<const Block> blocks,
+                                                                  uint64_t offset,
+                                                                  uint64_t end) {
+  const Block& first = blocks.front();
+  const Block& last = blocks[blocks.size() - 2];
+  return {first.base == kRawBlock ? RawPosition(first, offset) : first.position,
+          last.base == kRawBlock ? RawPosition(last, end) : blocks.back().position};
+}
+
+uint64_t CompressedFile::Reader::RawPosition(const Block& block, uint64_t offset) {
+  return block.position + sizeof(BlockHeader) + (offset - block.offset);
+}
+
+Status CompressedFile::Reader::ReadStored(const File& file,
+                                          uint64_t from,
+                                          uint64_t to,
+                                          std::string* out) const {
+  if (cached_only_) {
+    out->resize(to - from);
+    return file.ReadCached(from, *out) ? absl::OkStatus() : Unavailable("not cached");
+  }
+  MS_RETURN_IF_ERROR(file.ReadAt(from, to - from, out));
+  return out->size() == to - from ? absl::OkStatus() : EndsBefore(to);
+}
+
+Status CompressedFile::Reader::Decompress(const std::pair<Block, Block>& bounds,
+                                          std::string_view stored,
+                                          std::string_view base,
+                                          size_t at,
+                                          std::string* out) const {
+  const auto& [block, next] = bounds;
+  const std::optional<BlockHeader> header = ParseBlockHeader(stored, file_->salt_);
+  const std::string_view frame =
+      header ? stored.substr(sizeof(BlockHeader), header->stored_bytes) : "";
+  if (!header || header->offset != block.offset || header->base != block.base ||
+      header->content_bytes < next.offset - block.offset || header->stored_crc != Crc32c(frame)) {
+    return DataLoss(fmt::format("does not match its checksum at offset {}", block.position));
+  }
+  thread_local compress::Decompressor decompressor;
+  out->resize(at + header->content_bytes);
+  const Status status = decompressor.DecompressInto(frame, std::span(*out).subspan(at), base);
+  return status.ok() ? status
+                     : Annotate(absl::StatusCode::kDataLoss, status,
+                                fmt::format("has a block at offset {} that ", block.position));
+}
 
 // Encodes blocks into a buffer, and then writes them to the file and adds them to the block table.
 class CompressedFile::Writer {
  public:
-  explicit Writer(CompressedFile& file) : file_(file), reader_(file, /*cached_only=*/false) {
+  explicit Writer(CompressedFile& file) : file_(file) {
+    reader_.Select(file);
     MutexLock lock(file_.mu_);
     end_ = file_.blocks_.back();
     written_blocks_ = file_.blocks_.size() - 1;
@@ -439,11 +455,20 @@ Status CompressedFile::Finish() {
   return file_.WriteAt(stored_bytes(), table);
 }
 
-std::vector<CompressedFile::Block> CompressedFile::BlocksOf(uint64_t offset, size_t length) const {
+std::optional<uint32_t> CompressedFile::BlocksOf(uint64_t offset,
+                                                 size_t length,
+                                                 std::vector<Block>* out) const {
+  MS_CHECK(length > 0);
+  const uint64_t end = offset + length;
   MutexLock lock(mu_);
-  MS_CHECK(length > 0 && offset + length <= blocks_.back().offset);
-  return {std::ranges::upper_bound(blocks_, offset, {}, &Block::offset) - 1,
-          std::ranges::lower_bound(blocks_, offset + length, {}, &Block::offset) + 1};
+  if (end > blocks_.back().offset) {
+    return std::nullopt;
+  }
+  const auto first = std::ranges::upper_bound(blocks_, offset, {}, &Block::offset) - 1;
+  const auto after =
+      std::find_if(first, blocks_.end(), [end](const Block& block) { return block.offset >= end; });
+  out->assign(first, after + 1);
+  return static_cast<uint32_t>(first - blocks_.begin());
 }
 
 std::pair<CompressedFile::Block, CompressedFile::Block> CompressedFile::BlockAt(
@@ -459,24 +484,16 @@ Status CompressedFile::ReadAt(uint64_t offset, size_t length, std::string* out) 
     out->clear();
     return absl::OkStatus();
   }
-  return Reader(*this, /*cached_only=*/false).Read(offset, end - offset, out);
-}
-
-bool CompressedFile::ReadCached(uint64_t offset, std::span<char> out) const {
-  std::string content;
-  if (out.empty() || offset + out.size() > size() ||
-      !Reader(*this, /*cached_only=*/true).Read(offset, out.size(), &content).ok()) {
-    return false;
-  }
-  std::ranges::copy(content, out.begin());
-  return true;
+  Reader reader;
+  MS_ASSIGN_OR_RETURN(*out, reader.Read(*this, offset, end - offset));
+  return absl::OkStatus();
 }
 
 void CompressedFile::Prefetch(uint64_t offset, size_t length) const {
-  if (length == 0 || offset + length > size()) {
+  std::vector<Block> blocks;
+  if (length == 0 || !BlocksOf(offset, length, &blocks)) {
     return;
   }
-  const std::vector<Block> blocks = BlocksOf(offset, length);
   const auto [from, to] = Reader::StoredRange(blocks, offset, offset + length);
   file_.Prefetch(from, to - from);
   for (const Block& block : std::span(blocks).first(blocks.size() - 1)) {

@@ -19,7 +19,9 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -33,6 +35,8 @@ namespace mainstay::backend {
 
 class CompressedFile {
  public:
+  class Reader;
+
   // Creates an object with empty content, without accessing the disk. `file` must outlive it.
   // `salt` is mixed into the checksums, so that blocks of another file are not accepted.
   CompressedFile(File& file, uint32_t salt);
@@ -56,7 +60,6 @@ class CompressedFile {
   // Like the methods of File, for offsets in the content. Raw blocks are not verified, so the
   // content needs checksums of its own.
   Status ReadAt(uint64_t offset, size_t length, std::string* out) const;
-  bool ReadCached(uint64_t offset, std::span<char> out) const;
   void Prefetch(uint64_t offset, size_t length) const;
 
   // Returns the size of the content.
@@ -71,7 +74,6 @@ class CompressedFile {
     uint32_t position = 0;  // Where its header starts in the file.
     uint32_t base = 0;      // For a delta block, the number of its base block. Otherwise its kind.
   };
-  class Reader;
   class Writer;
 
   // Return the block table as Finish() stored it, and as the block headers give it. ReadTable()
@@ -80,9 +82,10 @@ class CompressedFile {
   StatusOr<std::vector<Block>> ScanBlocks(uint64_t file_bytes) const;
   // Returns whether `block`, which ends at `next`, is safe to read after the blocks `earlier`.
   static bool IsValidBlock(std::span<const Block> earlier, Block block, Block next);
-  // Returns the entries of the blocks that hold a range of the content, and the entry after them.
-  // REQUIRES: the range is not empty and lies within the content.
-  std::vector<Block> BlocksOf(uint64_t offset, size_t length) const;
+  // Sets `*out` to the entries of the blocks that hold a range of the content, and the entry after
+  // them. Returns the number of the first block, or nullopt if the range exceeds the content.
+  // REQUIRES: length > 0.
+  std::optional<uint32_t> BlocksOf(uint64_t offset, size_t length, std::vector<Block>* out) const;
   // Returns the entry of block number `number` and the entry after it.
   std::pair<Block, Block> BlockAt(uint32_t number) const;
 
@@ -92,6 +95,53 @@ class CompressedFile {
   mutable Mutex mu_;
   // One entry for each block that has been written, and a last one for the end of the file.
   std::vector<Block> blocks_ ABSL_GUARDED_BY(mu_){Block{}};
+};
+
+// Serves a series of reads, from one file after another. It reuses its buffers, and keeps up to
+// 2 MiB of the current file's base blocks, so that reads which share one decompress it once. A
+// result is valid until the next call. The files must outlive the Reader. Not thread-safe.
+class CompressedFile::Reader {
+ public:
+  // While this is set, a read returns Unavailable instead of waiting for the disk.
+  void set_cached_only(bool cached_only) { cached_only_ = cached_only; }
+  bool cached_only() const { return cached_only_; }
+  // Returns `length` bytes of the content at `offset`, or DataLoss if the content is too short.
+  // REQUIRES: length > 0.
+  StatusOr<std::string_view> Read(const CompressedFile& file, uint64_t offset, size_t length);
+  // The same, for bytes as they are on disk.
+  StatusOr<std::string_view> Read(const File& file, uint64_t offset, size_t length);
+
+ private:
+  friend class CompressedFile;
+  using Bases = std::map<uint32_t, std::string>;
+
+  // Makes `file` the current file.
+  void Select(const CompressedFile& file);
+  // Returns the content of the base block `number`, or nothing if `number` is kBaseBlock.
+  StatusOr<std::string_view> Base(uint32_t number);
+  // Returns the range of the file that holds the content from `offset` to `end`. `blocks` is as
+  // from BlocksOf(). Of a raw block, the range covers only the requested part.
+  static std::pair<uint64_t, uint64_t> StoredRange(std::span<const Block> blocks,
+                                                   uint64_t offset,
+                                                   uint64_t end);
+  // Returns where the raw block `block` keeps the content at `offset` in the file.
+  static uint64_t RawPosition(const Block& block, uint64_t offset);
+  Status ReadStored(const File& file, uint64_t from, uint64_t to, std::string* out) const;
+  // Verifies the block at the start of `stored`, and replaces the bytes of `*out` from `at` on with
+  // its content. `bounds` is as from BlockAt().
+  Status Decompress(const std::pair<Block, Block>& bounds,
+                    std::string_view stored,
+                    std::string_view base,
+                    size_t at,
+                    std::string* out) const;
+
+  const CompressedFile* file_ = nullptr;
+  bool cached_only_ = false;
+  std::vector<Block> blocks_;
+  std::string stored_, stored_base_, content_;
+  Bases bases_;
+  size_t base_bytes_ = 0;  // The capacity of the strings in bases_.
+  Bases spare_;            // The base blocks of an earlier file, whose memory is reused.
 };
 
 }  // namespace mainstay::backend

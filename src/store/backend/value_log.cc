@@ -64,10 +64,11 @@ class BatchRead {
   }
   Status Visit(RecordVisitor visit) {
     size_t next = 0;
+    reader_.set_cached_only(runs_.size() > 1);
     for (size_t i = 0; i < runs_.size(); ++i) {
-      MS_RETURN_IF_ERROR(Load(i));
+      MS_ASSIGN_OR_RETURN(const std::string_view bytes, Load(i));
       for (const size_t end = next + runs_[i].records; next < end; ++next) {
-        const char* const stored = bytes_.data() + (offsets_[next] - runs_[i].offset);
+        const char* const stored = bytes.data() + (offsets_[next] - runs_[i].offset);
         MS_RETURN_IF_ERROR(runs_[i].segment->Verify(refs_[next], stored));
         visit(next, {stored + kRecordHeaderBytes, refs_[next].bytes});
       }
@@ -82,28 +83,25 @@ class BatchRead {
     size_t records;
     size_t bytes() const { return end - offset; }
   };
-  // Reads runs_[i], a group of nearby records, into bytes_. On the first page cache miss, also asks
-  // the kernel to prefetch all later groups, so that the disk can read them in parallel.
-  Status Load(size_t i) {
+  // Returns the bytes of runs_[i]. On the first page cache miss, also asks the kernel to prefetch
+  // all later runs, so that the disk can read them in parallel.
+  StatusOr<std::string_view> Load(size_t i) {
     const Run& run = runs_[i];
-    bytes_.resize(run.bytes());
-    if (!prefetched_ && i + 1 < runs_.size()) {
-      if (run.segment->ReadCached(run.offset, bytes_)) {
-        return absl::OkStatus();
-      }
-      prefetched_ = true;
-      for (const Run& later : std::span(runs_).subspan(i + 1)) {
-        later.segment->Prefetch(later.offset, later.bytes());
-      }
+    StatusOr<std::string_view> read = run.segment->Read(run.offset, run.bytes(), reader_);
+    if (read.ok() || !reader_.cached_only()) {
+      return read;
     }
-    return run.segment->ReadExactly(run.offset, run.bytes(), &bytes_);
+    reader_.set_cached_only(false);
+    for (const Run& later : std::span(runs_).subspan(i + 1)) {
+      later.segment->Prefetch(later.offset, later.bytes());
+    }
+    return run.segment->Read(run.offset, run.bytes(), reader_);
   }
 
   const std::span<const RecordRef> refs_;
   std::vector<uint64_t> offsets_;
   std::vector<Run> runs_;
-  std::string bytes_;
-  bool prefetched_ = false;
+  CompressedFile::Reader reader_;
 };
 
 // The size of a value log segment, and how many of its bytes belong to live records. A record is
@@ -523,13 +521,14 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
     segment = *SegmentOf(*segments_, ref.address);
   }
   const std::optional<uint64_t> offset = segment->OffsetOf({ref.address, ref.end()});
-  const size_t size = kRecordHeaderBytes + ref.bytes;
-  MutableBuffer stored(size);
-  if (!offset || !segment->ReadCached(*offset, {stored.data(), size}) ||
-      !segment->Verify(ref, stored.data()).ok()) {
+  CompressedFile::Reader reader;
+  reader.set_cached_only(true);
+  const StatusOr<std::string_view> stored =
+      offset ? segment->Read(*offset, kRecordHeaderBytes + ref.bytes, reader) : NoRecord(ref);
+  if (!stored.ok() || !segment->Verify(ref, stored->data()).ok()) {
     return {};  // The caller falls back to Read(), which reports any error.
   }
-  return std::move(stored).Finish(size).Slice(kRecordHeaderBytes, ref.bytes);
+  return Buffer::Copy(stored->substr(kRecordHeaderBytes));
 }
 
 uint64_t ValueLog::BytesLocked() const {

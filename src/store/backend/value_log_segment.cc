@@ -291,25 +291,29 @@ Status ValueLogSegment::ReadAt(uint64_t offset, size_t length, std::string* out)
   return compressed() ? content_->ReadAt(offset, length, out) : file_->ReadAt(offset, length, out);
 }
 
-bool ValueLogSegment::ReadCached(uint64_t offset, std::span<char> out) const {
-  return compressed() ? content_->ReadCached(offset, out) : file_->ReadCached(offset, out);
-}
-
 void ValueLogSegment::Prefetch(uint64_t offset, size_t length) const {
   compressed() ? content_->Prefetch(offset, length) : file_->Prefetch(offset, length);
 }
 
+StatusOr<std::string_view> ValueLogSegment::Read(uint64_t offset,
+                                                 size_t length,
+                                                 CompressedFile::Reader& reader) const {
+  StatusOr<std::string_view> read =
+      compressed() ? reader.Read(*content_, offset, length) : reader.Read(*file_, offset, length);
+  if (read.ok() || reader.cached_only()) {
+    return read;
+  }
+  if (absl::IsDataLoss(read.status())) {
+    return Damaged(Message(read.status()));
+  }
+  return Annotate(absl::StatusCode::kInternal, read.status(),
+                  fmt::format("store: {} cannot be read at offset {}: ", path_, offset));
+}
+
 Status ValueLogSegment::ReadExactly(uint64_t offset, size_t length, std::string* out) const {
-  const Status read = ReadAt(offset, length, out);
-  if (absl::IsDataLoss(read)) {
-    return Damaged(Message(read));
-  }
-  if (!read.ok()) {
-    return Annotate(absl::StatusCode::kInternal, read,
-                    fmt::format("store: {} cannot be read at offset {}: ", path_, offset));
-  }
-  return out->size() == length ? absl::OkStatus()
-                               : Damaged(fmt::format("ends before offset {}", offset + length));
+  CompressedFile::Reader reader;
+  MS_ASSIGN_OR_RETURN(*out, Read(offset, length, reader));
+  return absl::OkStatus();
 }
 
 Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {

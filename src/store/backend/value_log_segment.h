@@ -109,9 +109,14 @@ class ValueLogSegment {
   std::optional<uint64_t> OffsetOf(Extent extent) const;
   // Like the methods of File, for offsets in the uncompressed content.
   Status ReadAt(uint64_t offset, size_t length, std::string* out) const;
-  bool ReadCached(uint64_t offset, std::span<char> out) const;
   void Prefetch(uint64_t offset, size_t length) const;
-  // Reads `length` bytes at `offset` into `*out`. Returns DataLoss if the file is too short.
+  // Returns the `length` bytes at `offset`, which are valid until `reader` is used again. Returns
+  // DataLoss if the file is too short. If `reader` may not wait for the disk, an error only means
+  // that the read must be repeated with waiting. REQUIRES: length > 0.
+  StatusOr<std::string_view> Read(uint64_t offset,
+                                  size_t length,
+                                  CompressedFile::Reader& reader) const;
+  // The same, into `*out`.
   Status ReadExactly(uint64_t offset, size_t length, std::string* out) const;
   // Checks a record's length and checksum, and returns DataLoss on a mismatch. `stored` points to
   // the header and the record as they were read from the file.

@@ -127,8 +127,9 @@ void FuzzSegment(Input& in) {
   }
   for (const size_t offset : {size_t{0}, expected.size() * in.Byte() / 256}) {
     MS_CHECK(segment->ReadAt(offset, expected.size(), &out).ok() && out == expected.substr(offset));
-    std::string cached(std::min<size_t>(out.size(), 100), '\0');
-    MS_CHECK(cached.empty() || !segment->ReadCached(offset, cached) || out.starts_with(cached));
+    const size_t length = std::min<size_t>(out.size(), 3000);
+    backend::CompressedFile::Reader reader;
+    MS_CHECK(length == 0 || reader.Read(*segment, offset, length).value() == out.substr(0, length));
   }
   // Raw blocks have no checksum of their own, so damaged content may be returned.
   MS_CHECK(file->WriteAt(0, in.Edited(disk.Content("/segment"))).ok());

@@ -103,6 +103,27 @@ TEST_F(CompressedFileTest, APieceOfAnySizeTakesAtMostTwoReads) {
   disk_.FailReadsWhile([](const std::string&) { return false; });
 }
 
+TEST_F(CompressedFileTest, AReaderReadsASharedBaseOnceAndKeepsFilesApart) {
+  const std::string text = Text(4999);
+  Append({text + "0", text + "1", text + "2"});
+  int reads = 0;
+  disk_.FailReadsWhile([&reads](const std::string&) { return ++reads < 0; });
+  CompressedFile::Reader reader;
+  for (const size_t offset : {0U, 5000U, 10'000U}) {
+    EXPECT_EQ(reader.Read(*compressed_, offset, 5000).value(), content_.substr(offset, 5000));
+  }
+  EXPECT_EQ(reads, 3);
+  disk_.FailReadsWhile([](const std::string&) { return false; });
+
+  const auto other_file = disk_.Open("/other", OpenMode::kCreate).value();
+  CompressedFile other(*other_file, 8);
+  const std::string other_text = Text(3000);
+  ASSERT_EQ(other.Append(other_text, std::vector{other_text.size()}), absl::OkStatus());
+  EXPECT_EQ(reader.Read(other, 0, 3000).value(), other_text);
+  EXPECT_TRUE(absl::IsDataLoss(reader.Read(other, 1, 3000).status()));
+  EXPECT_EQ(reader.Read(*compressed_, 10, 14'000).value(), content_.substr(10, 14'000));
+}
+
 TEST_F(CompressedFileTest, IncompressiblePiecesShareOneHeader) {
   std::vector<std::string> pieces(50);
   for (std::string& piece : pieces) {
