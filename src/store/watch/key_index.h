@@ -7,6 +7,7 @@
 // Threads     KeyIndex is not thread-safe.
 #pragma once
 
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -30,6 +31,7 @@ struct KeyRange {
   std::string key;
   std::string end;  // Exclusive end of the range. Only used with kHalfOpen.
 
+  auto operator<=>(const KeyRange&) const = default;
   bool Contains(std::string_view k) const {
     switch (kind) {
       case Kind::kSingle:

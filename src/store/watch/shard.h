@@ -26,6 +26,7 @@
 #include "store/watch/key_index.h"
 #include "store/watch/response.h"
 #include "store/watch/stream_credit.h"
+#include "store/watch/wanted_keys.h"
 #include "store/watch/watcher.h"
 
 namespace mainstay::watch {
@@ -81,7 +82,9 @@ struct History {
   HistorySource::Request request;
   Error error = Error::kOk;
   HistoryChunk chunk;
-  // If the request has a filter (RevisionPart::wanted), these fields identify its watcher.
+  // The keys that a read for several watchers includes. It is null for a part of a large revision,
+  // and the remaining fields then identify the watcher.
+  std::shared_ptr<const WantedKeys> keys;
   uint64_t stream = 0;
   int64_t watch_id = 0;
 };
@@ -415,6 +418,7 @@ class Shard : public Task {
     int64_t last = 0;
     bool from_history = false;
     bool prev_kv = false;  // True if the read from the MVCC store included each event's prev_kv.
+    std::shared_ptr<const WantedKeys> keys;  // The keys that this read included.
     BatchList batches;
   };
   // The past events that are being delivered to unsynced watchers, if any.

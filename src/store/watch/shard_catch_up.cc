@@ -167,6 +167,14 @@ void Shard::ReadHistory(const Watcher& chosen) {
                  .part = {.bytes_max = p_.options.revision_bytes_max}};
   if (chosen.in_parts) {
     SelectPart(chosen, &job);
+  } else {
+    const auto keys = std::make_shared<WantedKeys>();
+    catch_up_.ForEachIn(job.request.from, job.request.to,
+                        [&keys](const Watcher& watcher) { return keys->Add(watcher.range); });
+    job.keys = keys;
+    job.request.part.wanted = [keys](std::string_view key, mvcc::Event::Type) {
+      return keys->Contains(key);
+    };
   }
   auto work = [&source = p_.history](message::History* out) {
     ErrorOr<HistoryChunk> read = source.Read(out->request);
@@ -207,7 +215,7 @@ void Shard::HandleHistory(message::History message) {
     retry_at_ = p_.clock.Now() + kRetry;
     return;
   }
-  if (message.request.part.wanted) {
+  if (message.keys == nullptr) {
     return HandlePart(std::move(message));
   }
   if (message.chunk.last_revision < message.request.from) {
@@ -217,6 +225,7 @@ void Shard::HandleHistory(message::History message) {
               .last = std::min(message.chunk.last_revision, seen_),
               .from_history = true,
               .prev_kv = message.request.prev_kv,
+              .keys = std::move(message.keys),
               .batches = {}};
   for (mvcc::EventBatch& batch : message.chunk.batches) {
     MS_CHECK_LE(chunk.from, batch.revision);
@@ -261,7 +270,8 @@ void Shard::HandleHistoryError(const message::History& message) {
 bool Shard::DeliverChunk() {
   std::vector<Watcher*> group;
   catch_up_.ForEachIn(chunk_->from, chunk_->last, [&](Watcher& watcher) {
-    const bool fits = chunk_->from_history ? chunk_->prev_kv || !watcher.prev_kv
+    const bool fits = chunk_->from_history ? (chunk_->prev_kv || !watcher.prev_kv) &&
+                                                 chunk_->keys->Covers(watcher.range)
                                            : watcher.log_lacks_prev_at != watcher.cursor;
     if (fits && !watcher.in_parts) {
       group.push_back(&watcher);

@@ -21,6 +21,9 @@ void Shard::BeginParts(const message::History& message) {
   const int64_t revision = message.request.from;
   std::vector<Watcher*> unaffected;
   catch_up_.ForEachIn(revision, revision, [&](Watcher& watcher) {
+    if (!message.keys->Covers(watcher.range)) {
+      return true;
+    }
     const std::string_view first = std::max<std::string_view>(watcher.range.key, min_key);
     if (first <= max_key && watcher.range.Contains(first)) {
       // Without previous values, the revision may be small enough for a shared read.

@@ -77,6 +77,7 @@ class FakeStore : public HistorySource {
   // Hides the revisions after `revision` from Read(), as if the store had not published them yet.
   void set_visible(int64_t revision) { visible_ = revision; }
   int reads = 0;            // Number of calls to Read().
+  size_t events_read = 0;   // Number of events that Read() has returned.
   Error fail = Error::kOk;  // If this is not kOk, Read() returns it.
 
   ErrorOr<HistoryChunk> Read(const Request& request) override {
@@ -93,13 +94,19 @@ class FakeStore : public HistorySource {
     out.last_revision = request.from - 1;
     for (int64_t r = request.from; r <= to && bytes < request.bytes_max; ++r) {
       mvcc::EventBatch batch = history_[static_cast<size_t>(r - 2)];
+      std::erase_if(batch.events, [&](const mvcc::Event& event) {
+        return request.part.wanted && !request.part.wanted(event.key, event.type);
+      });
+      events_read += batch.events.size();
       for (mvcc::Event& event : batch.events) {
         bytes += event.kv.size();
         if (!request.prev_kv || r == compacted_) {
           event.prev_kv = {};
         }
       }
-      out.batches.push_back(std::move(batch));
+      if (!batch.events.empty()) {
+        out.batches.push_back(std::move(batch));
+      }
       out.last_revision = r;
     }
     return out;

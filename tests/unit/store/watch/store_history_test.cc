@@ -20,7 +20,8 @@ class AnyLease : public mvcc::LeaseLookup {
 class StoreHistoryTest : public testing::Test {
  protected:
   explicit StoreHistoryTest(HubOptions options = {.log_bytes_max = 0},
-                            const mvcc::Store::Options& store_options = {}) {
+                            const mvcc::Store::Options& store_options = {},
+                            WorkPool* pool = nullptr) {
     store_ = *mvcc::Store::Open(*backend_, store_options);
     hub_ = std::make_unique<Hub>(Hub::Params{.options = options,
                                              .header = header_,
@@ -28,6 +29,7 @@ class StoreHistoryTest : public testing::Test {
                                              .clock = clock_,
                                              .random = random_,
                                              .metrics = registry_,
+                                             .pool = pool,
                                              .revision = store_->View().revision()});
   }
   void Commit(const std::function<void(mvcc::WriteContext&)>& write) {
@@ -181,6 +183,57 @@ TEST_F(LargeRevisionTest, CompactionInsideAResponseEndsTheStream) {
   Compact(store_->revision(), /*physical=*/true);
   EXPECT_TRUE(ReadAll().empty());
   EXPECT_EQ(sink_->failed, Error::kInternal);
+}
+
+class PooledHistoryTest : protected FakePool, public StoreHistoryTest {
+ protected:
+  PooledHistoryTest()
+      : StoreHistoryTest({.log_bytes_max = 0, .revision_bytes_max = 200}, {}, this) {}
+};
+
+TEST_F(PooledHistoryTest, AWatcherThatArrivesDuringAReadOfOtherKeysMissesNothing) {
+  for (const char* key : {"a1", "a2", "a3", "a4", "a5", "b"}) {
+    Put(key, "v");
+  }
+  Delete("a", "c");  // Revision 8 is sent in parts.
+  for (const auto& [start, events] : {std::pair(2, 12U), std::pair(8, 6U)}) {
+    const auto sink = std::make_shared<TestSink>();
+    const StreamId stream = *hub_->OpenStream(sink);
+    ASSERT_TRUE(hub_->Create(stream, {.key = "a", .range_end = "b", .start_revision = start}));
+    Run();
+    ASSERT_EQ(pending.size(), 1U);
+    ASSERT_TRUE(hub_->Create(stream, {.key = "b", .start_revision = start}));
+    do {
+      Run();
+    } while (RunOne());
+    EXPECT_EQ(Joined({sink->responses.begin(), sink->responses.end()}).size(), events);
+  }
+}
+
+class WantedKeysTest : public HubFixture {};
+
+TEST_F(WantedKeysTest, OneReadFetchesTheKeysOfTheWaitingWatchersOrElseAll) {
+  for (const char* key : {"a", "b", "c"}) {
+    store_.Write({{key, "v"}});
+  }
+  for (const auto& [padding, events] : {std::pair(0U, 2U), std::pair(300'000U, 3U)}) {
+    FakePool pool;
+    pool.full = true;  // Lets both watchers arrive before the read.
+    streams_.clear();
+    Start({.log_bytes_max = 0}, &pool);
+    TestStream& s = Open();
+    CreateOk(s, {.key = "a", .range_end = "az" + std::string(padding, 'z'), .start_revision = 2});
+    CreateOk(s, {.key = "c", .start_revision = 2});
+    pool.full = false;
+    Advance(std::chrono::seconds(1));
+    Run();
+    ASSERT_TRUE(pool.RunOne());
+    Run();
+    EXPECT_THAT(Events(Next(s)), ElementsAre("PUT a@2"));
+    EXPECT_THAT(Events(Next(s)), ElementsAre("PUT c@4"));
+    EXPECT_EQ(std::exchange(store_.events_read, 0), events);
+    hub_ = nullptr;
+  }
 }
 
 TEST_F(StoreHistoryTest, FirstStreamOpenedInsideABatchMissesNothing) {
