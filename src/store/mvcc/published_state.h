@@ -11,7 +11,6 @@
 #include <cstdint>
 #include <memory>
 
-#include "base/env/random.h"
 #include "store/backend/backend.h"
 #include "store/mvcc/held_views.h"
 #include "store/mvcc/record_cache.h"
@@ -27,16 +26,9 @@ struct Shared {
         cache(options.record_cache_bytes),
         sort_bytes_max(options.sort_bytes_max),
         index_file(options.index_checkpoint) {}
-  // Returns true if a read that missed the cache should add its key-values to the cache. The choice
-  // is random, with a chance of 1 in 8. Frequently read values are still cached soon, while values
-  // that are read only once rarely take up cache space.
-  bool Admits() const {
-    return SeededRandom(misses.fetch_add(1, std::memory_order_relaxed)).Below(8) == 0;
-  }
 
   backend::Backend& backend;
   mutable RecordCache cache;
-  mutable std::atomic<uint64_t> misses = 0;
   const size_t sort_bytes_max;
   mutable std::atomic<size_t> sort_bytes = 0;
   // The reference count of this pointer counts the background jobs, such as hashes, that use the
@@ -149,8 +141,5 @@ struct PublishedState {
 // Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if
 // garbage collection has removed the key-value from the value log.
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
-// Like FetchRecord(), but adds nothing to the cache. Release the result soon, because it may share
-// a large memory block with other records.
-StatusOr<Buffer> FetchRecordOnce(const Shared& shared, const VersionInfo& version);
 
 }  // namespace mainstay::mvcc

@@ -1,7 +1,6 @@
 // Implements range reads. RangeCursor produces a response in bounded chunks, so that a large range
 // is never in memory all at once.
 #include <algorithm>
-#include <array>
 #include <cstring>
 #include <map>
 #include <optional>
@@ -11,92 +10,13 @@
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
 #include "base/common/limits.h"
+#include "store/mvcc/record_source.h"
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
 namespace {
 
 using Item = Selection::Item;
-
-// Fetches the encoded key-values of a range in batches. It takes them from the cache if possible,
-// and reads the rest from the value log in address order.
-class RecordSource {
- public:
-  explicit RecordSource(const Shared& shared) : shared_(shared) {}
-  // Sets the total size of the range. If the size exceeds kCacheableBytesMax, Read() does not add
-  // the key-values to the cache. Call this before Read().
-  void set_bytes(uint64_t bytes) { cacheable_ = bytes <= kCacheableBytesMax; }
-
-  // Fetches the encoded key-value of each item, and calls take(position, record, owner) for each,
-  // in any order:
-  //
-  // - `position` is the item's index in `items`.
-  // - `record` is the encoded key-value. It is valid only during the call.
-  // - `owner` may be empty. If not, it is a Buffer with the bytes of `record`, which the callback
-  //   can keep instead of making a copy.
-  template <class Take>
-  Status Read(std::span<const Item> items, const Take& take) {
-    missed_.clear();
-    for (size_t first = 0; first < items.size(); first += RecordCache::kBatchMax) {
-      LookUp(items.subspan(first, std::min(RecordCache::kBatchMax, items.size() - first)));
-      for (size_t i = 0; i < cached_.size(); ++i) {
-        if (cached_[i].empty()) {
-          missed_.emplace_back(uint64_t{items[first + i].version->address}, first + i);
-        } else {
-          take(first + i, cached_[i].view(), cached_[i]);
-        }
-      }
-      cached_.clear();
-    }
-    if (missed_.empty()) {
-      return absl::OkStatus();
-    }
-    looks_up_ = cacheable_ || missed_.size() < items.size();
-    std::sort(missed_.begin(), missed_.end());
-    refs_.clear();
-    for (const auto& [address, position] : missed_) {
-      refs_.push_back(items[position].version->ref());
-    }
-    const bool admits = cacheable_ && shared_.Admits();
-    return shared_.backend.ReadRecords(nullptr, refs_, [&](size_t i, std::string_view record) {
-      const size_t position = missed_[i].second;
-      const Buffer owner = admits ? Buffer::Copy(record) : Buffer();
-      if (admits) {
-        shared_.cache.Put(items[position].version->revision(), owner);
-      }
-      take(position, record, owner);
-    });
-  }
-  // Frees the working memory of Read().
-  void ReleaseMemory() {
-    cached_ = decltype(cached_)();
-    missed_ = decltype(missed_)();
-    refs_ = decltype(refs_)();
-  }
-
- private:
-  // The key-values of a range that is larger than this are not cached, because they would evict
-  // everything else.
-  static constexpr uint64_t kCacheableBytesMax = 16 << 20;
-
-  void LookUp(std::span<const Item> items) {
-    cached_.resize(items.size());
-    if (looks_up_) {
-      std::array<Revision, RecordCache::kBatchMax> revisions;
-      std::transform(items.begin(), items.end(), revisions.begin(),
-                     [](const Item& item) { return item.version->revision(); });
-      shared_.cache.GetAll({revisions.data(), items.size()}, cached_.data(),
-                           RecordCache::Use::kRepeated);
-    }
-  }
-
-  const Shared& shared_;
-  bool cacheable_ = true;
-  bool looks_up_ = true;
-  std::vector<Buffer> cached_;
-  std::vector<std::pair<uint64_t, size_t>> missed_;  // Address and item index of each cache miss.
-  std::vector<backend::RecordRef> refs_;
-};
 
 // Iterates in key order over the keys that exist at revision `at`, starting at `from`.
 class LiveWalk {
@@ -381,11 +301,12 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out, uint32_t numbe
   // The key-values that are too large to copy into `block`. The map key is the offset in `block` at
   // which the key-value will be spliced into the output.
   std::map<size_t, Buffer> references;
+  BufferArena uncached(bytes - block_bytes);
   const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
     if (copied(record.size())) {
       std::memcpy(block.data() + places[i], record.data(), record.size());
     } else {
-      references.emplace(places[i], owner.empty() ? Buffer::Copy(record) : owner);
+      references.emplace(places[i], owner.empty() ? uncached.Copy(record) : owner);
     }
   };
   if (!s.request.keys_only) {
@@ -431,7 +352,11 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
       cursor.encoded_bytes_ += state.EncodedBytes(item);
     }
   }
-  state.source.set_bytes(cursor.encoded_bytes_);
+  if (cursor.encoded_bytes_ <= published_->shared->cache.reuse_bytes_max()) {
+    // A Kubernetes API server pages through a resource twice when it starts, for its watch cache
+    // and for its own informers. That should not fill the cache.
+    state.source.CacheAfter(/*misses_min=*/request.limit > 0 ? 3 : 2);
+  }
   return ErrorOr<RangeCursor>(std::move(cursor));
 }
 

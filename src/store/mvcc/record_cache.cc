@@ -1,10 +1,33 @@
 #include "store/mvcc/record_cache.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "base/common/check.h"
+#include "base/env/random.h"
 
 namespace mainstay::mvcc {
+namespace {
+
+// Writes always fill the queue of recent records, so it does not grow with a large cache.
+size_t RecentBytesOf(size_t cache_bytes) {
+  return std::min<size_t>(cache_bytes / 16, 4 << 20);
+}
+
+// Returns the memory that a record of `bytes` bytes takes in the main cache. jemalloc has four size
+// classes for each power of two, and adds a page to a large block. The slot and the index entry are
+// in tables that grow by doubling.
+size_t CachedBytesOf(size_t bytes) {
+  constexpr size_t kLargeBlockBytes = 16 << 10;
+  constexpr size_t kPageBytes = 4 << 10;
+  constexpr size_t kTableBytes = 128;
+  const size_t wanted = sizeof(BufferOwner) + bytes;
+  const size_t step = std::max<size_t>(std::bit_floor(wanted) / 4, 16);
+  const size_t block = (wanted + step - 1) & ~(step - 1);
+  return block + (block >= kLargeBlockBytes ? kPageBytes : 0) + kTableBytes;
+}
+
+}  // namespace
 
 void RecentRecords::Add(std::span<WrittenRecord> records) {
   MutexLock lock(mu_);
@@ -47,18 +70,25 @@ Buffer RecentRecords::Get(Revision revision) const {
   return at != records_.end() && at->revision == revision ? at->record : Buffer();
 }
 
+RecordCache::RecordCache(size_t bytes_max)
+    : shard_misses_(std::min<size_t>(std::bit_floor(bytes_max / kShards / 256), 8 << 10)),
+      shard_bytes_max_((bytes_max - RecentBytesOf(bytes_max)) / kShards -
+                       shard_misses_ * sizeof(Miss)),
+      epoch_bytes_(shard_bytes_max_ / 16),
+      recent_(RecentBytesOf(bytes_max)) {}
+
 Buffer RecordCache::FromRecent(Revision revision) {
   Buffer record = recent_.Get(revision);
   if (!record.empty()) {
     record = Buffer::Copy(record.view());
-    Put(revision, record);
+    Offer(revision, record);
   }
   return record;
 }
 
 void RecordCache::Remove(Shard& shard, Slot& slot) {
   if (!slot.record.empty()) {
-    shard.bytes -= Cost(slot.record);
+    shard.bytes -= CachedBytesOf(slot.record.size());
     shard.index.erase(slot.revision);
     shard.free.push_back(static_cast<uint32_t>(&slot - shard.slots.data()));
     slot.record = Buffer();
@@ -149,9 +179,55 @@ bool RecordCache::Contains(Revision revision) {
   return !recent_.Get(revision).empty();
 }
 
+bool RecordCache::Admits(Revision revision, size_t bytes, uint8_t misses_min) {
+  const size_t cost = CachedBytesOf(bytes);
+  if (cost > shard_bytes_max_ / 4) {
+    return false;
+  }
+  const uint64_t hash = SeededRandom(Spread(revision)).Next64();
+  Shard& shard = ShardOf(revision);
+  MutexLock lock(shard.mu);
+  shard.misses.resize(shard_misses_);
+  shard.missed_bytes += cost;
+  Miss now{static_cast<uint16_t>(hash >> 48),
+           static_cast<uint8_t>(shard.missed_bytes / epoch_bytes_), 1};
+  const bool one_in_eight = SeededRandom(shard.missed_bytes).Below(8) == 0;
+  Miss& earlier = shard.misses[hash & (shard_misses_ - 1)];
+  const bool is_recent =
+      earlier.count > 0 && static_cast<uint8_t>(now.epoch - earlier.epoch) < kReuseEpochs;
+  const bool repeats = is_recent && earlier.tag == now.tag;
+  if (repeats) {
+    now.count = std::min(static_cast<uint8_t>(earlier.count + 1), misses_min);
+  }
+  if (now.count == misses_min && (shard.bytes + cost <= shard_bytes_max_ || one_in_eight)) {
+    earlier = {};
+    return true;
+  }
+  // Another record usually keeps its entry. Two records of one list would otherwise displace each
+  // other forever.
+  if (repeats || !is_recent || one_in_eight) {
+    earlier = now;
+  }
+  return false;
+}
+
+void RecordCache::Offer(Revision revision, const Buffer& record) {
+  if (!record.empty() && Admits(revision, record.size(), /*misses_min=*/2)) {
+    Put(revision, record);
+  }
+}
+
+void RecordCache::Erase(Revision revision) {
+  Shard& shard = ShardOf(revision);
+  MutexLock lock(shard.mu);
+  if (const auto found = shard.index.find(revision); found != shard.index.end()) {
+    Remove(shard, shard.slots[found->second]);
+  }
+}
+
 void RecordCache::Put(Revision revision, Buffer record) {
   Shard& shard = ShardOf(revision);
-  const size_t cost = Cost(record);
+  const size_t cost = CachedBytesOf(record.size());
   if (record.empty() || cost > shard_bytes_max_ / 4) {
     return;  // Do not cache an empty record, or a huge one that would evict many others.
   }

@@ -3,11 +3,13 @@
 // Eviction uses the CLOCK algorithm.
 //
 // A newly written record first goes into a separate queue, because appending to a queue costs the
-// apply thread little. The record is copied into the main cache when it is read. It leaves
-// the main cache when a watch event carries it as prev_kv, because clients rarely read old versions.
+// apply thread little. A record enters the main cache only when it is read repeatedly (see
+// Admits()), so a single scan takes no memory. It leaves when its key is written again, because
+// clients rarely read old versions.
 //
 // Threads     All methods are thread-safe. The cache is sharded by revision, with one lock per
 //             shard.
+// Limits      The limit covers the allocator's overhead and the cache's own tables.
 #pragma once
 
 #include <array>
@@ -58,8 +60,7 @@ class RecentRecords {
 
 class RecordCache {
  public:
-  explicit RecordCache(size_t bytes_max)
-      : shard_bytes_max_(bytes_max / 16 * 15 / kShards), recent_(bytes_max / 16) {}
+  explicit RecordCache(size_t bytes_max);
   RecentRecords& recent() { return recent_; }
   // Returns the record written at `revision`, or an empty buffer if it is not cached.
   Buffer Get(Revision revision);
@@ -68,7 +69,7 @@ class RecordCache {
   // Tells GetAll() whether a record is likely to be read again. With kOnce and kLast, a result may
   // come straight from recent(). Release it soon, because it keeps a large memory block allocated.
   enum class Use {
-    kRepeated,  // Copies a record from recent() into the main cache.
+    kRepeated,  // Copies a record from recent(), and offers it to the main cache.
     kOnce,      // Leaves the cache as it is.
     kLast,      // Removes the record from the main cache.
   };
@@ -79,12 +80,32 @@ class RecordCache {
   void GetAll(std::span<const Revision> revisions, Buffer* records, Use use);
   // Returns true if the record is cached. Does not mark it as recently used.
   bool Contains(Revision revision);
+  // Notes that a read has missed the record of `bytes` bytes at `revision`, and returns whether the
+  // caller should Put() it. The record must have been missed `misses_min` times, each time within
+  // reuse_bytes_max() of other misses. A full cache admits only one in eight of those records, so
+  // that a repeated scan which does not fit keeps most of what it has.
+  bool Admits(Revision revision, size_t bytes, uint8_t misses_min);
+  // Returns one and a half times the capacity. The records of a larger scan are never admitted.
+  size_t reuse_bytes_max() const { return epoch_bytes_ * kReuseEpochs * kShards; }
+  // Notes a miss like Admits(), and adds the record at its second miss.
+  void Offer(Revision revision, const Buffer& record);
+  // Removes the record from the main cache, if it is there.
+  void Erase(Revision revision);
   // Adds a record, unless it is empty or too large. `record` should not be a slice of a larger
   // block, because the cache would keep the whole block alive.
   void Put(Revision revision, Buffer record);
 
  private:
   static constexpr size_t kShards = 16;
+  // A shard measures the time between two misses in epochs. An epoch ends when the missed records
+  // add up to a sixteenth of the shard's capacity.
+  static constexpr uint8_t kReuseEpochs = 24;
+  // A record that was missed and not admitted.
+  struct Miss {
+    uint16_t tag = 0;   // A part of the revision's hash.
+    uint8_t epoch = 0;  // That of the last miss.
+    uint8_t count = 0;
+  };
   struct Slot {
     Revision revision;
     Buffer record;
@@ -116,16 +137,19 @@ class RecordCache {
     std::vector<uint32_t> free ABSL_GUARDED_BY(mu);
     size_t hand ABSL_GUARDED_BY(mu) = 0;
     size_t bytes ABSL_GUARDED_BY(mu) = 0;
+    std::vector<Miss> misses ABSL_GUARDED_BY(mu);  // A hash table, allocated at the first miss.
+    uint64_t missed_bytes ABSL_GUARDED_BY(mu) = 0;
   };
   static size_t ShardNumber(Revision revision) { return Spread(revision) % kShards; }
   Shard& ShardOf(Revision revision) { return shards_[ShardNumber(revision)]; }
-  static size_t Cost(const Buffer& record) { return record.size() + 96; }
   // Empties `slot`, which belongs to `shard`. Does nothing if it is empty already.
   static void Remove(Shard& shard, Slot& slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(shard.mu);
-  // Looks up a record in the queue of recent writes, and copies it into the main cache if found.
+  // Looks up a record in the queue of recent writes, and offers a copy to the main cache.
   Buffer FromRecent(Revision revision);
 
+  const size_t shard_misses_;  // The size of Shard::misses.
   const size_t shard_bytes_max_;
+  const size_t epoch_bytes_;
   std::array<Shard, kShards> shards_;
   RecentRecords recent_;
 };

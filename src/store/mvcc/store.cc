@@ -14,30 +14,15 @@ namespace {
 constexpr size_t kPredecessorReadsMax = 16;
 constexpr size_t kPredecessorReadBytesMax = 256 << 10;
 
-StatusOr<Buffer> ReadFromBackend(const Shared& shared, backend::RecordRef ref) {
-  Buffer record;
-  MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
-      nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
-  return record;
-}
-
 }  // namespace
 
 StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
   Buffer record = shared.cache.Get(version.revision());
   if (record.empty()) {
-    MS_ASSIGN_OR_RETURN(record, ReadFromBackend(shared, version.ref()));
-    shared.cache.Put(version.revision(), record);
-  }
-  return record;
-}
-
-StatusOr<Buffer> FetchRecordOnce(const Shared& shared, const VersionInfo& version) {
-  const Revision revision = version.revision();
-  Buffer record;
-  shared.cache.GetAll({&revision, 1}, &record, RecordCache::Use::kOnce);
-  if (record.empty()) {
-    return ReadFromBackend(shared, version.ref());
+    const backend::RecordRef ref = version.ref();
+    MS_RETURN_IF_ERROR(shared.backend.ReadRecords(
+        nullptr, {&ref, 1}, [&](size_t, std::string_view bytes) { record = Buffer::Copy(bytes); }));
+    shared.cache.Offer(version.revision(), record);
   }
   return record;
 }
@@ -233,6 +218,8 @@ void Store::Impl::PutKey(Txn* txn,
 
   if (collects_events()) {
     RecordEvent(Event::Type::kPut, record, old);
+  } else if (old != nullptr) {
+    shared->cache.Erase(old->newest.revision());  // With events, FillPredecessors() does this.
   }
   if (last.lease != lease.value()) {
     context.lease_changes.push_back({std::string(key), LeaseId(last.lease), lease});
@@ -257,6 +244,8 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
     const size_t event_size = EncodedSize(event_fields);
     EncodeRecord(event_fields, arena.Reserve(event_size));
     RecordEvent(Event::Type::kDelete, arena.Commit(event_size), record);
+  } else {
+    shared->cache.Erase(record->newest.revision());
   }
   if (const int64_t lease = record->newest.Unpack().lease; lease != 0) {
     context.lease_changes.push_back({std::string(record->key()), LeaseId(lease), LeaseId(0)});

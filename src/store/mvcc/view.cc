@@ -2,6 +2,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/keys.h"
+#include "store/mvcc/record_source.h"
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
@@ -115,9 +116,7 @@ std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) c
   Buffer record = shared.cache.Get(v->revision());
   if (record.empty() && v->bytes <= kInlineReadBytesMax) {
     record = shared.backend.ReadCachedRecord(v->ref());
-    if (shared.Admits()) {
-      shared.cache.Put(v->revision(), record);
-    }
+    shared.cache.Offer(v->revision(), record);
   }
   if (record.empty()) {
     return std::nullopt;
@@ -253,42 +252,86 @@ const VersionInfo* Replaced(const VersionInfo& v) {
              : nullptr;
 }
 
-// Reads the event of the write that created the version `v` of `key`.
-StatusOr<Event> ReadEvent(const PublishedState& state,
-                          std::string_view key,
-                          const VersionInfo& v,
-                          bool prev_kv) {
-  Event event;
-  event.type = EventTypeOf(v);
-  if (v.tombstone) {
-    const Record fields{.key = key, .mod_revision = v.mod};
-    const size_t size = EncodedSize(fields);
-    MutableBuffer encoded(size);
-    EncodeRecord(fields, encoded.data());
-    event.kv = std::move(encoded).Finish(size);
-  } else {
-    MS_ASSIGN_OR_RETURN(event.kv, FetchRecordOnce(*state.shared, v));
-  }
-  Record inside;
-  if (!DecodeRecord(event.kv.view(), &inside)) {
-    return DataLoss("store: a record does not decode");
-  }
-  event.key = inside.key;
-  event.is_create = !v.tombstone && inside.version == 1;
-  const VersionInfo* const before = Replaced(v);
-  event.prev_revision = before != nullptr ? before->mod : 0;
-  if (prev_kv && before != nullptr) {
-    // Ignore NotFound if the event is at the compaction revision, because that compaction may
-    // already have deleted the previous key-value.
-    StatusOr<Buffer> fetched = FetchRecordOnce(*state.shared, *before);
-    if (!absl::IsNotFound(fetched.status()) || v.mod > state.compact_revision) {
-      MS_ASSIGN_OR_RETURN(event.prev_kv, std::move(fetched));
-    }
-  }
-  return event;
-}
+// Builds past events from the index, and then reads all their key-values in one pass.
+class EventReader {
+ public:
+  EventReader(const PublishedState& state, bool prev_kv, std::vector<EventBatch>& batches)
+      : state_(state), prev_kv_(prev_kv), batches_(batches) {}
 
-// Adds the event that ReadEvent() would return to `rest`, without reading any value.
+  // Appends the event that created the version `v` of `key` to the last batch. Returns the size of
+  // its key-values, or kCompacted if it needs a previous version that is gone.
+  ErrorOr<size_t> Add(std::string_view key, const VersionInfo& v) {
+    const size_t batch = batches_.size() - 1;
+    const size_t place = batches_[batch].events.size();
+    const VersionInfo* const before = Replaced(v);
+    Event& event = batches_[batch].events.emplace_back();
+    event.type = EventTypeOf(v);
+    event.is_create = !v.tombstone && v.Unpack().version == 1;
+    event.prev_revision = before != nullptr ? before->mod : 0;
+    size_t bytes = v.bytes;
+    if (v.tombstone) {
+      const Record fields{.key = key, .mod_revision = v.mod};
+      bytes = EncodedSize(fields);
+      EncodeRecord(fields, arena_.Reserve(bytes));
+      event.kv = arena_.Commit(bytes);
+    } else {
+      needed_.push_back({&v, batch, place, &Event::kv});
+    }
+    const bool at_compaction = v.mod <= state_.compact_revision;
+    if (prev_kv_ && before != nullptr) {
+      (at_compaction ? optional_ : needed_).push_back({before, batch, place, &Event::prev_kv});
+      bytes += before->bytes;
+    } else if (prev_kv_ && !event.is_create && !at_compaction) {
+      return Error::kCompacted;
+    }
+    return bytes;
+  }
+
+  // Sets the key-values and the keys of the events that were added.
+  Status Finish() {
+    MS_RETURN_IF_ERROR(Fetch(needed_));
+    for (const Wanted& wanted : optional_) {
+      if (const Status fetched = Fetch({&wanted, 1}); !absl::IsNotFound(fetched)) {
+        MS_RETURN_IF_ERROR(fetched);
+      }
+    }
+    for (EventBatch& batch : batches_) {
+      for (Event& event : batch.events) {
+        Record inside;
+        if (!DecodeRecord(event.kv.view(), &inside)) {
+          return DataLoss("store: a record does not decode");
+        }
+        event.key = inside.key;
+      }
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  // A key-value to read, and the field of the event that receives it.
+  struct Wanted {
+    const VersionInfo* version;
+    size_t batch, event;
+    Buffer Event::* field;
+  };
+  Status Fetch(std::span<const Wanted> wanted) {
+    const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
+      Event& event = batches_[wanted[i].batch].events[wanted[i].event];
+      event.*wanted[i].field = owner.empty() ? arena_.Copy(record) : owner;
+    };
+    return RecordSource(*state_.shared).Read(wanted, take);
+  }
+
+  const PublishedState& state_;
+  const bool prev_kv_;
+  std::vector<EventBatch>& batches_;
+  std::vector<Wanted> needed_;
+  // The previous key-values of events at the compaction revision, which may have been deleted.
+  std::vector<Wanted> optional_;
+  BufferArena arena_;
+};
+
+// Adds the event that EventReader would build to `rest`, without reading any value.
 void MeasureEvent(std::string_view key, const VersionInfo& v, bool prev_kv, RevisionRest* rest) {
   if (rest->encoded_bytes == 0 || key < rest->min_key) {
     rest->min_key = key;
@@ -320,6 +363,7 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
   to = out.last_revision = std::min(to, published_->revision);
   const auto scan = published_->shared->backend.NewIterator(
       nullptr, RevisionEntryKey({from, part.first_sub}, false), RevisionEntryLowerBound(to + 1));
+  EventReader events(*published_, prev_kv, out.batches);
   size_t bytes = 0;
   size_t revision_bytes = 0;
   for (; scan->Valid(); scan->Next()) {
@@ -336,6 +380,7 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
     }
     if (part.wanted && !part.wanted(entry.user_key, entry.version.tombstone ? Event::Type::kDelete
                                                                             : Event::Type::kPut)) {
+      bytes += entry.user_key.size();  // Bounds the time of a read that finds nothing.
       continue;
     }
     const VersionInfo* v = Exactly(FindKey(published_->root, entry.user_key), at);
@@ -351,16 +396,15 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
       MeasureEvent(entry.user_key, *v, prev_kv, &out.rest);
       continue;
     }
-    MS_ASSIGN_OR_RETURN(Event event, ReadEvent(*published_, entry.user_key, *v, prev_kv));
-    if (prev_kv && !event.is_create && event.prev_kv.empty() &&
-        at.main > published_->compact_revision) {
-      return ErrorOr<History>(Error::kCompacted);
+    const ErrorOr<size_t> added = events.Add(entry.user_key, *v);
+    if (!added.ok()) {
+      return ErrorOr<History>(added.error());
     }
-    bytes += event.kv.size() + event.prev_kv.size();
-    revision_bytes += sizeof(Event) + event.kv.size() + event.prev_kv.size();
-    out.batches.back().events.push_back(std::move(event));
+    bytes += *added;
+    revision_bytes += sizeof(Event) + *added;
   }
   MS_RETURN_IF_ERROR(scan->status());
+  MS_RETURN_IF_ERROR(events.Finish());
   std::erase_if(out.batches, [](const EventBatch& b) { return b.events.empty(); });
   return ErrorOr<History>(std::move(out));
 }

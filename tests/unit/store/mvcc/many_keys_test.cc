@@ -386,7 +386,8 @@ TEST_F(ManyKeysTest, RepeatedRangeIsSoonCached) {
     return cached;
   };
   EXPECT_LT(pages_cached(), 10);
-  for (int i = 0; i < 200; ++i) {
+  for (int i = 0; i < 12; ++i) {
+    EXPECT_TRUE(i != 1 || pages_cached() < 10) << "a single list has filled the cache";
     auto list =
         store_->View().OpenRange({.key = "/objects/1005000", .range_end = "/objects/1008000"});
     ASSERT_TRUE(list.ok() && list->ok());
@@ -396,6 +397,36 @@ TEST_F(ManyKeysTest, RepeatedRangeIsSoonCached) {
     }
   }
   EXPECT_EQ(pages_cached(), 50);
+}
+
+TEST_F(ManyKeysTest, APageIsCachedByItsThirdRead) {
+  Fill(10);
+  ASSERT_TRUE(backend_->Flush().ok());
+  Open();  // Empties the store's cache.
+  const RangeRequest page{.key = "/", .range_end = "0", .limit = 5};
+  for (const bool cached : {false, false, true}) {
+    BufferChain records;
+    ASSERT_TRUE(store_->View().OpenRange(page).value()->Read(1 << 20, &records).ok());
+    EXPECT_EQ(store_->View().CanServeFromMemory(page), cached);
+  }
+}
+
+TEST_F(ManyKeysTest, AWriteRemovesThePreviousVersionFromTheCache) {
+  for (const bool watched : {false, true}) {
+    Put("key", 200);
+    EndBatch();
+    ASSERT_TRUE(backend_->Flush().ok());
+    Open();  // Empties the store's cache.
+    const RangeRequest old{.key = "key", .revision = store_->revision()};
+    for (const bool cached : {false, true}) {
+      ASSERT_TRUE(store_->View().Get(old.key, old.revision).ok());
+      EXPECT_EQ(store_->View().CanServeFromMemory(old), cached);
+    }
+    store_->KeepEvents(watched);
+    Put("key", 200);
+    EndBatch();
+    EXPECT_FALSE(store_->View().CanServeFromMemory(old));
+  }
 }
 
 TEST_F(ManyKeysTest, EventsCarryAFewUncachedPreviousValues) {
@@ -434,9 +465,11 @@ TEST_F(ManyKeysTest, ReadingTheHistoryCachesNothing) {
   ASSERT_TRUE(backend_->Flush().ok());
   Open();  // Empties the store's cache.
   const ReadView view = store_->View();
+  ASSERT_TRUE(view.ReadHistory(2, 3, 1 << 20, 10, /*prev_kv=*/true).ok());
   const auto history = view.ReadHistory(2, 3, 1 << 20, 10, /*prev_kv=*/true);
   ASSERT_TRUE(history.ok() && history->ok());
   ASSERT_EQ((*history)->batches.size(), 2);
+  EXPECT_EQ((*history)->batches[1].events.at(0).prev_kv, (*history)->batches[0].events.at(0).kv);
   EXPECT_FALSE(view.CanServeFromMemory({.key = "key", .revision = 2}));
   EXPECT_FALSE(view.CanServeFromMemory({.key = "key", .revision = 3}));
 }

@@ -1,6 +1,6 @@
 // Tests the cache of encoded key-values (records). A lookup must return the right record or
-// nothing. A newly written record first goes into a small area for recent writes. Only a read
-// during that time promotes the record to the main cache.
+// nothing. A newly written record first goes into a small area for recent writes. Only a second
+// read promotes a record to the main cache.
 #include "store/mvcc/record_cache.h"
 
 #include <gtest/gtest.h>
@@ -94,10 +94,12 @@ TEST(RecentRecords, LargeRecordIsNotKeptAndEvictsNothing) {
   EXPECT_FALSE(cache.Contains({3, 0}));
 }
 
-TEST(RecordCache, ReadPromotesARecentRecord) {
+TEST(RecordCache, TheSecondReadPromotesARecentRecord) {
   RecordCache cache(kBytesMax);
   Write(cache, 1, {1, 1, 1});
   const Buffer written = cache.recent().Get({1, 0});
+  EXPECT_FALSE(cache.Get({1, 0}).empty());
+  EXPECT_FALSE(cache.Get({3, 0}).empty());
   const Buffer read = cache.Get({1, 0});
   // Reading a recently written record must copy it into the main cache. Without a copy, the cached
   // record would keep the large buffer of its whole write batch in memory.
@@ -115,6 +117,62 @@ TEST(RecordCache, ReadPromotesARecentRecord) {
   // the main cache either, because a read with kOnce does not copy records there.
   EXPECT_TRUE(cache.Get({2, 0}).empty());
   EXPECT_TRUE(cache.Get({3, 0}).empty());
+}
+
+// Reads the revisions [first, first + count) as a list does, and returns the number of hits.
+int Scan(RecordCache& cache, int64_t first, int count, size_t size = 1000) {
+  const Buffer record = Buffer::Copy(std::string(size, 'x'));
+  int hits = 0;
+  for (Revision revision{first, 0}; revision.main < first + count; ++revision.main) {
+    if (cache.Get(revision).empty()) {
+      cache.Offer(revision, record);
+    } else {
+      ++hits;
+    }
+  }
+  return hits;
+}
+
+TEST(RecordCache, AListIsCachedByItsSecondPassAndSurvivesLargeScans) {
+  RecordCache cache(4 << 20);
+  EXPECT_EQ(Scan(cache, 1, 2000), 0);
+  EXPECT_EQ(Scan(cache, 1, 2000), 0);
+  EXPECT_GT(Scan(cache, 1, 2000), 1800);
+  // Records that share an entry in the table of misses take a few passes more.
+  for (int pass = 0; pass < 6; ++pass) {
+    Scan(cache, 1, 2000);
+  }
+  for (int pass = 0; pass < 3; ++pass) {
+    EXPECT_LT(Scan(cache, 10'000, 8000), 5);
+  }
+  EXPECT_EQ(Scan(cache, 1, 2000), 2000);
+}
+
+TEST(RecordCache, AFullCacheServesMostOfALargerListAndThenAdaptsToAnother) {
+  RecordCache cache(4 << 20);  // It holds about 3,350 records.
+  for (int pass = 0; pass < 10; ++pass) {
+    EXPECT_GE(Scan(cache, 1, 4500), pass < 2 ? 0 : 3000) << pass;
+  }
+  for (int pass = 0; pass < 40; ++pass) {
+    Scan(cache, 10'000, 1000);
+  }
+  EXPECT_GT(Scan(cache, 10'000, 1000), 950);
+}
+
+TEST(RecordCache, ARecordCountsWithTheSizeOfItsAllocation) {
+  RecordCache cache(16 << 20);
+  const Buffer record = Buffer::Copy(std::string(16 << 10, 'x'));  // jemalloc needs 24 KiB.
+  for (int64_t revision = 1; revision <= 2000; ++revision) {
+    cache.Put({revision, 0}, record);
+  }
+  EXPECT_NEAR(Scan(cache, 1, 2000) * 24, 14'900, 400);
+}
+
+TEST(RecentRecords, DoNotGrowWithALargeCache) {
+  RecordCache cache(256 << 20);
+  Write(cache, 1, std::vector<int>(50, 1), 100'000);
+  EXPECT_FALSE(cache.Contains({5, 0}));
+  EXPECT_TRUE(cache.Contains({15, 0}));
 }
 
 TEST(RecordCache, TheLastUseOfARecordFreesItsSpace) {
@@ -139,9 +197,9 @@ TEST(RecordCache, GetAllReturnsRecordsInTheRequestedOrder) {
   for (int64_t revision = 50; revision > 0; --revision) {
     wanted.push_back({revision, 0});
   }
-  // The first round finds the records in the cache's area for recent writes, and kPromote copies
-  // them into the main cache. The second round finds those copies.
-  for (int round = 0; round < 2; ++round) {
+  // Two rounds find the records in the cache's area for recent writes, and the second copies them
+  // into the main cache. The third round finds those copies.
+  for (int round = 0; round < 3; ++round) {
     std::vector<Buffer> records(wanted.size());
     cache.GetAll(wanted, records.data(), RecordCache::Use::kRepeated);
     EXPECT_EQ(records[0].view(), "from the backend");
