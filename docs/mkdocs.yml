@@ -77,6 +77,7 @@ nav:
       - operations/slow-requests.md
       - operations/audit-log.md
       - operations/tracing.md
+      - operations/memory.md
       - operations/client-limits.md
       - operations/proxy.md
       - operations/troubleshooting.md

@@ -59,6 +59,7 @@ spec:
         scheme: HTTP
       periodSeconds: 1
       timeoutSeconds: 15
+    # If you add limits, the member sizes its caches and queues to fit: docs/operations/memory.md.
     resources:
       requests:
         cpu: 100m

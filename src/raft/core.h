@@ -200,6 +200,8 @@ class Core {
   Term term() const { return term_; }
   // Returns the index of the last entry that this member knows to be committed.
   Index commit_index() const { return log_.committed(); }
+  // Returns the payload of the entries that are not durable yet.
+  size_t unpersisted_bytes() const { return log_.unpersisted_bytes(); }
 
   // Aborts the process if an invariant does not hold.
   void CheckInvariants() const;

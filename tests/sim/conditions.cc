@@ -43,7 +43,7 @@ void DrawSettings(Dice& dice, server::Options* out) {
     out->append_bytes_max = dice.Chance(50) ? 1 : 1000;
   }
   if (dice.Chance(50)) {
-    out->watch_log_bytes = 1000;
+    out->budgets.watch_log_bytes = 1000;
     out->watch_chunk_bytes = 1000;
   }
   // A slow reader keeps old versions of the key index in memory and delays compactions. Set very
@@ -65,7 +65,7 @@ void DrawStorage(Dice& dice, ClusterOptions* out) {
     out->server.index_changes_min = int64_t{1} << dice.Between(3, 8);
   }
   if (dice.Chance(75)) {
-    out->server.record_cache_bytes = dice.Chance(50) ? 0 : 32 << 10;
+    out->server.budgets.value_cache_bytes = dice.Chance(50) ? 0 : 32 << 10;
   }
   if (dice.Chance(50)) {
     // Split each compaction into many steps, so that crashes and checkpoints fall between them.

@@ -158,12 +158,14 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
     return;
   }
   using Source = net::ResponseMemory::Source;
+  const bool scarce = call->memory().scarce();
   if (call->memory().HasCapacity(Source::kMemory)) {
-    if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range)) {
+    if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range);
+        found && (!scarce || found->kvs.empty() || found->kvs[0].size() <= kFirstChunkBytes)) {
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
     }
   }
-  const Source source = view.CanServeFromMemory(range) ? Source::kMemory : Source::kDisk;
+  const Source source = !scarce && view.CanServeFromMemory(range) ? Source::kMemory : Source::kDisk;
   if (!call->memory().HasCapacity(source)) {
     call->trace().waits_for = CallPhase::kSending;
     return call->memory().WhenCapacityAvailable([call, bytes, range] {
@@ -181,7 +183,8 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   job->bytes = std::move(bytes);
   job->request = range;
   job->held = view.Hold();
-  job->whole_bytes_max = call->loop().services().options().whole_response_bytes_max;
+  job->whole_bytes_max =
+      scarce ? kFirstChunkBytes : call->loop().services().options().whole_response_bytes_max;
   InPool(call, [job] { job->Open(); }, [call, job] { SendRangeResponse(call, job); });
 }
 

@@ -130,6 +130,15 @@ void ResponseStreamer::Kick() {
   }
   memory.Expect(ahead_max / 2);
   running_ = true;
+  memory.WhenPermitted([weak = std::weak_ptr<Shared>(shared_)] {
+    const std::shared_ptr<Shared> shared = weak.lock();
+    if (shared != nullptr && shared->owner != nullptr && !shared->owner->call_.ended()) {
+      shared->owner->StartStep();
+    }
+  });
+}
+
+void ResponseStreamer::StartStep() {
   call_.trace().works_on = CallPhase::kRead;
   Services& services = call_.loop().services();
   const bool observed = &pool_ != &services.maintenance_pool();  // Maintenance may wait for long.

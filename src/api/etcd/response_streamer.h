@@ -96,6 +96,7 @@ class ResponseStreamer {
   // Runs the `produce` function on the worker pool to generate more output. Does nothing if the
   // function is already running or too much output is buffered.
   void Kick();
+  void StartStep();
   void OnStep();
 
   Call& call_;

@@ -21,7 +21,6 @@ namespace {
 
 constexpr size_t kChunkBytes = 32 << 10;  // etcd uses the same chunk size.
 constexpr size_t kChunksPerStep = 8;
-constexpr size_t kUnhashedBytesMax = 8 << 20;
 
 struct EncodedChunk {
   Buffer message;
@@ -90,7 +89,8 @@ class Sending {
     // Normally a second thread computes the snapshot's checksum. While clients are writing, compute
     // it on this thread instead, so that the download uses at most one core.
     const bool throttle = OthersWrite();
-    digest_.Add(std::move(blobs), throttle ? 0 : kUnhashedBytesMax);
+    digest_.Add(std::move(blobs),
+                throttle ? 0 : services_.server().options().budgets.unhashed_bytes);
     if (absl::IsCancelled(status)) {
       step.done = true;  // The client has gone.
     } else if (!status.ok()) {

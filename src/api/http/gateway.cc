@@ -1,9 +1,12 @@
 #include "api/http/gateway.h"
 
+#include <algorithm>
 #include <cctype>
 #include <optional>
 #include <string>
 #include <utility>
+
+#include "absl/strings/numbers.h"
 
 #include "api/http/json.h"
 #include "api/http/json_scan.h"
@@ -49,6 +52,10 @@ class GatewayCall : public rpc::Call {
     handler_full_ = paused;
     Throttle();
   }
+  net::ResponseMemory& memory() override {
+    const bool paced = is_range() || method().type == MethodType::kServerStream;
+    return paced && exchange_->alive() ? exchange_->stream() : Call::memory();
+  }
   bool input_paused() const { return handler_full_ || output_full_; }
   // Sets the GatewaySink that is notified when the paused input resumes. The GatewaySink passes
   // null when it is destroyed.
@@ -71,7 +78,7 @@ class GatewayCall : public rpc::Call {
  protected:
   void DoSend(BufferChain message) override {
     delivered_bytes_ = 0;
-    if (method().type == MethodType::kUnary) {
+    if (unary()) {
       response_ = std::move(message);
     } else {
       message_bytes_ = message_left_ = message.size();
@@ -79,18 +86,19 @@ class GatewayCall : public rpc::Call {
     }
   }
   void DoSendBegin(uint64_t length) override {
-    if (method().type != MethodType::kUnary) {
+    if (!unary() || is_range()) {
       message_bytes_ = message_left_ = length;
       return;
     }
     // Reserve memory for the JSON form of the message. It is about a third larger than the message,
     // because keys and values are encoded in base64.
-    if (length > kGatewayResponseBytesMax || !Reserve(length / 3 * 4)) {
+    if (length > loop().services().server().options().budgets.json_response_bytes ||
+        !Reserve(length / 3 * 4)) {
       Finish(rpc::ToStatus(Error::kOverloaded));
     }
   }
   void DoSendPart(BufferChain part) override {
-    if (method().type != MethodType::kUnary) {
+    if (!unary() || is_range()) {
       return WritePart(part.Flatten().view());
     }
     const size_t bytes = part.size();
@@ -101,7 +109,7 @@ class GatewayCall : public rpc::Call {
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
   void DoFinish(const GrpcStatus& status) override {
-    if (method().type != MethodType::kUnary) {
+    if (!unary() || started_) {
       return EndStream(status);
     }
     // Count the time from here on, including the JSON conversion below, as sending time. The log
@@ -133,9 +141,11 @@ class GatewayCall : public rpc::Call {
   }
 
  private:
+  bool unary() const { return method().type == MethodType::kUnary; }
+  bool is_range() const { return method().name == "Range"; }
   bool Reserve(size_t bytes) { return exchange_->alive() && exchange_->stream().Reserve(bytes); }
-  // Writes the next part of a streaming call's message, which is usually the whole message. Only a
-  // watch sends several parts. Each of them ends with a list of events, and these lists are joined.
+  // Writes the next part of a message, which is usually the whole message. Only a watch and a Range
+  // send several parts. Each of them has one list of events or key-values, and these lists are joined.
   void WritePart(std::string_view bytes) {
     StatusOr<std::string> json = BytesToJson(method().response_type, bytes);
     if (!json.ok()) {
@@ -143,13 +153,14 @@ class GatewayCall : public rpc::Call {
     }
     StartStream();
     written_ += bytes.size();
-    std::string text = JsonObject().Add("result", RawJson{*json}).Finish();
+    std::string text =
+        unary() ? *std::move(json) : JsonObject().Add("result", RawJson{*json}).Finish();
     if (message_left_ < message_bytes_) {
       text.replace(0, text.find('[') + 1, ",");
     }
     message_left_ -= bytes.size();
     if (message_left_ == 0) {
-      text += '\n';
+      text += unary() ? "" : "\n";
     } else {
       text.resize(text.rfind(']'));
     }
@@ -293,6 +304,19 @@ class GatewaySink : public net::StreamSink {
     if (!call_->ended() && !call_->input_paused() && splitter_.too_long()) {
       TooLarge(2 * receive_bytes_max_);
     }
+    if (exchange_->alive() && !call_->input_paused() && Wanted() && splitter_.pending()) {
+      exchange_->stream().MayReceive(ExpectedBytes());
+    }
+  }
+  // Returns the size that the incomplete document may reach. Without a declared length, a document
+  // counts as small until it has proved otherwise.
+  size_t ExpectedBytes() const {
+    constexpr size_t kSmallDocumentBytes = 16 << 10;
+    size_t bytes = 0;
+    if (!absl::SimpleAtoi(ToAbsl(exchange_->head().headers.Get("content-length")), &bytes)) {
+      bytes = splitter_.held_bytes() > kSmallDocumentBytes ? SIZE_MAX : 0;
+    }
+    return std::min(bytes, 2 * receive_bytes_max_);
   }
   bool bidi() const { return call_->method().type == MethodType::kBidiStream; }
   // Returns true if the call accepts another JSON document from the request body. As in
@@ -324,6 +348,9 @@ class GatewaySink : public net::StreamSink {
     const rpc::CallPtr call = call_;
     const rpc::Call::Work work(*call);
     fed_ = true;
+    if (exchange_->alive()) {
+      exchange_->stream().OnReceived();
+    }
     StatusOr<std::string> bytes = JsonToBytes(call_->method().request_type, json);
     if (!bytes.ok()) {
       return Refuse(mainstay::Message(bytes.status()));

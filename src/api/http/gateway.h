@@ -3,8 +3,8 @@
 // etcd's gateway, it opens no connection to its own server.
 //
 // Threads     A request is handled on its stream's event loop.
-// Limits      A JSON request can be twice as large as the gRPC receive limit. A response is limited
-//             to kGatewayResponseBytesMax.
+// Limits      A JSON request can be twice as large as the gRPC receive limit. The response to a Range
+//             is streamed. Other unary responses are limited to Budgets::json_response_bytes.
 // Sources     etcd: registerGateway in server/embed/serve.go.
 #pragma once
 
@@ -17,10 +17,6 @@
 namespace mainstay::http {
 
 inline constexpr std::string_view kJson = "application/json";
-
-// The maximum size of a response message on the gateway. The limit exists because the whole JSON
-// form is built in memory. A larger response fails with kOverloaded.
-inline constexpr size_t kGatewayResponseBytesMax = 256 << 20;
 
 // Starts the RPC that belongs to the URL `path`, and returns the object that receives the request
 // body. An unknown path gets a 404 response.

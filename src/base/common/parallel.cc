@@ -4,6 +4,8 @@
 #include <thread>
 #include <vector>
 
+#include "base/common/resources.h"
+
 namespace mainstay {
 namespace {
 
@@ -21,8 +23,7 @@ SingleThreadedScope::~SingleThreadedScope() {
 }
 
 size_t LoadingThreads() {
-  return single_threaded_scopes > 0 ? 1
-                                    : std::clamp<size_t>(std::thread::hardware_concurrency(), 1, 4);
+  return single_threaded_scopes > 0 ? 1 : std::min<size_t>(ProcessResources().processors, 4);
 }
 
 std::launch HelperThreadPolicy() {

@@ -62,6 +62,7 @@ struct Config {
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
   std::vector<std::string> listen_client_http_urls, listen_metrics_urls, listen_migration_urls;
   Ns raft_read_timeout = std::chrono::seconds(5), raft_write_timeout = std::chrono::seconds(5);
+  uint64_t memory_limit_bytes = 0, client_memory_bytes = 0;  // 0 means automatic.
   bool memory_mlock = false;
   uint32_t bootstrap_defrag_threshold_mib = 0;
   std::map<std::string, bool> feature_gates;

@@ -254,11 +254,15 @@ const FlagRow kMemberFlags[] = {
     {.name = "max-request-bytes",
      .value = Bytes(Into(&server::Options::max_request_bytes)),
      .help = "Maximum size of a client request, in bytes."},
+    {.name = "memory-limit-bytes",
+     .value = Bytes(Into(&Config::memory_limit_bytes)),
+     .help = "Memory, in bytes, from which the sizes of caches and queues are derived. 0 means the "
+             "limit of the cgroup, or else the memory of the host."},
     {.name = "max-client-memory-bytes",
-     .value = Bytes(Into(&net::ServerOptions::memory_bytes_max)),
+     .value = Bytes(Into(&Config::client_memory_bytes)),
      .help = "Memory limit, in bytes, for the requests and unsent responses of all clients. One "
              "connection may use half of it. The limit is raised if it would not hold 16 requests "
-             "of the maximum size."},
+             "of the maximum size. 0 means a quarter of the memory, up to 512 MiB."},
     {.name = "max-concurrent-streams",
      .value = ReadWith(Into(&net::ServerOptions::max_concurrent_streams), SetStreams),
      .help = "Maximum number of concurrent HTTP/2 streams on one client connection."},

@@ -14,6 +14,7 @@
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "base/release/release.h"
+#include "cmd/main/component_options.h"
 #include "cmd/main/rotating_log.h"
 
 namespace mainstay::main {
@@ -73,7 +74,9 @@ StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegis
                "make --audit-log-file writable; until then, records wait in a limited buffer");
     }
     recorders.push_back(rpc::NewAuditLog(
-        {.member_name = config.name, .excluded_users = config.audit_log_excluded_users},
+        {.member_name = config.name,
+         .excluded_users = config.audit_log_excluded_users,
+         .queue_bytes_max = BudgetsOf(config).audit_queue_bytes},
         [file = std::move(file)](std::string_view lines) { return file->Append(lines); }, metrics));
     MS_LOG(kInfo, "writing an audit log").Str("path", config.audit_log_file);
   }

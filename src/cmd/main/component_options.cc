@@ -12,8 +12,6 @@ namespace mainstay::main {
 
 namespace {
 
-constexpr size_t kMetricsMemoryBytes = 64 << 20;
-
 // Returns how long former peers need to reach a member that has just opened its peer port. They
 // dial every 100 ms. But if the host was down, their current attempt must time out first.
 std::chrono::milliseconds FounderWait(const Config& config) {
@@ -32,8 +30,20 @@ std::chrono::milliseconds FounderWait(const Config& config) {
 
 }  // namespace
 
+Budgets BudgetsOf(const Config& config) {
+  Budgets out = BudgetsFor(ProcessResources(config.memory_limit_bytes));
+  if (config.client_memory_bytes > 0) {
+    out.client_bytes = config.client_memory_bytes;
+  }
+  // A response must be able to hold a value of the largest size.
+  out.json_response_bytes =
+      std::max<size_t>(out.json_response_bytes, 2 * config.member.max_request_bytes);
+  return out;
+}
+
 server::Options ServerOptions(const Config& config) {
   server::Options out = config.member;
+  out.budgets = BudgetsOf(config);
   out.name = config.name;
   out.data_dir = config.data_dir;
   out.wal_dir = config.wal_dir;
@@ -51,30 +61,39 @@ server::Options ServerOptions(const Config& config) {
 rpc::ServicesOptions RpcOptions(const Config& config) {
   rpc::ServicesOptions out = config.services;
   out.request_bytes_max = config.member.max_request_bytes;
+  out.abandoned_bytes_max = BudgetsOf(config).abandoned_bytes;
   out.log.slow_read = config.member.warning_apply_duration;
   out.extensive_metrics = config.metrics == "extensive";
   out.client_certificates = config.client_tls.client_cert_auth;
   return out;
 }
 
-size_t MemoryBudgetBytes(const Config& config, size_t wanted) {
-  const size_t request = std::min<size_t>(config.member.max_request_bytes, UINT32_MAX);
-  return std::max(wanted, 16 * (request + kGrpcOverheadBytes));
-}
-
-net::ServerOptions NetOptions(const Config& config, int loops, net::ConnectionLimit& connections) {
+net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections) {
   net::ServerOptions out = config.listeners;
-  out.loops = loops;
+  const Budgets budgets = BudgetsOf(config);
+  out.loops = static_cast<int>(budgets.event_loops);
+  out.small_socket_buffers = budgets.frugal;
   out.connections = &connections;
-  out.memory_bytes_max = MemoryBudgetBytes(config, out.memory_bytes_max);
+  net::SetMemoryBudget(budgets.client_bytes, config.member.max_request_bytes, &out);
   return out;
 }
 
 net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections) {
-  net::ServerOptions out = NetOptions(config, 1, connections);
+  net::ServerOptions out = NetOptions(config, connections);
+  out.loops = 1;
   out.name = "metrics";
   out.kind = net::ConnectionKind::kMetrics;
-  out.memory_bytes_max = kMetricsMemoryBytes;
+  out.paced_bytes = 0;
+  out.memory_bytes_max = BudgetsOf(config).side_port_bytes;
+  return out;
+}
+
+net::ServerOptions MigrationNetOptions(const Config& config, net::ConnectionLimit& connections) {
+  net::ServerOptions out = MetricsNetOptions(config, connections);
+  out.name = out.loop_name = "migration";
+  out.kind = net::ConnectionKind::kClient;
+  out.memory_bytes_max =
+      std::max(out.memory_bytes_max, net::MemoryForRequests(config.member.max_request_bytes));
   return out;
 }
 

@@ -9,14 +9,11 @@
 
 namespace mainstay::main {
 
-StatusOr<OpenFileShares> ClaimOpenFiles() {
+StatusOr<OpenFileShares> ClaimOpenFiles(size_t connections_max) {
   // The minimum number of file descriptors that are kept for uses other than accepted connections.
   // etcd keeps the same number.
   constexpr rlim_t kReservedMin = 150;
   constexpr rlim_t kReservedMax = 2048;
-  // Upper limit on the number of connections, even if more file descriptors are available. This
-  // bounds the memory of the per-connection buffers, which no other limit covers.
-  constexpr rlim_t kConnectionsMax = 100'000;
   rlimit files{};
   if (::getrlimit(RLIMIT_NOFILE, &files) != 0) {
     return ErrnoStatus("getrlimit", errno);
@@ -33,7 +30,7 @@ StatusOr<OpenFileShares> ClaimOpenFiles() {
         "file descriptor limit of etcd process is too low; please set higher");
   }
   const rlim_t reserved = std::clamp(files.rlim_cur / 6, kReservedMin, kReservedMax);
-  return OpenFileShares{.connections = std::min(files.rlim_cur - reserved, kConnectionsMax),
+  return OpenFileShares{.connections = std::min<size_t>(files.rlim_cur - reserved, connections_max),
                         .store = static_cast<int>(reserved / 4)};
 }
 

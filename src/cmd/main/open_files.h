@@ -19,7 +19,7 @@ struct OpenFileShares {
 
 // Raises the soft limit on open files to the hard limit, as Go's runtime does, and returns how many
 // descriptors go to connections and to the store. Returns FailedPrecondition, with etcd's error
-// text, if the limit is too low to leave any for connections.
-StatusOr<OpenFileShares> ClaimOpenFiles();
+// text, if the limit is too low to leave any for connections. They get at most `connections_max`.
+StatusOr<OpenFileShares> ClaimOpenFiles(size_t connections_max);
 
 }  // namespace mainstay::main

@@ -44,6 +44,7 @@
 #include "base/release/release.h"
 #include "cmd/bootstrap/first_boot.h"
 #include "cmd/bootstrap/join.h"
+#include "cmd/main/allocator.h"
 #include "cmd/main/call_recorders.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/diagnostics.h"
@@ -95,7 +96,6 @@ constexpr int kRestartsMax = 30;
 constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
-constexpr size_t kMigrationMemoryBytes = 64 << 20;
 // While `mainstayctl migrate` is copying data into this cluster, the member serves no clients. It
 // leaves each new connection waiting for up to this long, and then closes it with GOAWAY. A gRPC
 // client reconnects at once after a GOAWAY, so it is served as soon as the migration ends.
@@ -191,7 +191,7 @@ class Process {
   // creates a new member or converts etcd's data directory. A wrong configuration must not cause
   // either change.
   Status Build() {
-    MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles());
+    MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles(budgets_.connections));
     connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
     metrics_ = std::make_unique<MetricRegistry>();
     AddProcessMetrics(*metrics_);
@@ -426,8 +426,7 @@ class Process {
 
   Status BindClientPorts() {
     step_ = kListen;
-    const int loops = std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1, 8);
-    net_ = std::make_unique<net::Server>(NetOptions(config_, loops, *connections_), SystemClock());
+    net_ = std::make_unique<net::Server>(NetOptions(config_, *connections_), SystemClock());
     MS_RETURN_IF_ERROR(ListenClients(config_, tls_.get(), net_.get()));
     metrics_net_ =
         std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
@@ -435,10 +434,8 @@ class Process {
     if (config_.listen_migration_urls.empty()) {
       return absl::OkStatus();
     }
-    net::ServerOptions options = NetOptions(config_, 1, *connections_);
-    options.name = options.loop_name = "migration";
-    options.memory_bytes_max = MemoryBudgetBytes(config_, kMigrationMemoryBytes);
-    migration_net_ = std::make_unique<net::Server>(std::move(options), SystemClock());
+    migration_net_ =
+        std::make_unique<net::Server>(MigrationNetOptions(config_, *connections_), SystemClock());
     return ListenMigration(config_, tls_.get(), migration_net_.get());
   }
 
@@ -504,6 +501,7 @@ class Process {
   }
 
   const Config& config_;
+  const Budgets budgets_ = BudgetsOf(config_);
   const std::vector<std::string> command_line_;
   OpenFileShares open_files_;
   std::unique_ptr<net::ConnectionLimit> connections_;
@@ -526,7 +524,9 @@ class Process {
         .Str("listen-peer-urls", fmt::format("{}", fmt::join(config_.listen_peer_urls, ",")));
     MS_ASSIGN_OR_RETURN(transport::NetworkOptions network, PeerNetworkOptions(config_));
     network.connections = connections_.get();
-    network.memory_bytes_max = MemoryBudgetBytes(config_, network.memory_bytes_max);
+    network.memory_bytes_max = std::max(budgets_.peer_port_bytes,
+                                        net::MemoryForRequests(config_.member.max_request_bytes));
+    network.queue_bytes_max = budgets_.peer_queue_bytes;
     // Have the TLS monitor report problems with this member's own peer certificate, such as expiry,
     // only if other members verify that certificate (`verified`). They do not verify it with
     // --peer-auto-tls or with plaintext peer URLs.
@@ -594,6 +594,7 @@ class Process {
     backend::RocksOptions rocks;
     store_disk_.sync_seconds = &AddBackendCommitMetric(*metrics_);
     rocks.environment = &store_disk_;
+    rocks.memtable_bytes = budgets_.memtable_bytes;
     rocks.open_files_max = open_files_.store;
     rocks.synchronous_check_bytes_max = kCheckedAtStartBytesMax;
     const server::BackendFactory open = StoreOpener(rocks);
@@ -779,6 +780,11 @@ std::optional<int> RunMember(const Config& config,
 int RunProcess(const Config& config, const std::vector<std::string>& command_line) {
   g_event = ::eventfd(0, EFD_CLOEXEC);
   LogStart(config);
+  LogResources(config);
+  if (const Status tuned = BudgetsOf(config).frugal ? RetainLittleMemory() : Status();
+      !tuned.ok()) {
+    MS_LOG(kWarn, "failed to tune the allocator for little memory").Error(Message(tuned));
+  }
   if (config.front.profiles) {
     EnableProfiles();
   }

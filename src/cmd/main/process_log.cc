@@ -1,7 +1,6 @@
 #include "cmd/main/process_log.h"
 
 #include <string>
-#include <thread>
 
 #include "base/common/log.h"
 #include "base/env/file_system.h"
@@ -22,9 +21,25 @@ void LogStart(const Config& config) {
   line.Str("etcd-version", server::kServerVersion)
       .Str("mainstay-version", release::kVersion)
       .Str("git-sha", release::kCommit);
-  line.Unsigned("max-cpu-available", std::thread::hardware_concurrency())
+  line.Unsigned("max-cpu-available", ProcessResources().processors)
       .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
   AddSettings(config, line);
+}
+
+void LogResources(const Config& config) {
+  const Resources resources = ProcessResources(config.memory_limit_bytes);
+  const Budgets budgets = BudgetsOf(config);
+  LogBudgets(resources, budgets);
+  const size_t for_clients =
+      std::max(budgets.client_bytes, net::MemoryForRequests(config.member.max_request_bytes));
+  if (resources.memory_bytes < kBudgetedMemoryBytesMin ||
+      for_clients > resources.memory_bytes / 2) {
+    MS_LOG(kWarn,
+           "a flood of requests could exhaust the memory; provide more, or lower "
+           "--max-request-bytes and --max-client-memory-bytes")
+        .Unsigned("memory-bytes", resources.memory_bytes)
+        .Unsigned("client-memory-bytes", for_clients);
+  }
 }
 
 int LogFatalError(std::string_view message, const Status& status) {

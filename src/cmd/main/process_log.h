@@ -11,6 +11,8 @@ namespace mainstay::main {
 
 // Logs the versions and the effective value of every flag.
 void LogStart(const Config& config);
+// Logs the available resources and the budgets. Warns if the memory cannot cover the budgets.
+void LogResources(const Config& config);
 
 // The following functions log why the process exits, flush the log, and return the exit code.
 

@@ -125,6 +125,14 @@ void AddProcessMetrics(MetricRegistry& metrics) {
 }
 
 void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
+  const Resources resources = ProcessResources(config.memory_limit_bytes);
+  metrics
+      .AddGauge("mainstay_memory_limit_bytes",
+                "Memory from which the budgets are derived. The source is cgroup, host or flag.",
+                {{"source", std::string(MemorySourceName(resources.memory_source))}})
+      .Set(static_cast<double>(resources.memory_bytes));
+  metrics.AddGauge("mainstay_processors", "Processors that the CPU quota and the affinity allow.")
+      .Set(static_cast<double>(resources.processors));
   metrics
       .AddGauge("etcd_server_version",
                 "Which version is running. 1 for 'server_version' label with current version.",

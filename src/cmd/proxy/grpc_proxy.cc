@@ -241,8 +241,27 @@ Status ListenAll(const cli::FlagSet& flags, net::ListenerOptions listener, net::
   return absl::OkStatus();
 }
 
-net::ServerOptions FrontOptions(const cli::FlagSet& flags, net::ConnectionLimit& connections) {
+// Returns the budgets for the resources of this process, and logs them.
+Budgets ProxyBudgets(const cli::FlagSet& flags) {
+  const Resources resources = ProcessResources(flags.Uint("memory-limit-bytes"));
+  Budgets budgets = BudgetsFor(resources);
+  budgets.event_loops = 1;
+  budgets.value_cache_bytes = std::min(budgets.value_cache_bytes, Budgets().value_cache_bytes);
+  LogBudgets(resources, budgets);
+  return budgets;
+}
+
+net::ServerOptions FrontOptions(const cli::FlagSet& flags,
+                                const Budgets& budgets,
+                                net::ConnectionLimit& connections) {
   net::ServerOptions out;
+  out.small_socket_buffers = budgets.frugal;
+  // --max-send-bytes is often set to "unlimited", which must not turn the budget off.
+  constexpr size_t kBudgetedRequestBytesMax = 31 << 20;
+  net::SetMemoryBudget(budgets.client_bytes,
+                       std::min<size_t>(static_cast<size_t>(MemberOptions(flags).send_bytes_max),
+                                        kBudgetedRequestBytesMax),
+                       &out);
   out.loops = 1;
   out.connections = &connections;
   if (const uint64_t streams = flags.Uint("max-concurrent-streams");
@@ -267,8 +286,9 @@ Status RunGrpcProxy(const ProxySetup& setup) {
   net::TlsMonitor tls_monitor(SystemClock(), metrics);
   MS_ASSIGN_OR_RETURN(const auto tls, ListenerTls(flags, tls_monitor));
 
-  net::ConnectionLimit connections(setup.descriptors_max);
-  net::Server server(FrontOptions(flags, connections), SystemClock());
+  const Budgets budgets = ProxyBudgets(flags);
+  net::ConnectionLimit connections(std::min<size_t>(setup.descriptors_max, budgets.connections));
+  net::Server server(FrontOptions(flags, budgets, connections), SystemClock());
   server.AddMetrics(metrics);
   net::Loop& loop = *server.loops().front();
   const auto upstream = NewUpstream(loop, members, flags.Bool("permit-without-stream"));
@@ -283,8 +303,12 @@ Status RunGrpcProxy(const ProxySetup& setup) {
            .ca_file = members.tls.ca_file,
            .skip_verify = members.tls.skip_verify,
            .watch = {.monitor = &tls_monitor, .role = "upstream", .on_change = reconnect}}));
-  const ProxyContext context{loop, *upstream, metrics, flags.String("namespace"),
-                             flags.Bool("experimental-enable-grpc-logging")};
+  const ProxyContext context{loop,
+                             *upstream,
+                             metrics,
+                             flags.String("namespace"),
+                             flags.Bool("experimental-enable-grpc-logging"),
+                             budgets};
   const std::string& advertised = flags.String("advertise-client-url");
   ProxyDirectory directory(context,
                            {advertised, flags.String("resolver-prefix"), flags.Int("resolver-ttl"),

@@ -8,13 +8,13 @@ namespace mainstay::proxy {
 namespace {
 
 constexpr size_t kCachedRangesMax = 2048;
-constexpr size_t kCacheBytesMax = 64 << 20;
 constexpr std::chrono::seconds kCacheAgeMax{5};
 
 }  // namespace
 
-RangeCache::RangeCache(MetricRegistry& metrics)
-    : size_(metrics.AddGauge("etcd_grpc_proxy_cache_keys_total", "Ranges in the cache.")),
+RangeCache::RangeCache(MetricRegistry& metrics, size_t bytes_max)
+    : bytes_max_(bytes_max),
+      size_(metrics.AddGauge("etcd_grpc_proxy_cache_keys_total", "Ranges in the cache.")),
       hits_(metrics.AddGauge("etcd_grpc_proxy_cache_hits_total", "Ranges served from the cache.")),
       misses_(metrics.AddGauge("etcd_grpc_proxy_cache_misses_total",
                                "Serializable ranges sent to a member.")) {}
@@ -55,7 +55,7 @@ uint64_t RangeCache::Reserve(std::string cache_key, KeyInterval keys, MonoTime n
 void RangeCache::Fill(uint64_t ticket, Buffer response, int64_t revision) {
   const auto found = ranges_.find(ticket);
   if (found == ranges_.end() || revision < found->second.revision ||
-      response.size() > kCacheBytesMax / 4) {
+      response.size() > bytes_max_ / 4) {
     return;
   }
   bytes_ += response.size() - found->second.response.size();
@@ -84,7 +84,7 @@ void RangeCache::Erase(uint64_t ticket) {
 }
 
 void RangeCache::Trim() {
-  while (ranges_.size() > kCachedRangesMax || bytes_ > kCacheBytesMax) {
+  while (ranges_.size() > kCachedRangesMax || bytes_ > bytes_max_) {
     Erase(ranges_.begin()->first);
   }
   size_.Set(static_cast<double>(ranges_.size()));

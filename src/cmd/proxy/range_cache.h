@@ -23,7 +23,7 @@ namespace mainstay::proxy {
 
 class RangeCache {
  public:
-  explicit RangeCache(MetricRegistry& metrics);
+  RangeCache(MetricRegistry& metrics, size_t bytes_max);
 
   // Returns the cached response for `cache_key` if it has not expired and its revision is at least
   // `revision_min`. A cache key consists of the Range request and the client's auth token and
@@ -56,6 +56,7 @@ class RangeCache {
   void Erase(uint64_t ticket);
   void Trim();
 
+  const size_t bytes_max_;
   Gauge& size_;
   Gauge& hits_;
   Gauge& misses_;

@@ -396,7 +396,8 @@ class RelayedCall : public SingleRequestCall {
 
 class RelayService : public ProxyService {
  public:
-  RelayService(MetricRegistry& metrics, bool ordered) : reads_{RangeCache(metrics), ordered} {}
+  RelayService(const ProxyContext& context, bool ordered)
+      : reads_{RangeCache(context.metrics, context.budgets.value_cache_bytes), ordered} {}
   std::unique_ptr<ServedCall> Serve(const IncomingCall& incoming) override {
     return std::make_unique<RelayedCall>(incoming, reads_);
   }
@@ -408,7 +409,7 @@ class RelayService : public ProxyService {
 }  // namespace
 
 std::unique_ptr<ProxyService> NewRelayService(const ProxyContext& context, bool ordered) {
-  return std::make_unique<RelayService>(context.metrics, ordered);
+  return std::make_unique<RelayService>(context, ordered);
 }
 
 }  // namespace mainstay::proxy

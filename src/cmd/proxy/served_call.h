@@ -12,6 +12,7 @@
 #include <memory>
 #include <string>
 
+#include "base/common/budgets.h"
 #include "base/common/metrics.h"
 #include "cmd/proxy/upstream.h"
 #include "net/grpc/grpc.h"
@@ -29,6 +30,7 @@ struct ProxyContext {
   MetricRegistry& metrics;
   std::string key_prefix;  // The value of --namespace.
   bool log_calls = false;
+  Budgets budgets{};
 };
 
 struct IncomingCall {

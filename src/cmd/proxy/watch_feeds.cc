@@ -29,7 +29,6 @@ namespace {
 using etcdserverpb::WatchResponse;
 
 constexpr int64_t kNoWatchId = -1;
-constexpr size_t kWatcherBytesMax = 256 << 20;
 // Maximum number of watch streams from the proxy to the members. The proxy allows itself 65,536
 // concurrent gRPC calls in total. This lower limit keeps watches from using all of them.
 constexpr size_t kFeedsMax = 48000;
@@ -60,10 +59,11 @@ struct FeedRegistry {
   // Returns true if the client connection from `address` may create another watcher. The proxy
   // limits the total memory of all watchers, and the number of its own watches on the members. A
   // single connection may use only half of each limit.
-  bool HasCapacityFor(const std::string& address) const {
+  bool HasCapacityFor(const std::string& address, const Budgets& budgets) const {
     const auto found = shares.find(address);
     const Share own = found != shares.end() ? found->second : Share();
-    return watcher_bytes <= kWatcherBytesMax && own.bytes <= kWatcherBytesMax / 2 &&
+    const size_t bytes_max = budgets.watcher_bytes / 2;
+    return watcher_bytes <= bytes_max && own.bytes <= bytes_max / 2 &&
            feeds < (own.watchers < kFeedsMax / 2 ? kFeedsMax : kFeedsMax / 2);
   }
   void Charge(const std::string& address, size_t bytes) {
@@ -296,7 +296,7 @@ class ProxiedWatchCall : public ServedCall {
     if (id != 0 && watchers_.contains(id)) {
       return Refuse(ErrorText(Error::kDuplicateWatchId));
     }
-    if (!registry_.HasCapacityFor(address())) {
+    if (!registry_.HasCapacityFor(address(), in().context.budgets)) {
       return Refuse("grpc-proxy: the memory budget for watchers is used up");
     }
     if (id == 0) {

@@ -147,8 +147,10 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
       out.store,
       mvcc::Store::Open(
           *out.backend,
-          {.record_cache_bytes = boot.options.record_cache_bytes,
+          {.record_cache_bytes = boot.options.budgets.value_cache_bytes,
            .compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
+           .batch_event_bytes_max = boot.options.budgets.batch_event_bytes,
+           .sort_bytes_max = boot.options.budgets.sort_bytes,
            .held_view_bytes_max = boot.options.held_view_bytes_max,
            .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
            .index_checkpoint = {&boot.env.files, index_checkpoint},

@@ -7,7 +7,6 @@
 namespace mainstay::server {
 namespace {
 
-constexpr size_t kHeldForDiskBytesMax = 64 << 20;
 constexpr size_t kHeldTakenMax = 2048;
 constexpr int kDiskWaitMax = 3;  // In election timeouts.
 
@@ -59,7 +58,7 @@ bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
   if (message.type == raft::MessageType::kProp && !AdmitProposal(bytes)) {
     // Hold each entry by itself, because the whole batch may never fit.
     for (raft::Entry& entry : message.entries) {
-      if (held_bytes_ < kHeldForDiskBytesMax) {
+      if (held_bytes_ < c_.options.budgets.peer_queue_bytes) {
         entry.data = Buffer::Copy(entry.data.view());  // Do not keep the network's buffer alive.
         held_bytes_ += entry.cost_bytes() + sizeof(Held);
         held_.push_back({std::move(entry), c_.clock.Now() + c_.options.request_timeout()});

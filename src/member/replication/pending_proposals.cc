@@ -15,7 +15,6 @@ namespace {
 // share one WAL sync, and small enough that a single call does not take long.
 constexpr size_t kProposeBatchMax = 8192;
 constexpr size_t kForwardedHeldMax = 4096;
-constexpr size_t kForwardedHeldBytesMax = 64 << 20;
 
 }  // namespace
 
@@ -50,7 +49,7 @@ void PendingProposals::AddForwarded(std::vector<raft::Entry> entries) {
     bytes += held.waiter.id == 0 ? held.data.size() : 0;
   }
   for (raft::Entry& entry : entries) {
-    if (count++ < kForwardedHeldMax && bytes < kForwardedHeldBytesMax) {
+    if (count++ < kForwardedHeldMax && bytes < c_.options.budgets.peer_queue_bytes) {
       bytes += entry.data.size();
       held_.push_back({.type = entry.type,
                        .data = std::move(entry.data),

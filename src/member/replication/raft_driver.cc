@@ -94,7 +94,8 @@ bool RaftDriver::Step(raft::Message message) {
   // Limit the total size of the queued entries. A message without entries, such as a heartbeat or a
   // vote, is exempt from this limit.
   const size_t bytes = EntryBytesOf(message);
-  const bool fits = bytes == 0 || message_bytes_.fetch_add(bytes) < kMessageBytesPendingMax;
+  const bool fits =
+      bytes == 0 || message_bytes_.fetch_add(bytes) < c_.options.budgets.received_entry_bytes;
   if (fits && messages_.TryPost(std::move(message))) {
     return true;
   }
@@ -310,6 +311,11 @@ void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
     message_bytes_ -= bytes;
+    // A leader with more memory may send more than this member can hold. It repeats what is dropped.
+    if (message.type == raft::MessageType::kApp &&
+        c_.core.unpersisted_bytes() > c_.options.budgets.received_entry_bytes) {
+      return;
+    }
     if ((message.type == raft::MessageType::kProp && !stamp_receiver_.Admit(message)) ||
         !disk_guard_.Admit(message, bytes)) {
       return;

@@ -93,7 +93,6 @@ class RaftDriver : public Task {
 
  private:
   static constexpr size_t kMessagesPendingMax = 4096;
-  static constexpr size_t kMessageBytesPendingMax = 256 << 20;
   struct LogRead {
     raft::LogRequest request;
     StatusOr<std::vector<raft::Entry>> entries;

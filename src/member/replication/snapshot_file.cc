@@ -42,8 +42,10 @@ Status LoadImported(const PrepareParams& params,
       out->store,
       mvcc::Store::Open(
           *out->backend,
-          {.record_cache_bytes = params.options.record_cache_bytes,
+          {.record_cache_bytes = params.options.budgets.value_cache_bytes,
            .compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
+           .batch_event_bytes_max = params.options.budgets.batch_event_bytes,
+           .sort_bytes_max = params.options.budgets.sort_bytes,
            .held_view_bytes_max = params.options.held_view_bytes_max,
            .reader_growth_bytes_max = params.options.reader_growth_bytes(),
            .index_checkpoint = {&params.files, out->dir + kIndexCheckpointFile}}));

@@ -58,8 +58,9 @@ WriteScheduler::WriteScheduler(DriverContext& context,
           "Current limit on the writes that this member has proposed and not applied yet.")),
       backlog_bytes_gauge_(metrics.AddGauge("mainstay_write_queue_bytes",
                                             "Size of the writes that wait for their turn.")),
-      window_(c_.options.manages_space() ? c_.options.quota_bytes() / kQuotaToWindowRatio
-                                         : WriteWindow::kCostMax) {}
+      window_(std::min(static_cast<int64_t>(c_.options.budgets.write_window_bytes),
+                       c_.options.manages_space() ? c_.options.quota_bytes() / kQuotaToWindowRatio
+                                                  : WriteWindow::kCostMax)) {}
 
 bool WriteScheduler::HasSpace(MonoTime now) {
   // The applier can also lag because of other members' writes, which the window does not count.

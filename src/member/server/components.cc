@@ -23,7 +23,14 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   watch::HubOptions out;
   out.progress_interval = options.watch_progress_interval;
   out.follow_ups = options.watch_follow_ups;
-  out.log_bytes_max = options.watch_log_bytes;
+  out.log_bytes_max = options.budgets.watch_log_bytes;
+  out.all_streams_bytes_max = options.budgets.watch_output_bytes;
+  out.watcher_bytes_max = options.budgets.watcher_bytes;
+  // A match takes up to 32 bytes.
+  out.matches_max = std::min(out.matches_max, options.budgets.watch_output_bytes / 4 / 32);
+  if (const size_t shortage = options.budgets.shortage_bytes; shortage > 0) {
+    out.memory_is_short = [shortage] { return AnonymousMemoryBytes() > shortage; };
+  }
   out.chunk_bytes_max = options.watch_chunk_bytes;
   return out;
 }
@@ -42,6 +49,8 @@ raft::CoreOptions CoreOptionsOf(const Context& context) {
   core.seed = context.random.Next64();
   core.pre_vote = options.pre_vote;
   core.message_bytes_max = options.append_bytes_max;
+  core.inflight_bytes_max = core.apply_bytes_max = options.budgets.entry_queue_bytes;
+  core.uncommitted_bytes_max = options.budgets.uncommitted_bytes;
   core.disk_stall_ticks = core.election_ticks;
   return core;
 }

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "base/common/budgets.h"
 #include "base/common/key_schema.h"
 #include "base/common/metrics.h"
 #include "base/common/status.h"
@@ -145,9 +146,8 @@ struct Options {
 
   // The following limits have no flags. Tests lower them to exercise what happens when they are
   // reached.
-  size_t append_bytes_max = 1 << 20;  // Maximum size of the entries in one message to a follower.
-  // Size of the in-memory buffer of recent watch events. Older events are read from the store.
-  size_t watch_log_bytes = 16 << 20;
+  Budgets budgets{};
+  size_t append_bytes_max = 1 << 20;   // Maximum size of the entries in one message to a follower.
   size_t watch_chunk_bytes = 1 << 20;  // Bytes of history that a lagging watcher reads in one step.
   // The most memory that slow readers may keep in use. A reader holds a view of the in-memory key
   // index, which keeps alive the index nodes that later writes replace. See
@@ -159,7 +159,6 @@ struct Options {
   // A compaction waits for slow readers that still need the old revisions. If the store grows by
   // this many bytes during that wait, their reads fail and the compaction proceeds.
   int64_t reader_growth_bytes_max = 256 << 20;
-  size_t record_cache_bytes = 64 << 20;  // Capacity of the store's cache for encoded key-values.
   // Garbage collection of the value log starts only when it can reclaim at least this many bytes.
   int64_t garbage_bytes_min = 64 << 20;
   // An index checkpoint is written only when the key index has at least this many unsaved changes.

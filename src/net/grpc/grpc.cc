@@ -573,7 +573,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       if (input.size() - kPrefixBytes < length) {
         // The message is incomplete. Reserve memory for all of it only after an eighth has arrived,
         // so that a client cannot consume memory just by announcing a large length.
-        if (input.size() >= length / 8) {
+        if (stream_->MayReceive(length) && input.size() >= length / 8) {
           input_.Reserve(kPrefixBytes + length);
         }
         break;
@@ -585,6 +585,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
       }
       Buffer message = Buffer::Copy(input.substr(kPrefixBytes, length));
       input_.Consume(kPrefixBytes + length);
+      stream_->OnReceived();
       Message(flag, std::move(message));
     }
     if (finished_) {

@@ -25,7 +25,7 @@ namespace mainstay::net {
 
 class Loop;
 
-// The HTTP/2 flow-control window of each stream: how many bytes a client may send before it must
+// The largest HTTP/2 flow-control window of a stream: how many bytes a client may send before it must
 // wait for a WINDOW_UPDATE.
 inline constexpr int32_t kStreamWindow = 1 << 20;
 
@@ -117,6 +117,11 @@ class Stream : public ResponseMemory {
   // is not replenished. Over HTTP/2, up to kStreamWindow more bytes may still reach OnBody(), and
   // the handler must buffer them. Other streams are not affected.
   virtual void SetInputPaused(bool paused) = 0;
+  // Announces that the sink is buffering an incomplete message of about `bytes`. Returns false while
+  // the message waits for memory, which pauses the input. Calls may be repeated.
+  virtual bool MayReceive(size_t /*bytes*/) { return true; }
+  // Reports that the sink's current message is complete.
+  virtual void OnReceived() {}
 
  protected:
   RequestHead head_;

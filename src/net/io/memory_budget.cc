@@ -1,6 +1,7 @@
 #include "net/io/memory_budget.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/common/check.h"
 #include "base/common/log.h"
@@ -11,6 +12,14 @@ namespace {
 // equal share. It first waits this many seconds, so that an ordinary burst of requests can finish.
 constexpr int kTicksBeforeShedding = 3;
 }  // namespace
+
+// Responses first wait for clients to read. If those do not, responses fill the budget until it is
+// starved(), and wait for cancellations. If that fails too, only the hard limit remains.
+bool MemoryBudget::ResponsesWait(int futile_seconds) const {
+  return futile_seconds == 0
+             ? scarce()
+             : futile_seconds <= kTicksBeforeShedding + 1 && used() > paced_bytes_ / 16 * 13;
+}
 
 MemoryAccount::MemoryAccount(MemoryBudget& budget) : budget_(budget) {
   ++budget_.accounts_;
@@ -27,7 +36,9 @@ void MemoryAccount::Publish() {
     // If used_ is less than published_, the unsigned difference wraps around, so fetch_add()
     // correctly decreases the total.
     budget_.used_.fetch_add(used_ - published_, std::memory_order_relaxed);
-    published_ = used_;
+    if (std::exchange(published_, used_) > used_) {
+      budget_.response_permits_.Poll();
+    }
   }
 }
 

@@ -11,7 +11,9 @@
 // Ownership   The budget must outlive its accounts, and an account must outlive its charges.
 // Limits      One account may use half of the budget. As the total grows, the server reacts in
 //             steps:
-//             - Above 1/2, responses are produced only as fast as clients read them.
+//             - Large requests wait for permits, which cover 1/4.
+//             - Above 1/2, responses are produced only as fast as clients read them, and requests
+//               are read only as fast as they are answered.
 //             - Above 3/4 for three seconds, connections that use more than an equal share must
 //               cancel requests.
 //             - Above the full budget, no account may grow beyond kSmallAccountBytes.
@@ -25,6 +27,7 @@
 #include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
+#include "net/io/permit_pool.h"
 
 namespace mainstay::net {
 
@@ -37,14 +40,31 @@ inline constexpr size_t kBufferOverheadBytes = 48;
 // Holds a Server's memory limit, and the total memory that all of its connections currently use.
 class MemoryBudget {
  public:
-  explicit MemoryBudget(size_t bytes_max) : bytes_max_(bytes_max) {}
+  // See ServerOptions for `paced_bytes`.
+  explicit MemoryBudget(size_t bytes_max, size_t paced_bytes = 0)
+      : bytes_max_(bytes_max), paced_bytes_(paced_bytes) {}
+  // Returns true if large messages need permits from the following pools.
+  bool paces() const { return paced_bytes_ > 0; }
+  PermitPool& request_permits() { return request_permits_; }
+  PermitPool& response_permits() { return response_permits_; }
+  // Returns true if responses wait for memory that only canceling unread responses can free.
+  bool starved() const { return response_permits_.waiting() > 0 && used() > paced_bytes_ / 4 * 3; }
+  // Returns the number of messages that wait for a permit.
+  size_t waiting() const { return request_permits_.waiting() + response_permits_.waiting(); }
   size_t bytes_max() const { return bytes_max_; }
   size_t used() const { return used_.load(std::memory_order_relaxed); }
   uint64_t refusals() const { return refusals_.load(std::memory_order_relaxed); }
 
  private:
   friend class MemoryAccount;
+  bool ResponsesWait(int futile_seconds) const;
+  bool scarce() const { return used() > paced_bytes_ / 2; }
+
   const size_t bytes_max_;
+  const size_t paced_bytes_;
+  PermitPool request_permits_{paced_bytes_ / 4};
+  PermitPool response_permits_{paced_bytes_ / 4,
+                               [this](int seconds) { return ResponsesWait(seconds); }};
   std::atomic<size_t> used_{0};
   std::atomic<size_t> accounts_{0};
   std::atomic<uint64_t> refusals_{0};
@@ -70,6 +90,13 @@ class MemoryAccount {
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
+  // Returns true if this connection should slow down, because it or the server is nearing its limit.
+  bool scarce() const {
+    return budget_.paces() && (used_ > budget_.paced_bytes_ / 8 * 3 || budget_.scarce());
+  }
+  MemoryBudget& budget() { return budget_; }
+  // The number of permits that this connection holds or waits for.
+  size_t& permit_count() { return permit_count_; }
   // Counts for how many consecutive seconds this connection has used more than an equal share of
   // memory while the server was short of it. MustShed() uses the count. Call this method once a
   // second.
@@ -97,6 +124,7 @@ class MemoryAccount {
   // How many of this connection's bytes are included in the server-wide total
   // (MemoryBudget::used()). This value can lag behind used_.
   size_t published_ = 0;
+  size_t permit_count_ = 0;
   int ticks_above_share_ = 0;
 };
 

@@ -82,6 +82,12 @@ class OutQueue {
       tail_used_ = 0;
     }
   }
+  // Frees the block that an empty queue keeps for its next output.
+  void Trim() {
+    if (empty() && tail_ != nullptr) {
+      std::exchange(tail_, nullptr)->Unref();
+    }
+  }
   OutQueue() = default;
   OutQueue(const OutQueue&) = delete;
   OutQueue& operator=(const OutQueue&) = delete;
@@ -92,6 +98,7 @@ class OutQueue {
   }
 
  private:
+  static constexpr size_t kFirstBlock = 2000;  // Most connections never need more.
   static constexpr size_t kBlock = 32 << 10;
   struct Chunk {
     Buffer owner;  // Keeps `bytes` alive.
@@ -101,10 +108,11 @@ class OutQueue {
     bool in_tail;
   };
   void NewTail() {
+    const size_t bytes = tail_ == nullptr ? kFirstBlock : kBlock;
     if (tail_ != nullptr) {
       tail_->Unref();
     }
-    tail_ = BufferOwner::Allocate(kBlock);
+    tail_ = BufferOwner::Allocate(bytes);
     tail_used_ = 0;
   }
   void Extend(size_t n) {

@@ -28,6 +28,11 @@ class ResponseMemory {
   // Runs `resume` when the connection can take more response data. If the stream ends first,
   // `resume` never runs. A stream may have only one such callback at a time.
   virtual void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) { resume(); }
+  // Runs `produce` when all connections together can afford another part of a streamed response,
+  // which is usually at once. If the stream ends first, `produce` never runs.
+  virtual void WhenPermitted(absl::AnyInvocable<void()> produce) { produce(); }
+  // Returns true while all but small responses should be streamed, so that they can wait.
+  virtual bool scarce() const { return false; }
   // Tells the connection that the caller is about to read roughly this many response bytes from the
   // store. HasCapacity() counts these bytes in advance, so that one client cannot start too many
   // large reads at once. The bytes count until the stream sends data or calls

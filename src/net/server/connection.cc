@@ -514,6 +514,7 @@ void Connection::OnTick(MonoTime now) {
     return;
   }
   memory_.Tick();
+  out_.Trim();
   if (ShouldYieldSlot()) {
     return Close();
   }

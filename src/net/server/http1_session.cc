@@ -15,6 +15,7 @@
 #include "net/io/in_queue.h"
 #include "net/io/loop.h"
 #include "net/server/session.h"
+#include "net/server/stream_permits.h"
 
 namespace mainstay::net {
 namespace {
@@ -35,9 +36,9 @@ class Http1Session;
 
 class Http1Stream : public Stream {
  public:
-  Http1Stream(Http1Session& session, const Peer& peer, Loop& loop) : session_(session) {
-    peer_ = &peer;
-    loop_ = &loop;
+  Http1Stream(Http1Session& session, SessionHost& host) : session_(session), permits_(host) {
+    peer_ = &host.peer();
+    loop_ = &host.loop();
   }
   void SendHead(int status, const FieldList& fields) override;
   void SendBody(BufferChain body) override;
@@ -51,12 +52,21 @@ class Http1Stream : public Stream {
   void Reset(uint32_t) override;
   size_t unsent_bytes() const override;
   void SetInputPaused(bool paused) override;
+  bool MayReceive(size_t bytes) override {
+    return permits_.MayReceive(bytes, [this] { SetInputPaused(input_paused_); });
+  }
+  void OnReceived() override { permits_.OnReceived(); }
+  void WhenPermitted(absl::AnyInvocable<void()> produce) override {
+    permits_.WhenPermitted(std::move(produce));
+  }
+  bool scarce() const override { return permits_.scarce(); }
   bool Reserve(size_t bytes) override;
   void Exempt() override { exempt_ = true; }
 
  private:
   friend class Http1Session;
   Http1Session& session_;
+  StreamPermits permits_;
   std::unique_ptr<StreamSink> sink_;
   bool head_sent_ = false;
   bool chunked_ = false;
@@ -119,7 +129,7 @@ class Http1Session : public Session {
   }
 
   // Returns true if the connection should stop reading, which happens in two cases:
-  // - The request's handler has paused the request body.
+  // - The request's handler has paused the request body, or the body waits for a permit.
   // - A pipelined request is waiting for the current response to finish.
   //
   // The second case does not apply during an endless response, such as a watch. The server must
@@ -141,6 +151,9 @@ class Http1Session : public Session {
     Recount();
     if (host_.memory().MustShed() && charge_.bytes() > kSmallAccountBytes) {
       RefuseForMemory();
+    }
+    if (stream_ != nullptr) {
+      stream_->permits_.OnTick(now);
     }
     if (state_ == State::kIdle) {
       return o.idle_timeout.count() == 0 || now - since_ <= o.idle_timeout;
@@ -164,7 +177,8 @@ class Http1Session : public Session {
     return state_ == State::kHead;
   }
   bool BodyPaused() const {
-    return stream_ != nullptr && stream_->input_paused_ && state_ != State::kResponding;
+    return stream_ != nullptr && (stream_->input_paused_ || stream_->permits_.input_waits()) &&
+           state_ != State::kResponding;
   }
 
   // Recomputes how much memory this session holds, and updates the connection's MemoryAccount.
@@ -281,12 +295,13 @@ class Http1Session : public Session {
 
   void Deliver(std::string_view body) {
     if (!body.empty() && sink() != nullptr && !stream_->ended_) {
+      stream_->permits_.OnInput(body.size());
       sink()->OnBody(Buffer::Copy(body));
     }
   }
 
   void BeginExchange() {
-    stream_ = std::make_unique<Http1Stream>(*this, host_.peer(), host_.loop());
+    stream_ = std::make_unique<Http1Stream>(*this, host_);
     stream_->head_ = parser_.ReleaseHead();
     stream_->keep_alive_ = parser_.keep_alive();
     state_ = State::kBody;
@@ -420,6 +435,7 @@ void Http1Stream::SendBody(BufferChain body) {
   }
   const bool was_reserved = std::exchange(reserved_, 0) >= body.size();
   session_.Recount();
+  permits_.OnOutput();
   if (!was_reserved && !exempt_ && unsent_bytes() > kSmallAccountBytes &&
       !session_.host_.memory().Fits()) {
     session_.host_.RecordRefusal();
@@ -455,6 +471,7 @@ void Http1Stream::Reset(uint32_t) {
 void Http1Stream::SetInputPaused(bool paused) {
   input_paused_ = paused;
   session_.resume_ = session_.resume_ || !paused;
+  session_.since_ = loop_->now();
   session_.host_.WantFlush();
 }
 

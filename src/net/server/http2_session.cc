@@ -15,6 +15,7 @@
 #include "net/io/block_cache.h"
 #include "net/io/loop.h"
 #include "net/server/http2_fields.h"
+#include "net/server/http2_intake.h"
 #include "net/server/http2_memory.h"
 #include "net/server/http2_pings.h"
 #include "net/server/http2_stream.h"
@@ -27,7 +28,6 @@
 namespace mainstay::net {
 namespace {
 
-constexpr int32_t kConnectionWindow = 8 << 20;
 // The rate limit for stream resets by a client. nghttp2's defaults (a burst of 1,000, then 33 per
 // second) would disconnect a client whose calls all time out at once. The higher limits below are
 // still low enough to stop a rapid reset attack (CVE-2023-44487).
@@ -74,23 +74,13 @@ class Http2Session : public Session {
     // Make nghttp2 forget closed streams. By default it keeps an unlimited number of them to
     // support stream priorities, which this server does not use.
     nghttp2_option_set_no_closed_streams(option, 1);
-    // Turn off automatic WINDOW_UPDATE frames. OnData() updates the flow-control windows instead,
-    // and skips paused streams so that the client stops sending on them.
+    // Turn off automatic WINDOW_UPDATE frames, so that the client stops sending on paused streams.
     nghttp2_option_set_no_auto_window_update(option, 1);
     MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
                                          Http2Memory::Functions()) == 0);
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
-    const std::array<nghttp2_settings_entry, 3> settings = {
-        {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kStreamWindow},
-         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE,
-          static_cast<uint32_t>(config.options->header_bytes_max)},
-         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, config.options->max_concurrent_streams}}};
-    // If the number of streams is unlimited, omit the last setting, MAX_CONCURRENT_STREAMS. Clients
-    // take its absence to mean that there is no limit.
-    const bool limited = config.options->max_concurrent_streams != UINT32_MAX;
-    nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), limited ? 3 : 2);
-    nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
+    intake_.Start(session_, *config.options);
     opened_ = last_progress_at_ = host.loop().now();
   }
   ~Http2Session() override { nghttp2_session_del(session_); }
@@ -163,7 +153,9 @@ class Http2Session : public Session {
   }
   bool idle() const override { return streams_.empty(); }
   bool input_paused() const override {
-    return nghttp2_session_get_outbound_queue_size(session_) > kQueuedFramesMax;
+    // Waiting responses may need a WINDOW_UPDATE from the client.
+    return nghttp2_session_get_outbound_queue_size(session_) > kQueuedFramesMax ||
+           (waiting_.empty() && intake_.ShouldPause(host_.memory()));
   }
 
   bool OnTick(MonoTime now) override {
@@ -172,6 +164,11 @@ class Http2Session : public Session {
     ShedStreams(now);
     for (const auto& [id, stream] : streams_) {
       stream->body_.CopyWaitingSlices();
+      stream->had_output_ = stream->body_.bytes() > 0;
+      stream->permits_.OnTick(now);
+    }
+    if (intake_.OnTick(host_.memory())) {
+      host_.WantFlush();
     }
     if (!settings_received_ && now - opened_ > o.header_timeout) {
       return false;
@@ -282,6 +279,9 @@ class Http2Session : public Session {
     switch (frame->hd.type) {
       case NGHTTP2_SETTINGS:
         me.settings_received_ = true;
+        if ((frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {  // The windows may have shrunk.
+          std::ranges::for_each(me.streams_, [](auto& entry) { entry.second->RefillWindow(); });
+        }
         me.settings_work_ += me.streams_.size();
         return me.settings_work_ > kSettingsWorkMax
                    ? nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM)
@@ -313,7 +313,10 @@ class Http2Session : public Session {
       me.Dispatch(*stream);
     }
     if (ends && stream->sink_ != nullptr) {
+      stream->intake_ticket_ = stream->head_sent_ ? 0 : me.intake_.OnRequest();
       stream->sink_->OnEnd();
+    } else if (frame->hd.type == NGHTTP2_DATA) {
+      stream->RefillWindow();
     }
     return 0;
   }
@@ -388,6 +391,7 @@ class Http2Session : public Session {
   // - The client has stopped reading, and its unread responses hold memory that others wait for.
   // - The server is short of memory, and this connection uses more than an equal share.
   void ShedStreams(MonoTime now) {
+    const bool starves = !output_progressed_ && host_.memory().budget().starved();
     if (std::exchange(output_progressed_, false) || waiting_.empty()) {
       last_progress_at_ = now;
     }
@@ -399,7 +403,7 @@ class Http2Session : public Session {
     }
     const bool stuck = now - last_progress_at_ > kUnreadResponseTimeout;
     const MemoryAccount& memory = host_.memory();
-    if (!stuck && !memory.MustShed()) {
+    if (!stuck && !starves && !memory.MustShed()) {
       return;
     }
     std::vector<std::pair<size_t, int32_t>> by_size;
@@ -416,7 +420,9 @@ class Http2Session : public Session {
       // small streams add up, however, so do not spare them if the connection uses over an eighth
       // of its memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
-      if ((stuck && stream.body_.bytes() > 0 && !stream.exempt_) || (costly && memory.MustShed())) {
+      const bool unread = stuck || (starves && stream.had_output_);
+      if ((unread && stream.body_.bytes() > 0 && !stream.exempt_) ||
+          (costly && memory.MustShed())) {
         stream.Refuse();
       }
     }
@@ -438,7 +444,7 @@ class Http2Session : public Session {
   // Passes request body data to the request's handler. Replenishes the connection's flow-control
   // window even if this stream is paused, so that a paused stream cannot block the other streams.
   static int OnData(nghttp2_session* session,
-                    uint8_t flags,
+                    uint8_t,
                     int32_t id,
                     const uint8_t* data,
                     size_t length,
@@ -449,29 +455,15 @@ class Http2Session : public Session {
       return NGHTTP2_ERR_CALLBACK_FAILURE;
     }
     if (stream == nullptr || stream->sink_ == nullptr || stream->reset_) {
-      return nghttp2_session_consume_stream(session, id, length) == 0
-                 ? 0
-                 : NGHTTP2_ERR_CALLBACK_FAILURE;
+      return 0;
     }
+    stream->permits_.OnInput(length);
     stream->sink_->OnBody(Buffer::Copy({reinterpret_cast<const char*>(data), length}));
     stream->Recount();
     if (stream->buffered_bytes() > kSmallRequestBytes && !me.host_.memory().Fits()) {
       stream->Refuse();
-      return 0;
     }
-    if ((flags & NGHTTP2_FLAG_END_STREAM) != 0) {
-      return 0;  // No more data follows, so the stream's window need not be replenished.
-    }
-    stream->owed_ += length;
-    return me.Grant(*stream) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
-  }
-
-  bool Grant(Http2Stream& stream) {
-    if (stream.input_paused_ || stream.owed_ == 0) {
-      return true;
-    }
-    return nghttp2_session_consume_stream(session_, stream.id_, std::exchange(stream.owed_, 0)) ==
-           0;
+    return 0;
   }
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t, void* user) {
@@ -494,6 +486,7 @@ class Http2Session : public Session {
     if (stream->sink_ != nullptr) {
       stream->sink_->OnClosed();
     }
+    me.intake_.OnAnswered(&stream->intake_ticket_);
     me.response_bytes_ -= stream->response_bytes_;
     return 0;
   }
@@ -602,6 +595,7 @@ class Http2Session : public Session {
   int open_heads_ = 0;
   MonoTime opened_{}, head_began_{};
   Http2Pings pings_;
+  Http2Intake intake_;
   FrameHeads heads_;
   StreamIds ids_;
 };
@@ -611,6 +605,7 @@ void Http2Stream::SubmitHead(int status,
                              const nghttp2_data_provider* body) {
   MS_CHECK(!head_sent_);
   head_sent_ = true;
+  session_.intake_.OnAnswered(&intake_ticket_);
   session_.host_.WantFlush();
   if (grpc_ && status == kHttpOk && fields.size() == 1 && fields[0] == kGrpcTypeField) {
     const std::array usual = {ConstantField(kStatusOkField), ConstantField(kGrpcTypeField)};
@@ -746,6 +741,7 @@ void Http2Stream::SendBody(BufferChain body) {
   }
   expected_ = reserved_ = 0;
   ResetIfOverBudget();
+  permits_.OnOutput();
   Resume();
 }
 
@@ -762,7 +758,17 @@ void Http2Stream::End(const FieldList& trailers) {
 void Http2Stream::SetInputPaused(bool paused) {
   input_paused_ = paused;
   Recount();
-  if (!session_.Grant(*this)) {
+  RefillWindow();
+}
+
+bool Http2Stream::MayReceive(size_t bytes) {
+  const bool may = permits_.MayReceive(bytes, [this] { RefillWindow(); });
+  session_.intake_.AdjustInitialWindow(session_.host_.memory(), /*may_widen=*/false);
+  return may;
+}
+
+void Http2Stream::RefillWindow() {
+  if (!input_paused_ && !peer_done_ && !session_.intake_.Refill(id_, permits_)) {
     return Reset(NGHTTP2_INTERNAL_ERROR);
   }
   session_.host_.WantFlush();

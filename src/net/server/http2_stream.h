@@ -13,6 +13,7 @@
 #include "net/io/block_cache.h"
 #include "net/server/http2_memory.h"
 #include "net/server/session.h"
+#include "net/server/stream_permits.h"
 
 namespace mainstay::net {
 
@@ -26,7 +27,7 @@ class Http2Session;
 class Http2Stream final : public Stream, public InCachedBlock {
  public:
   Http2Stream(Http2Session& session, int32_t id, SessionHost& host)
-      : session_(session), id_(id), charge_(host.memory()) {
+      : session_(session), id_(id), charge_(host.memory()), permits_(host) {
     peer_ = &host.peer();
     loop_ = &host.loop();
     head_.http2 = true;
@@ -38,6 +39,12 @@ class Http2Stream final : public Stream, public InCachedBlock {
   void Reset(uint32_t http2_error) override;
   size_t unsent_bytes() const override { return body_.bytes(); }
   void SetInputPaused(bool paused) override;
+  bool MayReceive(size_t bytes) override;
+  void OnReceived() override { permits_.OnReceived(); }
+  void WhenPermitted(absl::AnyInvocable<void()> produce) override {
+    permits_.WhenPermitted(std::move(produce));
+  }
+  bool scarce() const override { return permits_.scarce(); }
   bool HasCapacity(Source source) const override;
   void WhenCapacityAvailable(absl::AnyInvocable<void()> resume) override;
   void Expect(size_t bytes) override;
@@ -49,6 +56,8 @@ class Http2Stream final : public Stream, public InCachedBlock {
   friend class Http2Session;
   void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
+  // Lets the client send more on this stream, unless its input is paused.
+  void RefillWindow();
   // Recomputes how much memory this stream holds, and updates the connection's totals: its memory
   // usage (MemoryAccount) and its unsent response bytes.
   void Recount();
@@ -67,6 +76,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   Http2Session& session_;
   const int32_t id_;
   MemoryCharge charge_;
+  StreamPermits permits_;
   std::unique_ptr<StreamSink> sink_;
   size_t header_bytes_ = 0;
   bool head_received_ = false;
@@ -76,12 +86,11 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool reset_ = false;
   bool deferred_ = false;
   bool input_paused_ = false;
-  // Request bytes that the server has received on this stream but not yet added back to the
-  // stream's flow-control window.
-  size_t owed_ = 0;
+  uint32_t intake_ticket_ = 0;  // From Http2Intake::OnRequest().
   bool grpc_ = false;
   bool exempt_ = false;
   bool executed_ = false;
+  bool had_output_ = false;  // True if output was queued at the last tick.
   size_t expected_ = 0;
   size_t reserved_ = 0;
   // The amount that this stream contributes to Http2Session::response_bytes_.

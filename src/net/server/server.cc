@@ -24,6 +24,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
 #include "base/common/mutex.h"
@@ -42,7 +43,8 @@ constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
 // The server's memory and connection counters. They are held by a shared_ptr, because the metric
 // registry reads them and outlives the server.
 struct ServerUsage {
-  explicit ServerUsage(size_t memory_bytes_max) : memory(memory_bytes_max) {}
+  explicit ServerUsage(const ServerOptions& options)
+      : memory(options.memory_bytes_max, options.paced_bytes) {}
   MemoryBudget memory;
   std::atomic<size_t> connections{0};
   std::atomic<uint64_t> refused_connections{0};
@@ -100,8 +102,7 @@ struct Server::Impl {
   const ServerOptions options;
   Clock& clock;
   std::vector<Bound> bound;
-  const std::shared_ptr<ServerUsage> usage =
-      std::make_shared<ServerUsage>(options.memory_bytes_max);
+  const std::shared_ptr<ServerUsage> usage = std::make_shared<ServerUsage>(options);
   Mutex mu;
   std::unordered_map<std::string, size_t> by_client ABSL_GUARDED_BY(mu);
   std::atomic<size_t> next{0};
@@ -189,6 +190,10 @@ class Server::Impl::Acceptor : public Pollable {
       SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 30);
       SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 10);
       SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 9);
+      if (server_.options.small_socket_buffers) {
+        SetOption(fd, SOL_SOCKET, SO_RCVBUF, 96 << 10);
+        SetOption(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, 32 << 10);
+      }
       const auto unacked =
           std::chrono::ceil<std::chrono::milliseconds>(server_.options.unacked_timeout);
       if (unacked.count() > 0) {
@@ -204,7 +209,7 @@ class Server::Impl::Acceptor : public Pollable {
       MS_LOG(kWarn, "rejected connection on " + server_.options.name + " endpoint")
           .Str("remote-addr", address)
           .Unsigned("refused-total", refused)
-          .Error("too many connections for the limit on open files");
+          .Error("too many connections for the limit on open files or memory");
     }
   }
   // Handles an accept() failure for lack of file descriptors. Briefly gives up a reserved
@@ -253,6 +258,15 @@ void Server::Impl::AssignToLoop(int fd,
       raw->Shutdown();
     }
   });
+}
+
+size_t MemoryForRequests(size_t request_bytes_max) {
+  return 16 * (std::min<size_t>(request_bytes_max, UINT32_MAX) + kGrpcOverheadBytes);
+}
+
+void SetMemoryBudget(size_t bytes, size_t request_bytes_max, ServerOptions* options) {
+  options->paced_bytes = std::max(bytes, MemoryForRequests(0));
+  options->memory_bytes_max = std::max(bytes, MemoryForRequests(request_bytes_max));
 }
 
 Server::Server(ServerOptions options, Clock& clock)
@@ -381,7 +395,7 @@ void Server::AddMetrics(MetricRegistry& registry) {
       [usage] { return static_cast<double>(usage->connections.load()); }, port);
   registry.AddCounterFn(
       "mainstay_network_connections_refused_total",
-      "Connections refused at the limit on open files.",
+      "Connections refused at the limit that open files and memory impose.",
       [usage] { return static_cast<double>(usage->refused_connections.load()); }, port);
   registry.AddGaugeFn(
       "mainstay_network_memory_bytes", "Memory held for requests and unsent responses.",
@@ -390,6 +404,9 @@ void Server::AddMetrics(MetricRegistry& registry) {
       "mainstay_network_memory_limit_bytes",
       "Memory budget of all connections together. One connection may use half of it.",
       [usage] { return static_cast<double>(usage->memory.bytes_max()); }, port);
+  registry.AddGaugeFn(
+      "mainstay_network_memory_waiting", "Requests and responses that wait for memory.",
+      [usage] { return static_cast<double>(usage->memory.waiting()); }, port);
   registry.AddCounterFn(
       "mainstay_network_memory_refusals_total",
       "Requests that were rejected or canceled because the memory budget was exhausted.",

@@ -44,6 +44,10 @@ struct ServerOptions {
   // The memory budget of all connections together. One connection may use half of it. See
   // net/io/memory_budget.h.
   size_t memory_bytes_max = 512 << 20;
+  // The server slows its clients down in order to stay well within this much memory. 0 turns that off.
+  size_t paced_bytes = 0;
+  // Keeps the kernel's buffers for each socket small. They count toward the limit of a v2 cgroup.
+  bool small_socket_buffers = false;
   // The time limit from accepting a connection to receiving its first HTTP bytes.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(10);
   // The time limit for receiving a request's headers. The same limit applies to each pause within
@@ -66,6 +70,12 @@ struct ServerOptions {
   // threads are named "loop-0", "loop-1" and so on.
   std::string loop_name{};
 };
+
+// Sets the memory budget of `options` to `bytes`. The hard limit is raised as MemoryForRequests() says.
+void SetMemoryBudget(size_t bytes, size_t request_bytes_max, ServerOptions* options);
+// Returns the least memory budget in which several requests of the maximum size fit at once, even in
+// their larger JSON form.
+size_t MemoryForRequests(size_t request_bytes_max);
 
 enum class Protocols : uint8_t { kAll, kGrpcOnly, kHttpOnly };
 

@@ -162,6 +162,9 @@ struct HubOptions {
   // 64 KiB. To free memory, the hub may also fail a stream with kTooManyRequests if its client has
   // left a message unread for `stalled_max`.
   size_t all_streams_bytes_max = 256 << 20;
+  // Even beyond that limit, a stream may get one more response of any size, because streams usually
+  // share their events. While this function returns true, only small responses are sent beyond it.
+  std::function<bool()> memory_is_short = nullptr;
   // A stream counts as stalled if its client leaves a message unread for this long. Stalled streams
   // are failed only when the total of all buffers has reached `all_streams_bytes_max`.
   std::chrono::nanoseconds stalled_max = std::chrono::seconds(10);

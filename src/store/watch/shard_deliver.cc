@@ -150,7 +150,11 @@ void Shard::FlushWatcher(Watcher& watcher) {
     return;
   }
   Stream& stream = *watcher.stream;
-  if (stream.credit.blocked()) {
+  constexpr size_t kSmallOutputBytes = 16 << 10;
+  if (stream.credit.blocked() ||
+      (p_.options.memory_is_short &&
+       stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes && OverByteLimit() &&
+       p_.options.memory_is_short())) {
     watcher.resume_at = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {

@@ -62,7 +62,8 @@ server::Options MemberOptions(int members, Input& in) {
     options.snapshot_catchup_entries = 4;
     options.max_wals = 1;
     options.compaction_batch_limit = 2;
-    options.watch_log_bytes = options.watch_chunk_bytes = options.record_cache_bytes = 1 << 10;
+    options.budgets.watch_log_bytes = options.watch_chunk_bytes =
+        options.budgets.value_cache_bytes = 1 << 10;
     options.garbage_bytes_min = options.index_changes_min = 1;
   }
   options.quota_backend_bytes = in.Pick<int64_t>({0, 0, -1, 200 << 10});

@@ -170,6 +170,28 @@ class MemoryTest(FastTestCase):
         StalledCall(member, 'Txn', field(2, field(1, LARGE_KEYS)) + field(2, field(3, delete_with_prev_kv)))
         wait_until(lambda: metric(member, 'mainstay_network_memory_bytes') > 3 * MIB // 2, lambda: 'they are not counted')
 
+    def test_budgets_follow_the_memory_unless_a_flag_sets_them(self):
+        for flags, client_mib in ([], 64), ([f'--max-client-memory-bytes={100 * MIB}'], 100):
+            member = self.member(f'--memory-limit-bytes={256 * MIB}', *flags)
+            self.assertEqual(metric(member, 'mainstay_memory_limit_bytes'), 256 * MIB)
+            self.assertEqual(metric(member, 'mainstay_network_memory_limit_bytes{port="client"}'), client_mib * MIB)
+
+    def test_requests_and_json_responses_beyond_the_client_budget_succeed(self):
+        member = self.member(f'--memory-limit-bytes={128 * MIB}')
+        check_output(*load(member, 'fill', 'large', 40, 500000)[:-1], '--streams=40', '--batch=1')
+        found = member.call('kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39})
+        self.assertEqual((len(found['kvs']), found['more'], found['count']), (39, True, '40'))
+        self.assertEqual(metric(member, 'mainstay_network_memory_refusals_total'), 0)
+
+    def test_client_that_stops_sending_large_requests_does_not_block_others(self):
+        member = self.member(f'--memory-limit-bytes={128 * MIB}')
+        stalled = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
+        stalled.sendall(http2.HANDSHAKE + b''.join(
+            http2.grpc_headers(stream, '/etcdserverpb.KV/Put') + http2.frame(http2.DATA, 0, stream, (2 * MIB).to_bytes(5, 'big'))
+            for stream in range(1, 800, 2)))
+        wait_until(lambda: metric(member, 'mainstay_network_memory_waiting') > 0, member.log)
+        self.fill(member, 'large', 1, MIB)
+
 
 if __name__ == '__main__':
     main()

@@ -425,6 +425,25 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   EXPECT_EQ(Metric("mainstay_watch_unwritten_bytes"), static_cast<double>(late.sink->unwritten));
 }
 
+TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
+  Start({.all_streams_bytes_max = 100'000, .memory_is_short = [] { return true; }});
+  TestStream& first = Open();
+  TestStream& second = Open();
+  CreateOk(first, {.key = "k"});
+  CreateOk(second, {.key = "l"});
+  first.slow = second.slow = true;
+  for (const char* key : {"k", "l"}) {
+    Put(key, std::string(200'000, 'x'));
+    Run();
+  }
+  EXPECT_EQ(second.sink->unwritten, 0U);
+  hub_->CloseStream(first.id);
+  Run();
+  Advance(std::chrono::seconds(1));
+  Run();
+  EXPECT_GT(second.sink->unwritten, 200'000U);
+}
+
 // All watch streams share one memory limit for responses that their clients have not read. When the
 // limit is reached, the server must end some of the stalled streams with kTooManyRequests. A client
 // that keeps reading must lose no events.
