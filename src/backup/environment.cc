@@ -15,8 +15,8 @@ Environment SystemEnvironment(Clock& clock, const std::vector<std::string>& spar
           .files = PosixFileSystem(),
           .sleep = [](std::chrono::nanoseconds span) { std::this_thread::sleep_for(span); },
           .start_task =
-              [&clock](std::string name, int nice, Task& task) {
-                return StartBackgroundTask(std::move(name), nice, task, clock);
+              [&clock](std::string name, Task& task) {
+                return StartBackgroundTask(std::move(name), task, clock);
               },
           .open_target =
               [spared_dirs](const std::string& url, const std::string& credentials_file,

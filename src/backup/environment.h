@@ -28,7 +28,7 @@ struct Environment {
   FileSystem& files;  // Holds the snapshot file and the scratch store of a restore.
   SleepFunction sleep;
   // Starts a task whose RunOnce() may block. See StartBackgroundTask().
-  std::function<std::unique_ptr<TaskHandle>(std::string name, int nice, Task& task)> start_task;
+  std::function<std::unique_ptr<TaskHandle>(std::string name, Task& task)> start_task;
   // Creates a client of the backup target. See OpenTarget().
   std::function<StatusOr<std::unique_ptr<objstore::Target>>(
       const std::string& url, const std::string& credentials_file, WorkControl control)>

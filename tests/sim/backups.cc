@@ -72,7 +72,7 @@ std::shared_ptr<void> Backups::OpenScheduler(Node& node, MetricRegistry& metrics
       .files = node.disk(),
       .sleep = SleepInTask,
       .start_task =
-          [&node](std::string name, int /*nice*/, Task& task) {
+          [&node](std::string name, Task& task) {
             return StartBlockingTask(node.process(), node.clock(), std::move(name), task);
           },
       .open_target =

@@ -69,7 +69,7 @@ void AskAllMembers(const CallPtr& call, const google::protobuf::Message& request
       });
 }
 
-// Runs `work` on a low-priority worker pool, and passes its result to `done`. The result is the encoded
+// Runs `work` on the pool for long responses, and passes its result to `done`. The result is the encoded
 // part, or an error whose text continues the member's name. If the pool is full, `done` gets an error.
 void RunPartInPool(Services& services,
                    absl::AnyInvocable<StatusOr<std::string>()> work,

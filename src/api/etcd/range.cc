@@ -9,6 +9,7 @@
 #include "api/etcd/response_streamer.h"
 #include "api/rpc/handler_util.h"
 #include "base/common/failpoint.h"
+#include "base/env/this_thread.h"
 
 namespace mainstay::rpc::kv {
 namespace {
@@ -138,6 +139,7 @@ void SendRangeResponse(const CallPtr& call, const JobPtr& job) {
 }
 
 void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found) {
+  NoteUrgentWork();
   const bool ok = found.ok() && found->ok();
   call->loop().services().ObserveRead(ReadType::kRange, ok, call->started());
   if (!found.ok()) {

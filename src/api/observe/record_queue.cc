@@ -114,7 +114,7 @@ RecordQueue::Unwritten RecordQueue::Abandon(std::chrono::nanoseconds timeout) {
 BackgroundRecordQueue::BackgroundRecordQueue(const char* name, RecordQueue::Params params)
     : name_(name),
       queue_(std::make_shared<RecordQueue>(std::move(params))),
-      thread_(StartBackgroundTask(name, /*nice=*/0, *queue_, SystemClock())) {}
+      thread_(StartBackgroundTask(name, *queue_, SystemClock())) {}
 
 BackgroundRecordQueue::~BackgroundRecordQueue() {
   queue_->Flush();

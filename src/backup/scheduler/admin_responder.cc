@@ -80,7 +80,7 @@ BackupJob AdminResponder::Poll(uint64_t id, const BackupPartRequest& request) {
   job.result.set_state(BackupJob::WAITING);
   job.repeated_at = now;
   if (handle_ == nullptr) {
-    handle_ = env_.start_task("backup-admin", kBackupNice, task_);
+    handle_ = env_.start_task("backup-admin", task_);
   }
   handle_->Wake();
   return job.result;

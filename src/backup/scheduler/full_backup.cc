@@ -288,7 +288,7 @@ Status WriteBackup(const Environment& env,
   // the key index in memory. Each step releases its view early and then does a long scan. If the
   // steps ran in sequence, the second step's view would stay open during the first step's scan.
   HashTask hashing(state.view, hash_control);
-  std::unique_ptr<TaskHandle> hash_thread = env.start_task("backup-hash", kBackupNice, hashing);
+  std::unique_ptr<TaskHandle> hash_thread = env.start_task("backup-hash", hashing);
   auto stream = server::OpenSnapshot(std::move(state), control);
   hash_thread.reset();
   MS_ASSIGN_OR_RETURN(const auto of_store, hashing.Result());

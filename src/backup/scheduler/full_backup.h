@@ -16,9 +16,6 @@
 
 namespace mainstay::backup {
 
-// The nice value of the threads that make a full backup.
-inline constexpr int kBackupNice = 10;
-
 // Writes and verifies a full backup of `state`. The caller sets the label, fingerprint, member,
 // version, keys, auth_enabled and lineage of `manifest`, and this function fills in the rest.
 // `hash_control` cancels the hashing of the store, which runs on a second thread. `control` cancels

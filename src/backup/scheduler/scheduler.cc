@@ -27,7 +27,6 @@
 namespace mainstay::backup {
 namespace {
 
-constexpr int kLogNice = 5;
 constexpr std::chrono::milliseconds kLastRoundTimeMax{500};
 constexpr std::chrono::minutes kRepeatedErrorPause{1};
 constexpr size_t kAdaptiveSegmentBytesMin = 256 << 10;
@@ -110,9 +109,9 @@ class RunningScheduler : public Scheduler {
 
   void Start() override {
     // Start the "backup" task first, because the "backup-log" task wakes it.
-    backup_handle_ = p_.env.start_task("backup", kBackupNice, backup_task_);
+    backup_handle_ = p_.env.start_task("backup", backup_task_);
     activity_.SetWake([this] { backup_handle_->Wake(); });
-    log_handle_ = p_.env.start_task("backup-log", kLogNice, log_task_);
+    log_handle_ = p_.env.start_task("backup-log", log_task_);
   }
 
   std::shared_ptr<AdminResponder> responder() const override { return responder_; }

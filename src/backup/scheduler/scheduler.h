@@ -6,7 +6,7 @@
 //             backups do not change keys or revisions.
 // Invariants  I1 Old backups are deleted only right after a new backup was verified.
 //             I2 The schedule follows the monotonic clock.
-// Threads     The scheduler runs two low-priority tasks and uses none of the member's pools. The
+// Threads     The scheduler runs two background tasks and uses none of the member's pools. The
 //             "backup-log" task maintains the backup lease and archives the WAL. The "backup" task
 //             makes the full backups. Both tasks block while they wait for the backup target.
 // Ownership   The metric registry and everything that the Environment refers to must outlive the

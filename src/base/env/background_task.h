@@ -1,4 +1,4 @@
-// Runs a Task that may block for a long time, such as a backup, on a low-priority thread.
+// Runs a Task that may block for a long time, such as a backup, on its own thread.
 #pragma once
 
 #include <memory>
@@ -9,13 +9,9 @@
 
 namespace mainstay {
 
-// Starts a thread that runs `task`, like Executor::Start(). `nice` lowers the thread's priority (0
-// to 19, as in nice(1)). The thread never runs another task inline (see inline_runner.h), so
-// RunOnce() may wake another task and then wait for its result. `task` and `clock` must outlive the
-// returned handle.
-std::unique_ptr<TaskHandle> StartBackgroundTask(std::string name,
-                                                int nice,
-                                                Task& task,
-                                                const Clock& clock);
+// Starts a thread that runs `task`, like Executor::Start(). The thread never runs another task
+// inline (see inline_runner.h), so RunOnce() may wake another task and then wait for its result.
+// `task` and `clock` must outlive the returned handle.
+std::unique_ptr<TaskHandle> StartBackgroundTask(std::string name, Task& task, const Clock& clock);
 
 }  // namespace mainstay

@@ -77,11 +77,11 @@ class WorkPool {
 // the executor and its tasks.
 std::unique_ptr<Executor> NewThreadExecutor(Clock& clock);
 // Returns a pool of `threads` threads, named `name`-0, `name`-1 and so on. At most `pending_max`
-// work items can be queued. `nice` lowers the threads' priority (0 to 19, as in nice(1)). The
-// destructor waits for all queued work to finish.
+// work items can be queued. If `yields` is set, each work item is a step of a YieldWhenPreempted (see
+// this_thread.h). The destructor waits for all queued work to finish.
 std::unique_ptr<WorkPool> NewThreadPool(std::string name,
                                         int threads,
                                         size_t pending_max,
-                                        int nice = 0);
+                                        bool yields = false);
 
 }  // namespace mainstay

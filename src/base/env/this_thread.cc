@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdint>
 #include <ctime>
 #include <thread>
@@ -29,18 +30,15 @@ struct SchedulingAttributes {
 constexpr uint64_t kShortTimeSliceNs = 100 * 1000;  // The shortest time slice that Linux allows.
 constexpr std::chrono::milliseconds kYieldMax{20};
 
+// The number of the newest step of any YieldWhenPreempted, now and at the last NoteUrgentWork().
+std::atomic<uint64_t> g_newest_step{0};
+std::atomic<uint64_t> g_newest_step_at_urgent_work{0};
+
 // Returns the number of times that the calling thread has been preempted.
 long Preemptions() {
   struct rusage used{};
   ::getrusage(RUSAGE_THREAD, &used);
   return used.ru_nivcsw;
-}
-
-// Returns the CPU time that the calling thread has used.
-std::chrono::nanoseconds ProcessorTime() {
-  timespec used{};
-  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
 }
 
 }  // namespace
@@ -56,19 +54,32 @@ void UseShortTimeSlice() {
   ::syscall(SYS_sched_setattr, 0, &wanted, 0);
 }
 
-void SetNice(int nice) {
-  ::setpriority(PRIO_PROCESS, 0, nice);  // On Linux, this affects only the calling thread.
+std::chrono::nanoseconds ProcessorTime() {
+  timespec used{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+  return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
+}
+
+void NoteUrgentWork() {
+  // Write only once per step, so that the callers do not contend for the cache line.
+  const uint64_t step = g_newest_step.load(std::memory_order_relaxed);
+  if (g_newest_step_at_urgent_work.load(std::memory_order_relaxed) < step) {
+    g_newest_step_at_urgent_work.store(step, std::memory_order_relaxed);
+  }
 }
 
 YieldWhenPreempted::YieldWhenPreempted()
-    : used_before_(ProcessorTime()), preemptions_(Preemptions()) {}
+    : used_before_(ProcessorTime()), preemptions_(Preemptions()), step_(++g_newest_step) {}
 
-void YieldWhenPreempted::EndStep() {
-  if (Preemptions() != preemptions_) {
+bool YieldWhenPreempted::EndStep() {
+  const bool yields = g_newest_step_at_urgent_work.load(std::memory_order_relaxed) >= step_ &&
+                      Preemptions() != preemptions_;
+  if (yields) {
     std::this_thread::sleep_for(
         std::min<std::chrono::nanoseconds>(ProcessorTime() - used_before_, kYieldMax));
   }
   *this = YieldWhenPreempted();
+  return yields;
 }
 
 }  // namespace mainstay

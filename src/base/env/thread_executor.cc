@@ -152,17 +152,14 @@ void Runner::Sleep(MonoTime until) {
 
 class ThreadTask : public TaskHandle {
  public:
-  // `nice` is set for a background task, and unset for a latency-critical task.
-  ThreadTask(std::string name, std::optional<int> nice, Task& task, const Clock& clock)
+  ThreadTask(std::string name, bool latency_critical, Task& task, const Clock& clock)
       : runner_(std::make_shared<Runner>(task, clock)),
-        thread_([runner = runner_, name = std::move(name), nice] {
+        thread_([runner = runner_, name = std::move(name), latency_critical] {
           NameThisThread(name);
-          if (nice) {
-            SetNice(*nice);
-          } else {
+          if (latency_critical) {
             UseShortTimeSlice();
           }
-          runner->Run(/*runs_others=*/!nice);
+          runner->Run(/*runs_others=*/latency_critical);
         }) {}
   ~ThreadTask() override {
     runner_->Stop();
@@ -180,7 +177,7 @@ class ThreadExecutor : public Executor {
  public:
   explicit ThreadExecutor(Clock& clock) : clock_(clock) {}
   std::unique_ptr<TaskHandle> Start(std::string name, Task& task) override {
-    return std::make_unique<ThreadTask>(std::move(name), std::nullopt, task, clock_);
+    return std::make_unique<ThreadTask>(std::move(name), /*latency_critical=*/true, task, clock_);
   }
 
  private:
@@ -193,11 +190,8 @@ std::unique_ptr<Executor> NewThreadExecutor(Clock& clock) {
   return std::make_unique<ThreadExecutor>(clock);
 }
 
-std::unique_ptr<TaskHandle> StartBackgroundTask(std::string name,
-                                                int nice,
-                                                Task& task,
-                                                const Clock& clock) {
-  return std::make_unique<ThreadTask>(std::move(name), nice, task, clock);
+std::unique_ptr<TaskHandle> StartBackgroundTask(std::string name, Task& task, const Clock& clock) {
+  return std::make_unique<ThreadTask>(std::move(name), /*latency_critical=*/false, task, clock);
 }
 
 }  // namespace mainstay

@@ -1,6 +1,7 @@
 #include <condition_variable>
 #include <deque>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -13,15 +14,12 @@ namespace {
 
 class ThreadPool : public WorkPool {
  public:
-  ThreadPool(const std::string& name, int threads, size_t pending_max, int nice)
+  ThreadPool(const std::string& name, int threads, size_t pending_max, bool yields)
       : pending_max_(pending_max) {
     for (int i = 0; i < threads; ++i) {
-      threads_.emplace_back([this, nice, name = name + "-" + std::to_string(i)] {
+      threads_.emplace_back([this, yields, name = name + "-" + std::to_string(i)] {
         NameThisThread(name);
-        if (nice != 0) {
-          SetNice(nice);
-        }
-        Run();
+        Run(yields);
       });
     }
   }
@@ -48,7 +46,7 @@ class ThreadPool : public WorkPool {
   }
 
  private:
-  void Run() {
+  void Run(bool yields) {
     std::unique_lock lock(mu_);
     while (true) {
       wake_.wait(lock, [this] { return stop_ || !pending_.empty(); });
@@ -58,8 +56,15 @@ class ThreadPool : public WorkPool {
       absl::AnyInvocable<void()> work = std::move(pending_.front());
       pending_.pop_front();
       lock.unlock();
+      std::optional<YieldWhenPreempted> pace;
+      if (yields) {
+        pace.emplace();
+      }
       work();
       work = nullptr;
+      if (pace) {
+        pace->EndStep();
+      }
       lock.lock();
     }
   }
@@ -77,8 +82,8 @@ class ThreadPool : public WorkPool {
 std::unique_ptr<WorkPool> NewThreadPool(std::string name,
                                         int threads,
                                         size_t pending_max,
-                                        int nice) {
-  return std::make_unique<ThreadPool>(name, threads, pending_max, nice);
+                                        bool yields) {
+  return std::make_unique<ThreadPool>(name, threads, pending_max, yields);
 }
 
 }  // namespace mainstay

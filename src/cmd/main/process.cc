@@ -78,13 +78,10 @@ namespace {
 // Number of threads in the pool for client reads. Reads have their own pool so that they never
 // queue behind slow maintenance work (hashes, snapshots, defragmentation).
 constexpr int kReadThreads = 3;
-// Thread count and nice value of the pool that produces large responses, such as a list of all
-// keys. The pool is small and has a low priority, so that such requests cannot occupy all cores of
-// a small machine.
+// Thread count of the pool that produces large responses, such as a list of all
+// keys. The pool is small, so that such requests cannot occupy all cores.
 constexpr int kLongResponseThreads = 2;
-constexpr int kLongResponseNice = 10;
 constexpr int kMaintenanceThreads = 4;
-constexpr int kMaintenanceNice = 5;
 // A store up to this size is checked for damage before the member starts. A larger store is checked
 // in the background, so that startup does not wait for it.
 constexpr uint64_t kCheckedAtStartBytesMax = 128 << 20;
@@ -141,20 +138,6 @@ void OnSignal(int signal) {
   WakeMainThread();
 }
 
-// Returns a function that opens the RocksDB store, always on a dedicated thread of normal priority.
-// RocksDB's background threads inherit their priority from the thread that opens the store. A
-// received Raft snapshot is opened by a low-priority maintenance thread, which would otherwise pass
-// its low priority on to RocksDB.
-server::BackendFactory StoreOpener(const backend::RocksOptions& options) {
-  const std::shared_ptr<WorkPool> thread = NewThreadPool("open", 1, kPoolPendingMax);
-  return [thread, options](const std::string& dir) {
-    const auto open = [&] { return backend::OpenRocks(dir, options); };
-    std::packaged_task<decltype(open())()> task(open);
-    auto opened = task.get_future();
-    return thread->TrySubmit(std::move(task)) ? opened.get() : open();
-  };
-}
-
 // Implements --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the defragmentation runs in
 // the background and does not delay startup.
 void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
@@ -198,11 +181,11 @@ class Process {
     AddBuildMetrics(*metrics_, config_);
     read_pool_ = NewThreadPool("read", kReadThreads, kPoolPendingMax);
     long_response_pool_ =
-        NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, kLongResponseNice);
-    maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax, kMaintenanceNice);
+        NewThreadPool("list", kLongResponseThreads, kPoolPendingMax, /*yields=*/true);
+    maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, kPoolPendingMax);
     // Give Raft snapshot transfers their own thread. In the maintenance pool, a transfer could wait
     // so long behind a HashKV or a defragmentation that the receiving member would time out.
-    snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, kMaintenanceNice);
+    snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, /*yields=*/true);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
     server::Options options = ServerOptions(config_);
@@ -597,7 +580,9 @@ class Process {
     rocks.memtable_bytes = budgets_.memtable_bytes;
     rocks.open_files_max = open_files_.store;
     rocks.synchronous_check_bytes_max = kCheckedAtStartBytesMax;
-    const server::BackendFactory open = StoreOpener(rocks);
+    const server::BackendFactory open = [rocks](const std::string& dir) {
+      return backend::OpenRocks(dir, rocks);
+    };
     step_ = kTakeOver;
     MS_RETURN_IF_ERROR(takeover::TakeOverEtcdDir(
         options, {files, SystemClock(), SystemRandom(), open, HasRecordLock},

@@ -4,6 +4,7 @@
 
 #include "base/common/check.h"
 #include "base/common/failpoint.h"
+#include "base/env/this_thread.h"
 #include "member/datadir/data_dir.h"
 
 namespace mainstay::server {
@@ -58,6 +59,7 @@ bool WalTask::RunOnce() {
     return false;
   }
   const Activity::Scope working(c_.shared.health.wal);
+  NoteUrgentWork();
   MS_FAILPOINT(raftBeforeSave);
   uint64_t seq = 0;
   uint64_t bytes = 0;

@@ -61,10 +61,6 @@ Status RereadAfterMismatch(std::chrono::microseconds pause, absl::FunctionRef<St
   return status;
 }
 
-// The nice value of RocksDB's compaction threads. It lowers their priority, so that client requests
-// get the CPU first. The lowest priority (19) is avoided, because writes stall if compactions fall
-// too far behind.
-constexpr int kCompactionNice = 10;
 // CheckFiles() reads RocksDB's table files in chunks of this size.
 constexpr size_t kCheckedBytes = 256 << 10;
 // When this many bytes of value log records are buffered in memory, Write() wakes the background
@@ -508,10 +504,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return Convert(db_->CompactRange(options, nullptr, nullptr), "compact");
   }
 
-  // The next three methods implement rocksdb::EventListener and run on RocksDB's threads.
-  void OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override {
-    SetNice(kCompactionNice);
-  }
+  // The next two methods implement rocksdb::EventListener and run on RocksDB's threads.
   void OnFlushCompleted(rocksdb::DB* db, const rocksdb::FlushJobInfo& info) override {
     const Index flushed = AdvanceFlushed(info.largest_seqno);
     if (const Status written = WriteFlushedIndex(environment_.files, db->GetName(), flushed);

@@ -8,7 +8,6 @@
 namespace mainstay::backend {
 namespace {
 
-constexpr int kScrubNice = 10;
 constexpr uint64_t kScrubBytesPerSecond = 64 << 20;
 // The store is declared damaged once a check has found a checksum mismatch this many times in a
 // row. One mismatch is not enough, because a disk can return wrong bytes for a moment.
@@ -73,7 +72,6 @@ void Scrubber::StartThread() {
 
 void Scrubber::Run() {
   NameThisThread("scrub");
-  SetNice(kScrubNice);
   for (int mismatches = 0; WaitForWork();) {
     const Outcome outcome = Step();
     const bool mismatch = absl::IsDataLoss(outcome.status);

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
+import contextlib
 import os
 
 from harness import READY, FastTestCase, check_output, main, wait_until
@@ -68,6 +69,18 @@ class SecondaryFeatureTest(Fixture):
             self.m.kill()
             self.m.start('--enable-distributed-tracing', f'--distributed-tracing-address={valid}')
             self.assertNotIn('tracing is off', self.m.log())
+
+
+class PriorityTest(Fixture):
+    def test_no_thread_gives_way_to_other_processes(self):
+        self.m.environment = {'MAINSTAY_BACKUP_TO': f'file://{self.target}'}
+        self.m.start()
+        self.m.expect_log(BACKED_UP)
+        nice_values = set()
+        for thread in os.listdir(f'/proc/{self.m.process.pid}/task'):
+            with contextlib.suppress(ProcessLookupError):  # Some threads are short-lived.
+                nice_values.add(os.getpriority(os.PRIO_PROCESS, int(thread)))
+        self.assertEqual(nice_values, {os.nice(0)})
 
 
 class DurationTest(Fixture):

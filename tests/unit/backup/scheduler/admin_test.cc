@@ -200,7 +200,7 @@ TEST_F(BackupInventoryTest, TheQueueOfJobsIsBoundedAndForgetsAbandonedJobs) {
   testing::FakeClock clock;
   testing::ManualExecutor executor;
   Environment env = SystemEnvironment(clock);
-  env.start_task = [&](std::string name, int, Task& task) { return executor.Start(name, task); };
+  env.start_task = [&](std::string name, Task& task) { return executor.Start(name, task); };
   AdminResponder responder({.url = "file://" + path_}, true, codec_, env);
   const auto poll = [&responder](uint64_t id) {
     BackupPartRequest request;

@@ -15,6 +15,7 @@
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
 #include "base/env/this_thread.h"
+#include <sched.h>
 
 namespace mainstay {
 namespace {
@@ -91,9 +92,42 @@ TEST_F(FileSystemTest, RemovedFileStaysReadableWhileOpen) {
 
 TEST(ThisThreadTest, ShortTimeSliceKeepsThePriority) {
   std::thread([] {
-    SetNice(3);
+    ASSERT_EQ(setpriority(PRIO_PROCESS, 0, 19), 0);
     UseShortTimeSlice();
-    EXPECT_EQ(getpriority(PRIO_PROCESS, 0), 3);
+    EXPECT_EQ(getpriority(PRIO_PROCESS, 0), 19);
+  }).join();
+}
+
+// Keeps the calling thread busy until another thread has taken its core.
+void RunUntilPreempted() {
+  cpu_set_t core;
+  CPU_ZERO(&core);
+  CPU_SET(static_cast<size_t>(sched_getcpu()), &core);
+  ASSERT_EQ(sched_setaffinity(0, sizeof core, &core), 0);
+  std::atomic<int> turn{0};
+  const std::jthread rival([&] {  // It inherits the affinity.
+    while (turn.load() != 1) {
+    }
+    turn.store(2);
+  });
+  turn.store(1);
+  while (turn.load() != 2) {
+  }
+}
+
+TEST(ThisThreadTest, LongWorkGivesWayOnlyToUrgentWorkOfItsOwnProcess) {
+  std::thread([] {
+    NoteUrgentWork();
+    YieldWhenPreempted pace;
+    RunUntilPreempted();
+    EXPECT_FALSE(pace.EndStep());
+    YieldWhenPreempted other;
+    NoteUrgentWork();
+    RunUntilPreempted();
+    EXPECT_TRUE(pace.EndStep());
+    EXPECT_TRUE(other.EndStep());
+    RunUntilPreempted();
+    EXPECT_FALSE(pace.EndStep());
   }).join();
 }
 
@@ -210,7 +244,7 @@ TEST(InlineExecutionTest, ShortTaskRunsInlineWhileItsThreadSleeps) {
 
 // If the background thread ran tasks inline, the woken task would wait for the end of RunOnce(), and
 // RunOnce() would wait for that task forever.
-TEST(BackgroundTaskTest, HasLowPriorityAndCanWaitForATaskThatItWakes) {
+TEST(BackgroundTaskTest, KeepsThePriorityAndCanWaitForATaskThatItWakes) {
   struct Waiting : Task {
     bool RunOnce() override {
       for (int i = 0; i < 50; ++i) {
@@ -227,9 +261,9 @@ TEST(BackgroundTaskTest, HasLowPriorityAndCanWaitForATaskThatItWakes) {
     std::atomic<int> nice{-100};
   } task;
   task.other_handle = NewThreadExecutor(SystemClock())->Start("short", task.other);
-  const auto handle = StartBackgroundTask("waiting", 19, task, SystemClock());
+  const auto handle = StartBackgroundTask("waiting", task, SystemClock());
   task.nice.wait(-100);
-  EXPECT_EQ(task.nice.load(), 19);
+  EXPECT_EQ(task.nice.load(), ::getpriority(PRIO_PROCESS, 0));
 }
 
 // The second thread must neither wait for the inline run nor wake the task's own thread, which would
