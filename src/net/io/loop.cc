@@ -22,6 +22,13 @@ constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 // than going to sleep.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
+// An iteration has up to three slices of this length. The first handles events as they come, the
+// second serves the waiting connections that have used the loop least, and the third serves those
+// that have waited longest. A slice ends only between two connections.
+constexpr std::chrono::nanoseconds kSlice = std::chrono::microseconds(250);
+// Stands for a call to OnFlush() in a set of epoll events. epoll never reports this bit.
+constexpr uint32_t kFlushEvent = EPOLLET;
+
 // Each epoll event carries a 64-bit tag that identifies its Pollable. The low 48 bits are the
 // Pollable's address, and the high bits are a sequence number. Without the sequence number, a late
 // event for a destroyed Pollable could reach a new one at the same address.
@@ -136,7 +143,7 @@ void Loop::Turn::RunInline() {
 }
 
 void Loop::RunInline() {
-  if (!dirty_.empty()) {
+  if (HasBacklog()) {
     // The calling thread has only posted a short job, and must not be held up by flushing the
     // pending output of connections. Wake the loop's own thread to do both instead.
     return turn_->RunOnOwnThread();
@@ -147,7 +154,7 @@ void Loop::RunInline() {
   now_ = clock_.Now();
   RunTaken();
   FinishTurn();
-  if (!dirty_.empty() || (!timers_.empty() && timers_.begin()->first < sleeps_until_)) {
+  if (HasBacklog() || (!timers_.empty() && timers_.begin()->first < sleeps_until_)) {
     turn_->RunOnOwnThread();
   }
 }
@@ -189,8 +196,8 @@ void Loop::MarkDirty(Pollable* item) {
 // once a second to call OnTick().
 int Loop::PlanSleep() {
   sleeps_until_ = timers_.empty() ? next_tick_ : std::min(next_tick_, timers_.begin()->first);
-  if (!dirty_.empty()) {
-    return 0;  // Do not sleep, because some connections still have output to flush.
+  if (HasBacklog()) {
+    return 0;  // Do not sleep, because some connections still have input or output.
   }
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(sleeps_until_ - clock_.Now());
   return static_cast<int>(std::clamp<int64_t>(left.count(), 0, 1000));
@@ -225,7 +232,8 @@ void Loop::RunTimers() {
     next_tick_ = now_ + kTick;
     std::vector<Pollable*> all;
     all.reserve(items_.size());
-    for (const auto& [item, held] : items_) {
+    for (auto& [item, held] : items_) {
+      held.used /= 2;
       all.push_back(item);
     }
     for (Pollable* item : all) {
@@ -236,47 +244,91 @@ void Loop::RunTimers() {
   }
 }
 
-void Loop::Handle(const epoll_event& event) {
-  Pollable* const item = ItemOf(event.data.u64);
-  const auto is_here = [&] {
-    const auto found = items_.find(item);
-    return found != items_.end() && found->second.tag == event.data.u64;
-  };
-  if ((event.events & EPOLLOUT) != 0 && is_here()) {
-    item->OnWritable();
+// Returns the item with this tag, or null if it has been removed.
+Loop::Item* Loop::Find(uint64_t tag) {
+  const auto found = items_.find(ItemOf(tag));
+  return found != items_.end() && found->second.tag == tag ? &found->second : nullptr;
+}
+
+void Loop::HandleOrQueue(Item& item, uint32_t events) {
+  if (waiting_.empty() && slice_used_ < kSlice) {
+    return Handle(item.tag, events);
   }
-  if ((event.events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0 && is_here()) {
-    if ((event.events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) {
-      item->OnHangup();
+  if (item.pending == 0) {
+    waiting_.Push(item.tag, item.used);
+  }
+  item.pending |= events;
+}
+
+// Passes `events` to an item. Each callback may remove the item.
+void Loop::Handle(uint64_t tag, uint32_t events) {
+  const MonoTime began = clock_.Now();
+  Pollable* const target = ItemOf(tag);
+  if ((events & EPOLLOUT) != 0) {
+    target->OnWritable();
+  }
+  if ((events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0 && Find(tag) != nullptr) {
+    if ((events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) {
+      target->OnHangup();
     }
-    item->OnReadable();
+    target->OnReadable();
+  }
+  if ((events & kFlushEvent) != 0 && Find(tag) != nullptr) {
+    target->OnFlush();
+  }
+  slice_used_ += clock_.Now() - began;
+}
+
+// Serves waiting items in `order` for one slice. They are charged CPU time, because elapsed time
+// would make a light user look heavy whenever this thread is preempted.
+void Loop::HandleWaiting(TurnQueue::Order order) {
+  if (waiting_.empty()) {
+    return;
+  }
+  slice_used_ = {};
+  std::chrono::nanoseconds charged = ProcessorTime();
+  while (!waiting_.empty() && slice_used_ < kSlice) {
+    const uint64_t tag = waiting_.Pop(order);
+    if (Item* const item = Find(tag)) {
+      Handle(tag, std::exchange(item->pending, 0));
+    }
+    const std::chrono::nanoseconds before = std::exchange(charged, ProcessorTime());
+    if (Item* const item = Find(tag)) {
+      item->used += charged - before;
+    }
   }
 }
 
-// Finishes a loop iteration: runs the hook from set_batch_end(), flushes output, and destroys the
-// Pollables that were removed.
-void Loop::FinishTurn() {
+void Loop::FlushDirty() {
+  for (Pollable* item : std::exchange(dirty_, {})) {
+    if (const auto found = items_.find(item); found != items_.end()) {
+      HandleOrQueue(found->second, kFlushEvent);
+    }
+  }
+}
+
+void Loop::EndBatch() {
   if (batch_end_) {
     batch_end_();
   }
+}
+
+// Finishes a loop iteration: runs the hook from set_batch_end(), flushes output, serves waiting
+// items, and destroys the Pollables that were removed.
+void Loop::FinishTurn() {
+  EndBatch();
   // Flush in two passes, because OnFlush() can produce new output and call MarkDirty() again, for
   // example when it resumes a paused stream. Output that remains after the second pass waits for
   // the next iteration.
-  for (int pass = 0; pass < 2 && !dirty_.empty(); ++pass) {
-    std::vector<Pollable*> dirty;
-    dirty.swap(dirty_);
-    for (Pollable* item : dirty) {
-      if (items_.contains(item)) {
-        item->OnFlush();
-      }
-    }
-  }
+  FlushDirty();
+  FlushDirty();
+  HandleWaiting(TurnQueue::Order::kLeastUsed);
+  HandleWaiting(TurnQueue::Order::kOldest);
+  slice_used_ = {};
   removed_.clear();
-  // Run the hook from set_batch_end() a second time, because OnFlush() may have read new requests.
-  // The hook submits those requests, which would otherwise wait for the next iteration.
-  if (batch_end_) {
-    batch_end_();
-  }
+  // Submit the requests that have been read since, which would otherwise wait for the next
+  // iteration.
+  EndBatch();
 }
 
 // Runs one iteration, which handles `events`. Returns how many milliseconds the loop may sleep.
@@ -284,7 +336,9 @@ int Loop::RunTurn(std::span<const epoll_event> events) {
   const std::unique_lock running = LockLoop();
   now_ = clock_.Now();
   for (const epoll_event& event : events) {
-    Handle(event);
+    if (Item* const item = Find(event.data.u64)) {
+      HandleOrQueue(*item, event.events);
+    }
   }
   TakePosted(/*only_short=*/false);
   RunTaken();

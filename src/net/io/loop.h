@@ -6,6 +6,9 @@
 //             I2 Only one thread at a time runs the loop. Comments call that thread "the loop's
 //                thread". Normally it is the thread dedicated to this loop. Work from PostShort()
 //                may also run on the thread that posted it (see base/env/inline_runner.h).
+//             I3 The time that an iteration spends on input and output does not grow with the number
+//                of busy connections. Those that it does not reach wait for a later iteration, where
+//                the lightest users go first and none starves (decision D159).
 // Threads     Post() and PostShort() are thread-safe. The owner calls Start() and Stop(). All other
 //             methods must run on the loop's thread.
 // Limits      The queue of posted work is unbounded, so callers must limit what they post. Most
@@ -15,6 +18,7 @@
 #include <sys/epoll.h>
 
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -33,6 +37,7 @@
 #include "base/common/status.h"
 #include "base/env/clock.h"
 #include "base/env/inline_runner.h"
+#include "net/io/turn_queue.h"
 
 namespace mainstay::net {
 
@@ -46,7 +51,7 @@ class Pollable {
   // Called when the remote end has closed its side or the connection has broken. OnReadable() is
   // called next and must read to the end of the input, because epoll will report no further event.
   virtual void OnHangup() {}
-  // Called at the end of a loop iteration in which Loop::MarkDirty() was called for this object.
+  // Called after Loop::MarkDirty() for this object.
   virtual void OnFlush() {}
   // Called once a second.
   virtual void OnTick(MonoTime now) { (void)now; }
@@ -93,7 +98,8 @@ class Loop {
   bool Add(std::unique_ptr<Pollable> item);
   // Stops monitoring `item`, and destroys it at the end of the current iteration.
   void Remove(Pollable* item);
-  // Schedules a call to item->OnFlush() at the end of the current iteration.
+  // Schedules a call to item->OnFlush() at the end of the current iteration. If the loop is busy,
+  // the call waits for the turn of `item`.
   void MarkDirty(Pollable* item);
   // Calls `visit` for each Pollable. `visit` must not add or remove any.
   void ForEach(const std::function<void(Pollable&)>& visit) {
@@ -121,14 +127,22 @@ class Loop {
   using Work = std::vector<absl::AnyInvocable<void()>>;
   struct Item {
     std::unique_ptr<Pollable> owned;
-    uint64_t tag;  // The value that identifies this item in epoll events.
+    uint64_t tag;                      // The value that identifies this item in epoll events.
+    uint32_t pending = 0;              // The events that wait for this item's turn.
+    std::chrono::nanoseconds used{0};  // The CPU time of its turns, halved every second.
   };
 
   void Run();
   int RunTurn(std::span<const epoll_event> events);
   void Finish();
   std::unique_lock<std::mutex> LockLoop();
-  void Handle(const epoll_event& event);
+  Item* Find(uint64_t tag);
+  void HandleOrQueue(Item& item, uint32_t events);
+  void Handle(uint64_t tag, uint32_t events);
+  void HandleWaiting(TurnQueue::Order order);
+  void FlushDirty();
+  void EndBatch();
+  bool HasBacklog() const { return !dirty_.empty() || !waiting_.empty(); }
   void RunInline();
   void FinishTurn();
   bool TakePosted(bool only_short);
@@ -146,6 +160,8 @@ class Loop {
   std::unordered_map<Pollable*, Item> items_;
   uint64_t items_added_ = 0;
   std::vector<Pollable*> dirty_;
+  TurnQueue waiting_;                       // The tags of the items that have pending events.
+  std::chrono::nanoseconds slice_used_{0};  // The time that events took in the current slice.
   std::vector<std::unique_ptr<Pollable>> removed_;
   Timers timers_;
   absl::AnyInvocable<void()> batch_end_;

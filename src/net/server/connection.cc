@@ -17,8 +17,8 @@ namespace mainstay::net {
 namespace {
 
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-// Limits how much one connection reads per loop iteration, so that it cannot starve the others.
-constexpr size_t kReadPerWakeup = 512 << 10;
+// Limits how much one connection reads at a time, so that it cannot starve the others.
+constexpr size_t kReadPerWakeup = 128 << 10;
 // After sending its last byte, a connection reads and discards input for up to this long before it
 // closes. Closing a socket with unread input would send a TCP reset, and the client could lose the
 // response.
@@ -30,9 +30,9 @@ constexpr std::chrono::nanoseconds kStallMax = std::chrono::minutes(2);
 constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750);
 // How long one connection may spend processing input in one event loop iteration. The connection
 // then stops reading until the next iteration, so that other connections can run.
-constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::milliseconds(1);
+constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::microseconds(400);
 constexpr size_t kSmallReadBytes = 2 << 10;
-constexpr size_t kBytesPerWrite = 256 << 10;
+constexpr size_t kBytesPerWrite = 128 << 10;
 // The server starts closing idle connections when the ConnectionLimit has room for fewer than this
 // many new connections.
 constexpr size_t kFewSlots = 4;
@@ -428,35 +428,26 @@ void Connection::OnWritable() {
 }
 
 bool Connection::Write() {
-  // A connection with more output yields, so that a large response does not delay the others.
-  constexpr int kWritesPerFlush = 2;
-  bool open = true;
-  for (int round = 1; round <= kWritesPerFlush; ++round) {
-    open = session_->FillOutput(&out_, kBytesPerWrite);
-    const size_t before = out_.size();
-    const IoResult result = io_.Write(out_);
-    out_charge_.Set(out_.size());
-    if (result == IoResult::kClosed || (result == IoResult::kAgain && session_->aborted())) {
-      Close();
-      return false;
+  const bool open = session_->FillOutput(&out_, kBytesPerWrite);
+  const size_t before = out_.size();
+  const IoResult result = io_.Write(out_);
+  out_charge_.Set(out_.size());
+  if (result == IoResult::kClosed || (result == IoResult::kAgain && session_->aborted())) {
+    Close();
+    return false;
+  }
+  if (out_.size() < before) {
+    stalled_since_ = kNever;
+    unused_ticks_ = 0;
+    if (hung_up_) {
+      StartHangupTimer();
     }
-    if (out_.size() < before) {
-      stalled_since_ = kNever;
-      unused_ticks_ = 0;
-      if (hung_up_) {
-        StartHangupTimer();
-      }
-    }
-    if (result == IoResult::kAgain) {
-      stalled_since_ = std::min(stalled_since_, loop_.now());
-      break;  // The socket's buffer is full. OnWritable() resumes writing.
-    }
-    if (before < kBytesPerWrite) {
-      break;
-    }
-    if (round == kWritesPerFlush) {
-      WantFlush();
-    }
+  }
+  if (result == IoResult::kAgain) {
+    // The socket's buffer is full. OnWritable() resumes writing.
+    stalled_since_ = std::min(stalled_since_, loop_.now());
+  } else if (before >= kBytesPerWrite) {
+    WantFlush();  // Yield, so that a large response does not delay the other connections.
   }
   closing_ = closing_ || !open;
   return true;

@@ -3,7 +3,7 @@
 //
 // Invariants  I1 In every state, the connection closes within a second of the client's FIN or TCP
 //                reset, unless the client is still reading a response of finite length.
-//             I2 A connection spends about 1 ms per loop iteration on input, and then yields to the
+//             I2 A connection spends about 0.4 ms per loop iteration on input, and then yields to the
 //                other connections.
 // Threads     Any thread may construct a Connection. It is used and destroyed on its event loop.
 // Limits      See ServerOptions. The connection is closed if its output makes no progress for two

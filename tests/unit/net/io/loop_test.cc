@@ -1,19 +1,25 @@
-// Tests on which thread and in which order an event loop runs posted work, and how it stops.
+// Tests on which thread and in which order an event loop runs its work, and how it stops.
 #include "net/io/loop.h"
 
 #include <gtest/gtest.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include <atomic>
 #include <chrono>
+#include <functional>
+#include <future>
 #include <latch>
 #include <memory>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
 
 #include "base/env/clock.h"
 #include "base/env/inline_runner.h"
+#include "base/env/this_thread.h"
 
 namespace mainstay::net {
 namespace {
@@ -76,6 +82,102 @@ TEST(LoopTest, ShortWorkDoesNotOvertakeOtherWork) {
     RunOn(loop, [] {});
     ASSERT_EQ(order, (std::vector{1, 2, 3}));
   }
+}
+
+void UseProcessor(std::chrono::nanoseconds span) {
+  for (const auto end = ProcessorTime() + span; ProcessorTime() < end;) {
+  }
+}
+
+// An event loop whose time passes only while its connections work.
+class BusyLoopTest : public ::testing::Test, public Clock {
+ protected:
+  struct FakeConnection : Pollable {
+    ~FakeConnection() override { ::close(event); }
+    int fd() const override { return event; }
+    void OnReadable() override { on_input(); }
+    void OnWritable() override {}
+    void OnFlush() override { on_flush(); }
+    void Receive() const { ASSERT_EQ(::eventfd_write(event, 1), 0); }
+
+    const int event = ::eventfd(0, EFD_NONBLOCK);
+    std::function<void()> on_input, on_flush;
+  };
+
+  void SetUp() override { ASSERT_TRUE(loop_.Start().ok()); }
+  MonoTime Now() const override { return std::chrono::milliseconds(now_ms_); }
+  WallTime WallNow() const override { return {}; }
+  FakeConnection* Connect() {
+    auto owned = std::make_unique<FakeConnection>();
+    FakeConnection* const connection = owned.get();
+    EXPECT_TRUE(loop_.Add(std::move(owned)));
+    return connection;
+  }
+  // Adds connections that always have another millisecond of work.
+  void Flood(int connections) {
+    for (int i = 0; i < connections; ++i) {
+      FakeConnection* const busy = Connect();
+      busy->on_flush = [this, busy] {
+        ++now_ms_;
+        UseProcessor(std::chrono::microseconds(200));
+        loop_.MarkDirty(busy);
+      };
+      loop_.MarkDirty(busy);
+    }
+  }
+  // Sends a request to `client` after `delay`, and returns the milliseconds until its response.
+  int Latency(FakeConnection* client, std::chrono::milliseconds delay) {
+    std::promise<int> latency;
+    loop_.Post([&] {
+      loop_.After(delay, [&] {
+        client->on_input = [&] { loop_.Post([&] { loop_.MarkDirty(client); }); };
+        client->on_flush = [&, sent = now_ms_] { latency.set_value(now_ms_ - sent); };
+        client->Receive();
+      });
+    });
+    const int result = latency.get_future().get();
+    loop_.Stop();
+    return result;
+  }
+
+  int now_ms_ = 0;
+  Loop loop_{"test", *this};
+};
+
+TEST_F(BusyLoopTest, AQuietConnectionDoesNotWaitForEveryBusyOne) {
+  FakeConnection* quiet = nullptr;
+  RunOn(loop_, [&] { quiet = Connect(); });
+  RunOn(loop_, [&] { Flood(100); });
+  EXPECT_LE(Latency(quiet, std::chrono::milliseconds(800)), 6);
+}
+
+TEST_F(BusyLoopTest, TheHeaviestUserDoesNotStarve) {
+  std::promise<int> served_at;
+  RunOn(loop_, [&] {
+    FakeConnection* const heavy = Connect();
+    heavy->on_flush = [this, heavy] {
+      UseProcessor(std::chrono::milliseconds(10));
+      heavy->Receive();
+    };
+    heavy->on_input = [&] { served_at.set_value(now_ms_); };
+    Flood(10);
+    loop_.MarkDirty(heavy);
+  });
+  EXPECT_LE(served_at.get_future().get(), 40);
+  loop_.Stop();
+}
+
+TEST_F(BusyLoopTest, AConnectionThatIsRemovedWhileItWaitsGetsNoTurn) {
+  FakeConnection* quiet = nullptr;
+  RunOn(loop_, [&] {
+    quiet = Connect();
+    Flood(10);
+    FakeConnection* const removed = Connect();
+    removed->on_flush = [] { ADD_FAILURE(); };
+    loop_.MarkDirty(removed);
+    loop_.Post([this, removed] { loop_.Remove(removed); });
+  });
+  EXPECT_LE(Latency(quiet, std::chrono::milliseconds(100)), 6);
 }
 
 // An idle loop sleeps until the next tick, which is up to a second away. Stop() must wake it.
