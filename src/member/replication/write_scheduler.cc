@@ -79,8 +79,11 @@ bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
 }
 
 void WriteScheduler::Add(PendingProposal write, MonoTime now) {
-  Arrivals& arrivals = arrivals_[write.connection % arrivals_.size()];
-  arrivals.previous = std::exchange(arrivals.last, write.waiter.started);
+  QuietDetector& quiet = quiet_[write.connection % quiet_.size()];
+  if (quiet.OnArrival(SizeWithWork(write), write.waiter.started) &&
+      waiting_.Backlog(write.connection) == 0) {
+    window_.OnQuietClient(now);
+  }
   write.waiter.connection = write.connection;
   const bool its_turn = waiting_.empty() && HasSpace(now);
   if (its_turn || MaySkipQueue(write)) {
@@ -180,11 +183,7 @@ void WriteScheduler::OnCommitted(const Waiter& waiter, Index index, MonoTime now
     return;
   }
   window_.OnCommitted(waiter.sequence, index);
-  // A quiet client sends one write at a time, so it depends on latency and not on throughput.
-  Arrivals& arrivals = arrivals_[waiter.connection % arrivals_.size()];
-  const bool alone = arrivals.last == waiter.started &&
-                     2 * (arrivals.last - arrivals.previous) > now - waiter.started;
-  if (std::exchange(arrivals.was_alone, alone) && alone) {
+  if (quiet_[waiter.connection % quiet_.size()].OnCommitted(waiter.started, now)) {
     window_.OnQuietClient(now);
   }
 }

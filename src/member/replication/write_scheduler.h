@@ -57,12 +57,6 @@ class WriteScheduler {
 
  private:
   using Queue = FairQueue<PendingProposal>;
-  // The arrival times of a connection's last two writes.
-  struct Arrivals {
-    MonoTime last{0}, previous{0};
-    bool was_alone =
-        false;  // True if its last committed write had no company from this connection.
-  };
 
   bool HasSpace(MonoTime now);
   bool MaySkipQueue(const PendingProposal& write) const;
@@ -93,9 +87,9 @@ class WriteScheduler {
   Gauge& backlog_bytes_gauge_;
 
   WriteWindow window_;
-  std::array<Arrivals, 1024> arrivals_;  // By connection. Connections that collide look busier.
-  Queue waiting_;                        // The writes that wait for the window.
-  std::map<int, Queue> delayed_;         // The writes that SpaceGate delays, by Verdict::queue.
+  std::array<QuietDetector, 1024> quiet_;  // By connection. Connections that collide look busier.
+  Queue waiting_;                          // The writes that wait for the window.
+  std::map<int, Queue> delayed_;           // The writes that SpaceGate delays, by Verdict::queue.
   // True if time has passed or writes have finished since `delayed_` was last tried in vain.
   bool retry_delayed_ = false;
   std::atomic<size_t> backlog_{0};

@@ -2,13 +2,14 @@
 
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 #include "base/common/metrics.h"
 
 namespace mainstay::server {
 namespace {
 
-constexpr std::chrono::milliseconds kMarginForThroughput{100};
+constexpr std::chrono::milliseconds kMarginForThroughput{20};
 constexpr std::chrono::milliseconds kMarginForLatency{5};
 constexpr std::chrono::seconds kCalibrationInterval{5};
 constexpr int64_t kInitialWindowCost = 1 << 20;
@@ -18,12 +19,29 @@ constexpr int kBaseRiseDivisor = 4;
 constexpr int64_t kSmallProbeCostMax = 32 << 10;
 // The window protects a quiet client for this long after its last write.
 constexpr std::chrono::seconds kQuietClientMemory{5};
+// A connection is quiet if its writes are small and this far apart on average. A long gap counts as
+// kCountedGapMax, so that a single pause does not make a busy connection quiet.
+constexpr std::chrono::milliseconds kQuietGapMin{8};
+constexpr std::chrono::nanoseconds kCountedGapMax = std::chrono::milliseconds(30);
+constexpr int kAveragedGaps = 8;
+constexpr size_t kQuietBytesMax = 16 << 10;
 
 void UpdateBase(std::optional<std::chrono::nanoseconds>& base, std::chrono::nanoseconds latency) {
   base = base ? std::min(latency, *base + (latency - *base) / kBaseRiseDivisor) : latency;
 }
 
 }  // namespace
+
+bool QuietDetector::OnArrival(size_t bytes, MonoTime arrived) {
+  previous_ = std::exchange(last_, arrived);
+  mean_gap_ += (std::min(last_ - previous_, kCountedGapMax) - mean_gap_) / kAveragedGaps;
+  return mean_gap_ >= kQuietGapMin && bytes <= kQuietBytesMax;
+}
+
+bool QuietDetector::OnCommitted(MonoTime arrived, MonoTime now) {
+  const bool alone = last_ == arrived && 2 * (last_ - previous_) > now - arrived;
+  return std::exchange(was_alone_, alone) && alone;
+}
 
 WriteWindow::WriteWindow(int64_t cost_max)
     : limit_max_(std::clamp(cost_max, kCostMin, kCostMax)),
@@ -94,7 +112,9 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
   if (probe.small) {
     UpdateBase(small_latency_, latency);
   }
-  std::chrono::nanoseconds base = base_latency_.value_or(latency);
+  // The base may have been measured while the CPU was busy, for example with the start of a flood.
+  base_latency_ = std::min(base_latency_.value_or(latency), latency);
+  std::chrono::nanoseconds base = *base_latency_;
   const bool protects = now - kQuietClientMemory < last_quiet_client_;
   if (small_latency_ && protects) {
     base = std::min(base, *small_latency_);

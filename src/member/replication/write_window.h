@@ -2,10 +2,11 @@
 // peer connections, the WAL and the applier all work in order of arrival. Keeping their queues short
 // is therefore the only way to let an urgent write overtake a flood.
 //
-// The limit adapts like a delay-based congestion window. It grows while a write takes less than twice
-// the latency of an uncrowded pipeline plus a margin, and shrinks otherwise. A slow disk or a distant
-// peer thus does not reduce the throughput. The margin is 100 ms, which favors throughput. While there
-// is a quiet client to protect, the margin is 5 ms, and the reference is the latency of a small write.
+// The limit adapts like a delay-based congestion window. It grows while a write takes less than
+// twice the latency of an uncrowded pipeline plus a margin, and shrinks otherwise. A slow disk or a
+// distant peer thus does not reduce the throughput. The margin is 20 ms, which favors throughput.
+// While there is a quiet client to protect, the margin is 5 ms, and the reference is the latency of
+// a small write.
 //
 // Invariants  I1 Writes finish in the order of their sequence numbers. Raft keeps the order of one
 //                member's proposals, so a write that a later one overtakes has been lost.
@@ -22,6 +23,21 @@
 #include "base/env/clock.h"
 
 namespace mainstay::server {
+
+// Recognizes the connection of a quiet client, which depends on latency and not on throughput.
+class QuietDetector {
+ public:
+  // Records a write. Returns true if it is small and the connection writes at a low rate. Such
+  // writes may overlap, but only because the pipeline is long.
+  bool OnArrival(size_t bytes, MonoTime arrived);
+  // Records the commit of a write. Returns true if the connection sends one write at a time.
+  bool OnCommitted(MonoTime arrived, MonoTime now);
+
+ private:
+  MonoTime last_{0}, previous_{0};  // The arrival times of the last two writes.
+  std::chrono::nanoseconds mean_gap_{0};
+  bool was_alone_ = false;  // True if the last committed write overlapped with no other.
+};
 
 class WriteWindow {
  public:

@@ -58,8 +58,38 @@ TEST(WriteWindowTest, KeepsThePipelineBusyAndItsQueueShort) {
 
 TEST(WriteWindowTest, AllowsALongerQueueIfNoQuietClientSuffers) {
   const FloodResult result = FloodPipeline(milliseconds(1), /*quiet_client=*/false);
-  EXPECT_GT(result.slowest, milliseconds(80));
-  EXPECT_LT(result.slowest, milliseconds(160));
+  EXPECT_GT(result.slowest, milliseconds(16));
+  EXPECT_LT(result.slowest, milliseconds(35));
+}
+
+TEST(WriteWindowTest, ASlowFirstWriteDoesNotLengthenTheQueue) {
+  WriteWindow window(WriteWindow::kCostMax);
+  MonoTime now{0};
+  const auto fill_and_apply = [&](milliseconds latency) {
+    while (window.HasSpace(now)) {
+      window.OnCommitted(window.Start(100, /*express=*/false, now), Index(1));
+    }
+    window.OnApplied(Index(1), now += latency);
+    return window.limit();
+  };
+  fill_and_apply(milliseconds(100));
+  const int64_t limit = fill_and_apply(milliseconds(5));
+  EXPECT_LT(fill_and_apply(milliseconds(60)), limit);
+}
+
+TEST(QuietDetectorTest, ALowRateOfSmallWritesIsQuietEvenIfTheyOverlap) {
+  const auto ever_quiet = [](size_t bytes, milliseconds gap, int burst) {
+    QuietDetector detector;
+    bool quiet = false;
+    for (int i = 0; i < 10 * burst; ++i) {
+      quiet |= detector.OnArrival(bytes, std::chrono::hours(1) + i / burst * gap);
+    }
+    return quiet;
+  };
+  EXPECT_TRUE(ever_quiet(500, milliseconds(20), 1));
+  EXPECT_FALSE(ever_quiet(500, milliseconds(2), 1));
+  EXPECT_FALSE(ever_quiet(500, milliseconds(300), 50));
+  EXPECT_FALSE(ever_quiet(500'000, milliseconds(20), 1));
 }
 
 TEST(WriteWindowTest, LostWritesDoNotKeepTheWindowClosed) {
