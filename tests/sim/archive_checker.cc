@@ -59,6 +59,9 @@ void ArchiveChecker::OnExecuted(Node& node, const testing::Bucket::Request& requ
   const bool is_snapshot = request.name.ends_with(".db.zst");
   if (request.kind == kPut && is_snapshot) {
     snapshots_[LabelInName(request.name)] = disturbances_;
+    if (node.number() != lease_writer_) {
+      ++disturbances_;
+    }
   } else if (request.kind == kPut) {
     OnStored(node, LabelInName(request.name));
   } else if (request.kind == kRemove && is_snapshot) {

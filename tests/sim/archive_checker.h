@@ -88,7 +88,8 @@ class ArchiveChecker {
   std::string directory_;  // The cluster's directory on the target. Empty until the first write.
   // The stored snapshots, each with the value of `disturbances_` at the time it was stored.
   std::map<backup::Label, uint64_t> snapshots_;
-  // Counts the faults of requests to the target, and the changes of the backup lease's holder.
+  // Counts the faults of requests to the target, the changes of the backup lease's holder, and the
+  // snapshots that a previous holder stores.
   uint64_t disturbances_ = 0;
   std::set<backup::Label> segments_;
   // The backups that have a manifest and a snapshot, and those that have only a manifest.

@@ -617,8 +617,10 @@ class RunningScheduler : public Scheduler {
     return absl::OkStatus();
   }
 
-  // Deletes what has expired, and reports what an immutable backup target still keeps.
+  // Deletes what the new backup `verified` supersedes, unless that backup may itself be deleted.
+  // Reports what an immutable backup target still keeps.
   Status RemoveExpired(Archive& archive, const Label& verified) {
+    MS_RETURN_IF_ERROR(CheckBackupStays(archive, verified));
     Undeleted undeleted;
     MS_RETURN_IF_ERROR(Prune(archive, retention_, verified, &undeleted));
     activity_.RecordStep(Activity::Step::kPrune, absl::OkStatus());

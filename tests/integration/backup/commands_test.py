@@ -305,6 +305,20 @@ class BucketTest(CommandsTest):
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
         self.assertIn('may not last, because the backup lease is unreadable', failed.stderr)
 
+    def test_nothing_expires_unless_the_lease_is_read_after_the_manifest_was_written(self):
+        self.prepare(1)
+        manifests, deleted = [], []
+
+        def hide_lease_after_second_manifest(request):
+            if re.search(r'/snapshots/.*\.json$', request.path):
+                {'PUT': manifests, 'DELETE': deleted}.get(request.command, []).append(request.path)
+            return len(manifests) > 1 and request.path.endswith('/duty.json') and refusal(request)
+        self.link.fault = hide_lease_after_second_manifest
+        member, = self.c.members
+        member.start('--backup-every=1s', '--backup-keep=1s')
+        self.assertTrue(member.wait_for_log('may not last, because the backup lease is unreadable'))
+        self.assertEqual(deleted, [])
+
     def test_a_denied_deletion_stays_a_warning_while_the_next_backup_runs(self):
         self.prepare(1)
         denied, uploading, release = threading.Event(), threading.Event(), threading.Event()
