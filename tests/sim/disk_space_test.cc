@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/common/coding.h"
+#include "member/datadir/data_dir.h"
 #include "tests/sim/cluster.h"
 
 namespace mainstay::sim {
@@ -138,6 +139,34 @@ TEST_F(DiskSpaceTest, OneSmallDiskCostsTheOthersNoHistory) {
   EXPECT_EQ(At(0).server().GetActivity().compactions, 0);
   DeleteAllAndCompact();
   EXPECT_EQ(Put(2, 0), Error::kOk);
+}
+
+TEST_F(DiskSpaceTest, AReplacedStoreIsKeptOnlyUntilItsSpaceIsNeeded) {
+  Start({2 * kSmall});
+  Disk& disk = At(0).disk();
+  const std::string store = "/m0/member/store-0000000000000001-1";
+  const std::string unreadable = store + "/0000000000000000.rec";
+  const std::string intact = store + "/0000000000100000.rec";
+  ASSERT_TRUE(disk.MakeDirs(store).ok());
+  disk.SetContent(unreadable, std::string(kSmall / 2, 'x'));
+  disk.SetContent(intact, std::string(kSmall / 2, 'x'));
+  disk.Damage(unreadable, DamageKind::kUnreadable, random_);
+  ASSERT_TRUE(server::MarkStoreFaulty(disk, "/m0/member", store, {.detail = "rotten"}).ok());
+  Pass(60);
+  EXPECT_EQ(disk.Content(intact).size(), kSmall / 2);
+  for (int i = 0; i < 70; ++i) {
+    ASSERT_EQ(Put(0, i), Error::kOk) << i;
+    Pass(1);
+  }
+}
+
+TEST_F(DiskSpaceTest, AnIdleMemberNoticesAtOnceThatItsDiskHasFilled) {
+  Start({kLarge});
+  ASSERT_EQ(Put(0, 0), Error::kOk);
+  TrimWals();
+  Fill(0, 64 << 10);
+  Pass(2);
+  EXPECT_EQ(Put(0, 1), Error::kNoSpace);
 }
 
 TEST_F(DiskSpaceTest, AFullStoreStartsWithNoFreeByteAndRecovers) {

@@ -63,6 +63,18 @@ StatusOr<Names> ValueLogSegmentsIn(FileSystem& files, const std::string& store_d
   return paths;
 }
 
+// Truncates a value log segment, because the backend may still have it open, and deleting an open
+// file frees no space. Deletes the segment if it is too damaged to be opened.
+Status FreeFaultySegment(FileSystem& files, const std::string& path) {
+  MS_LOG(kWarn, "truncating a file of the faulty store to free space").Str("path", path);
+  const auto file = files.Open(path, OpenMode::kReadWrite);
+  if (!file.ok()) {
+    return files.Remove(path);
+  }
+  MS_RETURN_IF_ERROR((*file)->Truncate(0));
+  return (*file)->DataSync();  // Some file systems free the blocks only after a sync.
+}
+
 bool HasFile(const Names& names, std::string_view path) {
   return std::binary_search(names.begin(), names.end(), path.substr(path.rfind('/') + 1));
 }
@@ -509,8 +521,6 @@ Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
   return files.SyncDir(member_dir);
 }
 
-// This function truncates the files instead of deleting them. The backend may still have them open,
-// and deleting an open file would not free its space.
 StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
                                      const std::string& spared_dir,
@@ -520,25 +530,24 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
   if (name.empty() || dir == spared_dir) {
     return 0;
   }
-  MS_ASSIGN_OR_RETURN(const Names paths, ValueLogSegmentsIn(files, dir));
-  std::vector<uint64_t> sizes;
-  uint64_t kept = 0;
-  for (const std::string& path : paths) {
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
-    MS_ASSIGN_OR_RETURN(sizes.emplace_back(), file->Size());
-    kept += sizes.back();
+  StatusOr<std::vector<FileSize>> segments = files.ListSizes(dir);
+  if (!segments.ok()) {
+    return absl::IsNotFound(segments.status()) ? StatusOr<uint64_t>(0) : segments.status();
   }
-  const auto met = [&] {
-    return kept <= goal.kept_bytes_max && CheckFreeSpace(files, member_dir, goal.free_bytes).ok();
-  };
-  for (size_t i = 0; i < paths.size(); ++i) {
-    if (sizes[i] > 0 && !met()) {
-      MS_LOG(kWarn, "truncating a file of the faulty store to free space").Str("path", paths[i]);
-      MS_ASSIGN_OR_RETURN(const auto file, files.Open(paths[i], OpenMode::kReadWrite));
-      MS_RETURN_IF_ERROR(file->Truncate(0));
-      MS_RETURN_IF_ERROR(file->DataSync());  // Some file systems free the blocks only after a sync.
-      kept -= sizes[i];
+  std::erase_if(*segments, [](const FileSize& file) {
+    return file.bytes == 0 || !backend::ValueLogSegment::ParseName(file.name);
+  });
+  std::ranges::sort(*segments, {}, &FileSize::name);
+  uint64_t kept = 0;
+  for (const FileSize& segment : *segments) {
+    kept += static_cast<uint64_t>(segment.bytes);
+  }
+  for (const FileSize& segment : *segments) {
+    if (kept <= goal.kept_bytes_max && CheckFreeSpace(files, member_dir, goal.free_bytes).ok()) {
+      break;
     }
+    MS_RETURN_IF_ERROR(FreeFaultySegment(files, dir + "/" + segment.name));
+    kept -= static_cast<uint64_t>(segment.bytes);
   }
   return kept;
 }

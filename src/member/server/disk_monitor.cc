@@ -9,6 +9,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "member/datadir/ballast.h"
+#include "member/datadir/data_dir.h"
 
 namespace mainstay::server {
 namespace {
@@ -176,7 +177,17 @@ Status DiskMonitor::Measure(MonoTime now) {
   MS_RETURN_IF_ERROR(reading.listed);
   const int64_t growth = SetLimits(reading, now);
   RequestCollection(reading, growth);
-  return RefillBallast(reading);
+  MS_RETURN_IF_ERROR(RefillBallast(reading));
+  return ShrinkReplacedStore(reading);
+}
+
+Status DiskMonitor::ShrinkReplacedStore(const Reading& reading) {
+  if (!c_.shared.repair.store_ok() ||
+      !Fill{space_.fill().bytes, disk_.current_limit.load()}.almost_full()) {
+    return absl::OkStatus();
+  }
+  const ShrinkGoal goal{.free_bytes = static_cast<uint64_t>(reading.free)};
+  return ShrinkFaultyStore(c_.files, c_.member_dir, stores_.dir(), goal).status();
 }
 
 bool DiskMonitor::MayKeepReading(MonoTime now) const {

@@ -72,7 +72,7 @@ class DiskMonitor : public Task {
   };
 
   StatusOr<Files> ListFiles() const;
-  // Runs the next six steps in order.
+  // Runs the next seven steps in order.
   Status Measure(MonoTime now);
   Reading ReadDisks();
   // Returns the space that is spare for ordinary puts.
@@ -83,6 +83,8 @@ class DiskMonitor : public Task {
   int64_t SetLimits(const Reading& reading, MonoTime now);
   void RequestCollection(const Reading& reading, int64_t growth);
   Status RefillBallast(const Reading& reading);
+  // Deletes data from a faulty store that has been replaced, if the store in use needs the space.
+  Status ShrinkReplacedStore(const Reading& reading);
 
   // Returns true if `reading_` is still good enough. That saves an idle member the listing of files.
   bool MayKeepReading(MonoTime now) const;
