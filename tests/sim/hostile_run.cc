@@ -83,6 +83,18 @@ void HostileRun::Finish() {
   }
   // If the first member has a smaller disk than the others, only a larger one lets it catch up.
   cluster_.nodes.front()->disk().SetVolumeBytes(cluster_.nodes.back()->disk().volume_bytes());
+  // A compaction that was proposed during the flood may wait for a member that needs a snapshot.
+  // After many failures, the leader sends the next snapshot only after a minute.
+  const auto applied = [](const std::unique_ptr<Node>& node) {
+    return node->running() ? node->server().GetStatus().raft_applied_index : 0;
+  };
+  for (int i = 0; i < 60; ++i) {
+    const auto [least, most] = std::ranges::minmax_element(cluster_.nodes, {}, applied);
+    if (applied(*least) == applied(*most)) {
+      break;
+    }
+    world_.RunFor(std::chrono::seconds(1));
+  }
   // A paused member may resume after 10 seconds, and then delay a write for 5 more.
   world_.RunFor(std::chrono::seconds(25));
   space_.SetIdle(true);
