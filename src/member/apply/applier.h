@@ -138,6 +138,8 @@ class Applier : public Task {
 
   // Defined in applier_install.cc.
   void Install(PreparedStore& prepared);
+  // Moves the store, users, leases and members out of `prepared`, and makes them visible to readers.
+  void AdoptState(PreparedStore& prepared);
   bool Park();
   void Unpark();
 

@@ -105,6 +105,30 @@ void LogAppliedSnapshot(raft::EntryId last, int64_t revision) {
 
 }  // namespace
 
+void Applier::AdoptState(PreparedStore& prepared) {
+  const raft::SnapshotMeta& meta = prepared.meta;
+  MutexLock lock(pin_mu_);
+  // Replace the users and roles before the data, so that old permissions never grant access to
+  // new data. Also drop all simple auth tokens. The snapshot skips over Raft entries, and a
+  // skipped entry may have invalidated a token, for example by changing a password.
+  p_.state.users.Adopt(std::move(prepared.users));
+  p_.state.logins.Clear();
+  // Switch to the new store. The callback passes the new revision to the watch subsystem
+  // (`p_.hub`) before readers can see that revision. Otherwise a client could read at the new
+  // revision, then start a watch from "now", and receive events that are older than its read.
+  std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
+      std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
+  backend_ = std::move(prepared.backend);
+  p_.state.lessor.Adopt(*prepared.lessor);
+  p_.stores.Replace(prepared.dir, backend_, std::move(old), std::move(prepared.lessor));
+  p_.state.cluster.Adopt(*prepared.cluster->view());
+  pinned_applied_ = meta.id();
+  hash_ = pinned_hash_ = StateHash(backend_->applied());
+  pinned_conf_ = std::make_shared<raft::ConfState>(meta.conf_state);
+  term_starts_ = {{meta.index.value(), meta.term}};
+  conf_history_ = {{meta.index.value(), pinned_conf_}};
+}
+
 void Applier::Install(PreparedStore& prepared) {
   c_.shared.health.installing = true;
   const absl::Cleanup installed = [this] { c_.shared.health.installing = false; };
@@ -123,28 +147,7 @@ void Applier::Install(PreparedStore& prepared) {
   const raft::SnapshotMeta& meta = prepared.meta;
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
   LogApplyingSnapshot(last_.index, meta);
-  {
-    MutexLock lock(pin_mu_);
-    // Replace the users and roles before the data, so that old permissions never grant access to
-    // new data. Also drop all simple auth tokens. The snapshot skips over Raft entries, and a
-    // skipped entry may have invalidated a token, for example by changing a password.
-    p_.state.users.Adopt(std::move(prepared.users));
-    p_.state.logins.Clear();
-    // Switch to the new store. The callback passes the new revision to the watch subsystem
-    // (`p_.hub`) before readers can see that revision. Otherwise a client could read at the new
-    // revision, then start a watch from "now", and receive events that are older than its read.
-    std::unique_ptr<mvcc::Store> old = p_.state.store.Exchange(
-        std::move(prepared.store), [this](int64_t revision) { p_.hub.Reset(revision); });
-    backend_ = std::move(prepared.backend);
-    p_.state.lessor.Adopt(*prepared.lessor);
-    p_.stores.Replace(prepared.dir, backend_, std::move(old), std::move(prepared.lessor));
-    p_.state.cluster.Adopt(*prepared.cluster->view());
-    pinned_applied_ = meta.id();
-    hash_ = pinned_hash_ = StateHash(backend_->applied());
-    pinned_conf_ = std::make_shared<raft::ConfState>(meta.conf_state);
-    term_starts_ = {{meta.index.value(), meta.term}};
-    conf_history_ = {{meta.index.value(), pinned_conf_}};
-  }
+  AdoptState(prepared);
   // Cancel all watches if the old store had diverged from the other members, because the watchers
   // may have received wrong events. The "compacted" error makes clients reread their data. A drop
   // in the revision also proves divergence, since a later snapshot of the same data cannot have a

@@ -19,7 +19,9 @@ constexpr int64_t kTakenToSparedRatio = 4;
 void ReservePart::Account::Add(const Levels& levels, int64_t bytes) {
   total += bytes;
   for (const size_t level : levels) {
-    if ((by_level[level] += bytes) == 0) {
+    int64_t& sum = by_level[level];
+    sum += bytes;
+    if (sum == 0) {
       by_level.erase(level);
     }
   }
