@@ -2,6 +2,7 @@
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/keys.h"
+#include "base/common/limits.h"
 #include "store/mvcc/record_source.h"
 #include "store/mvcc/store_impl.h"
 
@@ -317,7 +318,10 @@ class EventReader {
   Status Fetch(std::span<const Wanted> wanted) {
     const auto take = [&](size_t i, std::string_view record, const Buffer& owner) {
       Event& event = batches_[wanted[i].batch].events[wanted[i].event];
-      event.*wanted[i].field = owner.empty() ? arena_.Copy(record) : owner;
+      // A queued response refers to a large record, and must not keep a whole block alive.
+      event.*wanted[i].field = !owner.empty()                       ? owner
+                               : record.size() < kReferenceBytesMin ? arena_.Copy(record)
+                                                                    : Buffer::Copy(record);
     };
     return RecordSource(*state_.shared).Read(wanted, take);
   }
