@@ -531,8 +531,24 @@ bool Shard::OverByteLimit() const {
   return p_.stats->unwritten_bytes.load() >= static_cast<int64_t>(p_.options.all_streams_bytes_max);
 }
 
+bool Shard::CatchUpWaits() const {
+  return OverByteLimit() && p_.stats->unwritten_bytes.load() - stalled_bytes_ >=
+                                static_cast<int64_t>(p_.options.all_streams_bytes_max / 16);
+}
+
+bool Shard::LargeEventsWait() {
+  if (!p_.options.memory_is_short || !CatchUpWaits()) {
+    return false;
+  }
+  if (std::exchange(memory_checked_at_, now_) != now_) {
+    memory_is_short_ = p_.options.memory_is_short();
+  }
+  return memory_is_short_;
+}
+
 bool Shard::EndStalled() {
   if (!OverByteLimit()) {
+    stalled_bytes_ = 0;
     stalled_check_at_ = kNever;
     return false;
   }
@@ -546,7 +562,11 @@ bool Shard::EndStalled() {
       p_.stats->unwritten_bytes.load() -
       static_cast<int64_t>(p_.options.all_streams_bytes_max - p_.options.all_streams_bytes_max / 4);
   std::vector<Stream*> stalled;
+  stalled_bytes_ = 0;
   for (const auto& [number, stream] : streams_) {
+    if (stream->credit.oldest() <= now_ - kStalledCheckInterval) {
+      stalled_bytes_ += static_cast<int64_t>(stream->credit.bytes());
+    }
     if (stream->stopped && stream->ending == Error::kOk) {
       // This stream has already failed, so its buffer will be freed soon. Subtract the buffer from
       // `over`, the number of bytes that still have to be freed.

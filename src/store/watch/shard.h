@@ -279,6 +279,10 @@ class Shard : public Task {
   size_t StreamBytesMax() const;
   // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
+  // Like OverByteLimit(), but leaves a sixteenth of the limit to the clients that keep reading.
+  bool CatchUpWaits() const;
+  // Returns true if new events must wait as well, because the process is short of memory.
+  bool LargeEventsWait();
   // Frees memory by failing the streams whose clients have stopped reading. Does nothing unless
   // OverByteLimit() is true. Returns true if any stream was failed.
   bool EndStalled();
@@ -411,6 +415,9 @@ class Shard : public Task {
   // The time of the next check for streams whose clients have stopped reading (EndStalled()). It is
   // kNever while the total of all send buffers is below its limit.
   MonoTime stalled_check_at_ = kNever;
+  int64_t stalled_bytes_ = 0;  // The buffers of the streams that did not read before that check.
+  MonoTime memory_checked_at_ = kNever;
+  bool memory_is_short_ = false;  // The result of that check.
   // The events of the past revisions `from` through `last`, read for unsynced watchers. The events
   // come from the in-memory EventLog or, if `from_history` is true, from the MVCC store.
   struct Chunk {

@@ -106,7 +106,7 @@ bool Shard::CatchUp() {
   if (history_read_ != HistoryRead::kNone || catch_up_.empty() || p_.clock.Now() < retry_at_) {
     return false;
   }
-  if (OverByteLimit()) {
+  if (CatchUpWaits()) {
     // The send buffers of all streams together have reached their limit, so pause catching up until
     // clients have read some data. Past events take the most memory, because they are usually
     // encoded for a single stream. New events are encoded once and shared by many streams.
@@ -283,6 +283,9 @@ bool Shard::DeliverChunk() {
     return true;
   }
   DeliverTo(group);
+  if (LargeEventsWait()) {
+    chunk_.reset();  // The postponed watchers would otherwise be offered this chunk again at once.
+  }
   return true;
 }
 

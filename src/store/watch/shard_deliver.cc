@@ -152,9 +152,7 @@ void Shard::FlushWatcher(Watcher& watcher) {
   Stream& stream = *watcher.stream;
   constexpr size_t kSmallOutputBytes = 16 << 10;
   if (stream.credit.blocked() ||
-      (p_.options.memory_is_short &&
-       stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes && OverByteLimit() &&
-       p_.options.memory_is_short())) {
+      (stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes && LargeEventsWait())) {
     watcher.resume_at = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {

@@ -437,11 +437,26 @@ TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
     Run();
   }
   EXPECT_EQ(second.sink->unwritten, 0U);
-  hub_->CloseStream(first.id);
-  Run();
-  Advance(std::chrono::seconds(1));
-  Run();
+  // The first stream never reads, and delays the second one only briefly.
+  for (int i = 0; i < 3; ++i) {
+    Advance(std::chrono::seconds(1));
+    Run();
+  }
   EXPECT_GT(second.sink->unwritten, 200'000U);
+}
+
+TEST_F(HubDeliveryTest, WatchersThatWaitForMemoryWhileTheyCatchUpLeaveTheHubIdle) {
+  Start({.all_streams_bytes_max = 100'000, .memory_is_short = [] { return true; }});
+  TestStream& first = Open();
+  TestStream& second = Open();
+  Put("k", std::string(200'000, 'x'));
+  Run();
+  for (TestStream* stream : {&first, &second}) {
+    stream->slow = true;
+    Create(*stream, {.key = "k", .start_revision = 1});
+  }
+  Run();
+  EXPECT_EQ((first.sink->unwritten + second.sink->unwritten) / 200'000, 1U);
 }
 
 // All watch streams share one memory limit for responses that their clients have not read. When the
