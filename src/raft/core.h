@@ -202,6 +202,8 @@ class Core {
   Index commit_index() const { return log_.committed(); }
   // Returns the payload of the entries that are not durable yet.
   size_t unpersisted_bytes() const { return log_.unpersisted_bytes(); }
+  // Returns false if a proposal of `bytes` would exceed Options::uncommitted_bytes_max.
+  bool HasRoomFor(size_t bytes) const;
 
   // Aborts the process if an invariant does not hold.
   void CheckInvariants() const;

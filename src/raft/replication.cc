@@ -131,12 +131,7 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
   // `uncommitted_bytes_max`. There are two exceptions. Empty proposals are always accepted.
   // Proposals of any size are accepted if there is no backlog, so that an oversized batch is not
   // rejected forever.
-  const size_t bytes = PayloadBytes(entries);
-  // Measure the backlog as the uncommitted bytes or the bytes not yet synced to the leader's WAL,
-  // whichever is larger. Entries of both kinds must stay in memory. The unsynced bytes can be
-  // larger if the followers' disks are faster than the leader's.
-  const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
-  if (bytes > 0 && before > 0 && before + bytes > options_.uncommitted_bytes_max) {
+  if (!HasRoomFor(PayloadBytes(entries))) {
     return {.outcome = ProposeOutcome::kTooMuchUncommitted};
   }
   const Index first = log_.last_index().Next();
@@ -586,6 +581,14 @@ bool Core::Restore(Snapshot&& snapshot) {
   SetConfig(*std::move(config));
   snapshot_ = std::move(snapshot);
   return true;
+}
+
+bool Core::HasRoomFor(size_t bytes) const {
+  // Measure the backlog as the uncommitted bytes or the bytes not yet synced to the leader's WAL,
+  // whichever is larger. Entries of both kinds must stay in memory. The unsynced bytes can be
+  // larger if the followers' disks are faster than the leader's.
+  const size_t before = std::max(log_.uncommitted_bytes(), log_.unpersisted_bytes());
+  return bytes == 0 || before == 0 || before + bytes <= options_.uncommitted_bytes_max;
 }
 
 }  // namespace mainstay::raft

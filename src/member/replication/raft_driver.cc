@@ -316,7 +316,9 @@ void RaftDriver::OnMessage(raft::Message& message) {
         c_.core.unpersisted_bytes() > c_.options.budgets.received_entry_bytes) {
       return;
     }
-    if ((message.type == raft::MessageType::kProp && !stamp_receiver_.Admit(message)) ||
+    // A follower repeats a proposal only if it is dropped before its stamp is recorded.
+    if ((message.type == raft::MessageType::kProp &&
+         (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message))) ||
         !disk_guard_.Admit(message, bytes)) {
       return;
     }
