@@ -22,9 +22,9 @@ constexpr std::chrono::nanoseconds kTick = std::chrono::seconds(1);
 // than going to sleep.
 constexpr std::chrono::nanoseconds kTurnSpin = std::chrono::microseconds(30);
 
-// An iteration has up to three slices of this length. The first handles events as they come, the
+// An iteration has up to four slices of this length. The first handles events as they come, the
 // second serves the waiting connections that have used the loop least, and the third serves those
-// that have waited longest. A slice ends only between two connections.
+// that have waited longest. The fourth serves handshakes. A slice ends only between two connections.
 constexpr std::chrono::nanoseconds kSlice = std::chrono::microseconds(250);
 // Stands for a call to OnFlush() in a set of epoll events. epoll never reports this bit.
 constexpr uint32_t kFlushEvent = EPOLLET;
@@ -251,11 +251,12 @@ Loop::Item* Loop::Find(uint64_t tag) {
 }
 
 void Loop::HandleOrQueue(Item& item, uint32_t events) {
-  if (waiting_.empty() && slice_used_ < kSlice) {
+  TurnQueue& queue = item.owned->in_handshake() ? handshakes_ : waiting_;
+  if (queue.empty() && slice_used_ < kSlice) {
     return Handle(item.tag, events);
   }
   if (item.pending == 0) {
-    waiting_.Push(item.tag, item.used);
+    queue.Push(item.tag, item.used);
   }
   item.pending |= events;
 }
@@ -281,14 +282,14 @@ void Loop::Handle(uint64_t tag, uint32_t events) {
 
 // Serves waiting items in `order` for one slice. They are charged CPU time, because elapsed time
 // would make a light user look heavy whenever this thread is preempted.
-void Loop::HandleWaiting(TurnQueue::Order order) {
-  if (waiting_.empty()) {
+void Loop::HandleWaiting(TurnQueue& queue, TurnQueue::Order order) {
+  if (queue.empty()) {
     return;
   }
   slice_used_ = {};
   std::chrono::nanoseconds charged = ProcessorTime();
-  while (!waiting_.empty() && slice_used_ < kSlice) {
-    const uint64_t tag = waiting_.Pop(order);
+  while (!queue.empty() && slice_used_ < kSlice) {
+    const uint64_t tag = queue.Pop(order);
     if (Item* const item = Find(tag)) {
       Handle(tag, std::exchange(item->pending, 0));
     }
@@ -322,8 +323,9 @@ void Loop::FinishTurn() {
   // the next iteration.
   FlushDirty();
   FlushDirty();
-  HandleWaiting(TurnQueue::Order::kLeastUsed);
-  HandleWaiting(TurnQueue::Order::kOldest);
+  HandleWaiting(waiting_, TurnQueue::Order::kLeastUsed);
+  HandleWaiting(waiting_, TurnQueue::Order::kOldest);
+  HandleWaiting(handshakes_, TurnQueue::Order::kOldest);
   slice_used_ = {};
   removed_.clear();
   // Submit the requests that have been read since, which would otherwise wait for the next

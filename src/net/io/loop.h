@@ -55,6 +55,9 @@ class Pollable {
   virtual void OnFlush() {}
   // Called once a second.
   virtual void OnTick(MonoTime now) { (void)now; }
+  // Returns true during a handshake. A busy loop gives all handshakes together a fixed share of its
+  // time, because anyone can begin them.
+  virtual bool in_handshake() const { return false; }
 };
 
 class Loop {
@@ -108,6 +111,7 @@ class Loop {
     }
   }
   size_t timer_count() const { return timers_.size(); }
+  size_t waiting_handshakes() const { return handshakes_.size(); }
 
  private:
   // A handle through which other threads wake this loop or run an iteration of it themselves. The
@@ -139,10 +143,10 @@ class Loop {
   Item* Find(uint64_t tag);
   void HandleOrQueue(Item& item, uint32_t events);
   void Handle(uint64_t tag, uint32_t events);
-  void HandleWaiting(TurnQueue::Order order);
+  void HandleWaiting(TurnQueue& queue, TurnQueue::Order order);
   void FlushDirty();
   void EndBatch();
-  bool HasBacklog() const { return !dirty_.empty() || !waiting_.empty(); }
+  bool HasBacklog() const { return !dirty_.empty() || !waiting_.empty() || !handshakes_.empty(); }
   void RunInline();
   void FinishTurn();
   bool TakePosted(bool only_short);
@@ -161,6 +165,7 @@ class Loop {
   uint64_t items_added_ = 0;
   std::vector<Pollable*> dirty_;
   TurnQueue waiting_;                       // The tags of the items that have pending events.
+  TurnQueue handshakes_;                    // Likewise for the items that are in a handshake.
   std::chrono::nanoseconds slice_used_{0};  // The time that events took in the current slice.
   std::vector<std::unique_ptr<Pollable>> removed_;
   Timers timers_;

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <set>
@@ -30,6 +31,7 @@ class TurnQueue {
     return first.mapped().id;
   }
   bool empty() const { return by_arrival_.empty(); }
+  size_t size() const { return by_arrival_.size(); }
 
  private:
   struct Waiting {

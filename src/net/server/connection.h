@@ -42,6 +42,7 @@ class Connection : public Pollable, public SessionHost {
   void OnHangup() override;
   void OnFlush() override;
   void OnTick(MonoTime now) override;
+  bool in_handshake() const override { return phase_ < Phase::kPreface; }
 
   // ---- SessionHost
   void WantFlush() override;

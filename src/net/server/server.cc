@@ -158,6 +158,10 @@ class Server::Impl::Acceptor : public Pollable {
       if (n >= (server_.holding.load() ? kBacklog : kAcceptsPerWakeup)) {
         return ResumeSoon();
       }
+      if (n > 0 && !server_.holding.load() && loop_.waiting_handshakes() > kAcceptsPerWakeup) {
+        // Leave further connections in the kernel's backlog, where they take no slot.
+        return resume_.Set(kAcceptPause, [this] { OnReadable(); });
+      }
       SocketAddress from;
       from.length = sizeof from.storage;
       const int fd = ::accept4(fd_, reinterpret_cast<sockaddr*>(&from.storage), &from.length,

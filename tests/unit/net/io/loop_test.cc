@@ -98,9 +98,11 @@ class BusyLoopTest : public ::testing::Test, public Clock {
     void OnReadable() override { on_input(); }
     void OnWritable() override {}
     void OnFlush() override { on_flush(); }
+    bool in_handshake() const override { return stranger; }
     void Receive() const { ASSERT_EQ(::eventfd_write(event, 1), 0); }
 
     const int event = ::eventfd(0, EFD_NONBLOCK);
+    bool stranger = false;
     std::function<void()> on_input, on_flush;
   };
 
@@ -114,9 +116,10 @@ class BusyLoopTest : public ::testing::Test, public Clock {
     return connection;
   }
   // Adds connections that always have another millisecond of work.
-  void Flood(int connections) {
+  void Flood(int connections, bool strangers = false) {
     for (int i = 0; i < connections; ++i) {
       FakeConnection* const busy = Connect();
+      busy->stranger = strangers;
       busy->on_flush = [this, busy] {
         ++now_ms_;
         UseProcessor(std::chrono::microseconds(200));
@@ -149,6 +152,13 @@ TEST_F(BusyLoopTest, AQuietConnectionDoesNotWaitForEveryBusyOne) {
   RunOn(loop_, [&] { quiet = Connect(); });
   RunOn(loop_, [&] { Flood(100); });
   EXPECT_LE(Latency(quiet, std::chrono::milliseconds(800)), 6);
+}
+
+TEST_F(BusyLoopTest, AnEstablishedConnectionDoesNotWaitForEveryHandshake) {
+  FakeConnection* established = nullptr;
+  RunOn(loop_, [&] { established = Connect(); });
+  loop_.Post([&] { Flood(500, /*strangers=*/true); });
+  EXPECT_LE(Latency(established, std::chrono::milliseconds(1)), 6);
 }
 
 TEST_F(BusyLoopTest, TheHeaviestUserDoesNotStarve) {
