@@ -35,8 +35,10 @@ def busy_host(processes_per_core):
 
 def lists(candidate, values, **flags):
     with candidate.pod_store(pods=10_000, updates=10_000, pod_bytes=8000, **flags) as server:
-        time_lists(server, 0)
         candidate.settle(server)
+        # The second list fills Mainstay's cache.
+        yield f'First list of 80 MB of {values}', time_lists(server, 0)
+        yield f'Second list of 80 MB of {values}', time_lists(server, 0)
         yield f'Repeated lists of 80 MB of {values}', time_lists(server, candidate.seconds(1))
         if not flags:
             yield 'Paged lists of 80 MB of pods', time_lists(server, candidate.seconds(1), **PAGED)
