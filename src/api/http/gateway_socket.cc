@@ -114,6 +114,12 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   }
   size_t unsent_bytes() const override { return outer_ != nullptr ? outer_->unsent_bytes() : 0; }
   bool Reserve(size_t bytes) override { return outer_ != nullptr && outer_->Reserve(bytes); }
+  void WhenPermitted(absl::AnyInvocable<void()> produce) override {
+    if (outer_ != nullptr) {
+      outer_->WhenPermitted(std::move(produce));
+    }
+  }
+  bool scarce() const override { return outer_ != nullptr && outer_->scarce(); }
   void SetInputPaused(bool paused) override {
     inner_paused_ = paused;
     Throttle();

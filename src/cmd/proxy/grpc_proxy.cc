@@ -262,6 +262,9 @@ net::ServerOptions FrontOptions(const cli::FlagSet& flags,
                        std::min<size_t>(static_cast<size_t>(MemberOptions(flags).send_bytes_max),
                                         kBudgetedRequestBytesMax),
                        &out);
+  // The proxy holds whole responses, and has no store that would need the rest of the memory.
+  out.memory_bytes_max =
+      std::max(out.memory_bytes_max, std::min(Budgets().client_bytes, 3 * budgets.client_bytes));
   out.loops = 1;
   out.connections = &connections;
   if (const uint64_t streams = flags.Uint("max-concurrent-streams");

@@ -556,6 +556,12 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     next_turn_->Set(std::chrono::milliseconds(had_turn ? 2 : 1), [this] { Throttle(); });
     Throttle();
   }
+  // Returns true if there is time and memory to decompress `gzip`, which ends with its full size.
+  bool MayInflate(std::string_view gzip) {
+    const size_t size = gzip.size() < 4 ? 0 : LoadLE<uint32_t>(gzip.data() + gzip.size() - 4);
+    return !InflateBudget::Of(loop()).spent() &&
+           stream_->MayReceive(std::min<size_t>(size, options_.receive_bytes_max));
+  }
   // Delivers all complete messages in input_ to the service. If the service causes a reentrant call
   // to this function, the inner call does nothing, and the outer call delivers the remaining
   // messages.
@@ -579,7 +585,7 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
         break;
       }
       const char flag = input[0];
-      if (gzip_ && flag != 0 && InflateBudget::Of(loop()).spent()) {
+      if (gzip_ && flag != 0 && !MayInflate(input.substr(kPrefixBytes, length))) {
         WaitForNextTurn(delivered);
         break;
       }

@@ -49,6 +49,9 @@ class MemoryBudget {
   PermitPool& response_permits() { return response_permits_; }
   // Returns true if responses wait for memory that only canceling unread responses can free.
   bool starved() const { return response_permits_.waiting() > 0 && used() > paced_bytes_ / 4 * 3; }
+  // Returns true if so little memory is in use that requests need not wait. Permits alone would let
+  // a client block the others by announcing messages that it never sends.
+  bool roomy() const { return used() < paced_bytes_ / 8; }
   // Returns the number of messages that wait for a permit.
   size_t waiting() const { return request_permits_.waiting() + response_permits_.waiting(); }
   size_t bytes_max() const { return bytes_max_; }
@@ -93,6 +96,10 @@ class MemoryAccount {
   // Returns true if this connection should slow down, because it or the server is nearing its limit.
   bool scarce() const {
     return budget_.paces() && (used_ > budget_.paced_bytes_ / 8 * 3 || budget_.scarce());
+  }
+  // Returns true if memory is scarce, and this connection has a notable share in that.
+  bool causes_scarcity() const {
+    return scarce() && used_ > budget_.paced_bytes_ / 4 / budget_.accounts_.load();
   }
   MemoryBudget& budget() { return budget_; }
   // The number of permits that this connection holds or waits for.

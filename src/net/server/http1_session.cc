@@ -153,7 +153,12 @@ class Http1Session : public Session {
       RefuseForMemory();
     }
     if (stream_ != nullptr) {
-      stream_->permits_.OnTick(now);
+      stream_->permits_.OnTick(now, stream_->input_paused_ || state_ == State::kResponding);
+      if (stream_->permits_.input_abandoned()) {
+        RefuseForMemory();
+      } else if (stream_->permits_.input_waits()) {
+        stream_->SetInputPaused(stream_->input_paused_);
+      }
     }
     if (state_ == State::kIdle) {
       return o.idle_timeout.count() == 0 || now - since_ <= o.idle_timeout;
@@ -177,7 +182,7 @@ class Http1Session : public Session {
     return state_ == State::kHead;
   }
   bool BodyPaused() const {
-    return stream_ != nullptr && (stream_->input_paused_ || stream_->permits_.input_waits()) &&
+    return stream_ != nullptr && (stream_->input_paused_ || stream_->permits_.input_blocked()) &&
            state_ != State::kResponding;
   }
 

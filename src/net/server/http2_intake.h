@@ -41,11 +41,13 @@ class Http2Intake {
   // Refills the window of stream `id` if it is half used, unless the stream waits for a permit. Returns
   // false on failure.
   bool Refill(int32_t id, const StreamPermits& permits) {
-    const int32_t wanted = permits.receiving() ? kStreamWindow : initial_;
+    const int32_t wanted = permits.input_waits() ? kNarrowWindow
+                           : permits.receiving() ? kStreamWindow
+                                                 : initial_;
     // This is negative if the initial window has shrunk below what the client had sent.
     const int32_t left = nghttp2_session_get_stream_effective_local_window_size(session_, id) -
                          nghttp2_session_get_stream_effective_recv_data_length(session_, id);
-    return permits.input_waits() || left > wanted / 2 ||
+    return permits.input_blocked() || left > wanted / 2 ||
            nghttp2_submit_window_update(session_, NGHTTP2_FLAG_NONE, id, wanted - left) == 0;
   }
 
@@ -79,7 +81,7 @@ class Http2Intake {
   }
   // Returns true if reading should pause until responses have freed some memory.
   bool ShouldPause(const MemoryAccount& memory) const {
-    return unanswered_ >= kManyRequests && memory.scarce();
+    return unanswered_ >= kManyRequests && memory.causes_scarcity();
   }
 
  private:

@@ -163,9 +163,7 @@ class Http2Session : public Session {
     settings_work_ = 0;
     ShedStreams(now);
     for (const auto& [id, stream] : streams_) {
-      stream->body_.CopyWaitingSlices();
-      stream->had_output_ = stream->body_.bytes() > 0;
-      stream->permits_.OnTick(now);
+      stream->OnTick(now);
     }
     if (intake_.OnTick(host_.memory())) {
       host_.WantFlush();
@@ -420,7 +418,7 @@ class Http2Session : public Session {
       // small streams add up, however, so do not spare them if the connection uses over an eighth
       // of its memory limit.
       const bool costly = bytes > 2 * kSmallRequestBytes || memory.used() > memory.bytes_max() / 8;
-      const bool unread = stuck || (starves && stream.had_output_);
+      const bool unread = stuck || (starves && stream.had_output_ && costly);
       if ((unread && stream.body_.bytes() > 0 && !stream.exempt_) ||
           (costly && memory.MustShed())) {
         stream.Refuse();
@@ -488,6 +486,7 @@ class Http2Session : public Session {
     }
     me.intake_.OnAnswered(&stream->intake_ticket_);
     me.response_bytes_ -= stream->response_bytes_;
+    me.queued_bytes_ -= stream->queued_bytes_;
     return 0;
   }
 
@@ -575,6 +574,7 @@ class Http2Session : public Session {
   // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
   // the store (see Expect()). Output with its own limit, such as watch events, does not count.
   size_t response_bytes_ = 0;
+  size_t queued_bytes_ = 0;  // The part of `response_bytes_` that has been produced.
   // IDs of the streams whose responses are paused for lack of memory, oldest first.
   std::deque<int32_t> waiting_;
   // The stream whose response ResumeProducers() is resuming right now, or null. Only this stream
@@ -640,6 +640,7 @@ void Http2Stream::Recount() {
   const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kBufferOverheadBytes;
   session_.response_bytes_ += output + expected_ - response_bytes_;
   response_bytes_ = output + expected_;
+  session_.queued_bytes_ += output - std::exchange(queued_bytes_, output);
   const size_t producer = on_capacity_ && head_sent_ ? kProducerOverheadBytes : 0;
   charge_.Set(fixed_bytes() + (sink_ != nullptr ? sink_->held_bytes() : 0) + output + reserved_ +
               producer);
@@ -692,7 +693,9 @@ bool Http2Stream::HasCapacity(Source source) const {
     return true;
   }
   if (source == Source::kMemory) {
-    return used <= kSmallAccountBytes || used < 2 * session_.ResponseBytesMax();
+    // A list that waits for a permit must not hold up these reads.
+    const size_t queued = session_.queued_bytes_;
+    return queued <= kSmallAccountBytes || queued < 2 * session_.ResponseBytesMax();
   }
   return session_.waiting_.empty() && used < session_.ResponseBytesMax();
 }
@@ -765,6 +768,17 @@ bool Http2Stream::MayReceive(size_t bytes) {
   const bool may = permits_.MayReceive(bytes, [this] { RefillWindow(); });
   session_.intake_.AdjustInitialWindow(session_.host_.memory(), /*may_widen=*/false);
   return may;
+}
+
+void Http2Stream::OnTick(MonoTime now) {
+  body_.CopyWaitingSlices();
+  had_output_ = body_.bytes() > 0;
+  permits_.OnTick(now, input_paused_ || peer_done_ || session_.input_paused());
+  if (permits_.input_abandoned() && sink_ != nullptr) {
+    Refuse();
+  } else if (permits_.input_waits()) {
+    RefillWindow();
+  }
 }
 
 void Http2Stream::RefillWindow() {

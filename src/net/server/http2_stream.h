@@ -56,6 +56,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   friend class Http2Session;
   void SubmitHead(int status, const FieldList& fields, const nghttp2_data_provider* body);
   void Resume();
+  void OnTick(MonoTime now);
   // Lets the client send more on this stream, unless its input is paused.
   void RefillWindow();
   // Recomputes how much memory this stream holds, and updates the connection's totals: its memory
@@ -95,6 +96,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   size_t reserved_ = 0;
   // The amount that this stream contributes to Http2Session::response_bytes_.
   size_t response_bytes_ = 0;
+  size_t queued_bytes_ = 0;  // Likewise for Http2Session::queued_bytes_.
   absl::AnyInvocable<void()> on_capacity_;
   BodyQueue body_;
   // True if the only trailer is "grpc-status: 0". This common case is not stored in trailers_,

@@ -10,7 +10,8 @@ namespace {
 // The assumed size of a part of a response, which holds at least one value.
 constexpr size_t kResponsePartBytes = 1 << 20;
 // A client keeps its permit while it sends at least this much in each second.
-constexpr size_t kPermittedInputBytesMin = 64 << 10;
+constexpr size_t kPermittedInputBytesMin = 8 << 10;
+constexpr int kSlowTicksMax = 10;
 // This exceeds the default timeout of a write. A request for a lock may wait forever.
 constexpr int kRequestPermitTicksMax = 10;
 
@@ -38,7 +39,7 @@ bool StreamPermits::MayReceive(size_t bytes, absl::AnyInvocable<void()> resume) 
       request_->resume = std::move(resume);
     }
   }
-  return !input_waits();
+  return !input_blocked();
 }
 
 void StreamPermits::OnReceived() {
@@ -60,10 +61,16 @@ void StreamPermits::WhenPermitted(absl::AnyInvocable<void()> produce) {
   produce();
 }
 
-void StreamPermits::OnTick(MonoTime now) {
-  const bool slow = std::exchange(input_bytes_, 0) < kPermittedInputBytesMin && receiving_;
+bool StreamPermits::input_abandoned() const {
+  return slow_ticks_ > kSlowTicksMax && !host_.memory().budget().roomy();
+}
+
+void StreamPermits::OnTick(MonoTime now, bool paused) {
+  const bool slow = std::exchange(input_bytes_, 0) < kPermittedInputBytesMin && receiving_ &&
+                    !paused && !input_waits();
+  slow_ticks_ = slow ? slow_ticks_ + 1 : 0;
   if (request_ != nullptr && !request_->resume &&
-      ++request_->ticks > (slow ? 1 : kRequestPermitTicksMax)) {
+      ++request_->ticks > (slow_ticks_ > 1 ? 1 : kRequestPermitTicksMax)) {
     request_.reset();
   }
   if (response_ != nullptr && response_->resume) {

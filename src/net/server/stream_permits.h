@@ -42,13 +42,17 @@ class StreamPermits {
       request_.reset();
     }
   }
-  // Call this once a second.
-  void OnTick(MonoTime now);
+  // Call this once a second. `paused` says that the server itself is holding back the input.
+  void OnTick(MonoTime now, bool paused);
 
   // Returns true while a large message is incomplete.
   bool receiving() const { return receiving_; }
   // Returns true while that message waits for its permit.
   bool input_waits() const { return request_ != nullptr && request_->resume; }
+  // Returns true if that message may not advance meanwhile. Check it again after each OnTick().
+  bool input_blocked() const { return input_waits() && !host_.memory().budget().roomy(); }
+  // Returns true if the client has stopped within a large message, and others need that memory.
+  bool input_abandoned() const;
 
  private:
   struct Claim {
@@ -62,6 +66,7 @@ class StreamPermits {
   std::shared_ptr<Claim> request_, response_;
   bool receiving_ = false;
   size_t input_bytes_ = 0;  // Since the last tick.
+  int slow_ticks_ = 0;      // For how long the client has sent hardly anything.
 };
 
 }  // namespace mainstay::net

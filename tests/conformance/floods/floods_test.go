@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding/gzip"
 )
 
 const megabyte = 1_000_000
@@ -22,6 +23,8 @@ var noise = func() []byte {
 	rand.Read(data)
 	return data
 }()
+
+var zeros = make([]byte, megabyte)
 
 func key(prefix string, i int) []byte { return fmt.Appendf(nil, "%s/%06d", prefix, i) }
 
@@ -48,7 +51,7 @@ func list(prefix string) call {
 }
 
 func putZeros(ctx context.Context, c *grpc.ClientConn, i int) error {
-	return errorOf(pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key("zeros", i), Value: make([]byte, megabyte)}))
+	return errorOf(pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key("zeros", i), Value: zeros}))
 }
 
 func getLarge(ctx context.Context, c *grpc.ClientConn, i int) error {
@@ -126,6 +129,10 @@ func TestLargeValues(t *testing.T) {
 	m.flood("puts", 1, 400, put("large", megabyte))
 	m.flood("puts with prev_kv", 300, 300, swapLarge)
 	m.flood("compressible puts", 8, 300, putZeros)
+	m.flood("puts with gzip", 2, 600, func(ctx context.Context, c *grpc.ClientConn, i int) error {
+		request := &pb.PutRequest{Key: key("zeros", i), Value: zeros}
+		return errorOf(pb.NewKVClient(c).Put(ctx, request, grpc.UseCompressor(gzip.Name)))
+	})
 	m.flood("transactions", 20, 300, largeTxn)
 	m.Kill()
 	m.start()

@@ -185,12 +185,14 @@ class MemoryTest(FastTestCase):
 
     def test_client_that_stops_sending_large_requests_does_not_block_others(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
-        stalled = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
-        stalled.sendall(http2.HANDSHAKE + b''.join(
-            http2.grpc_headers(stream, '/etcdserverpb.KV/Put') + http2.frame(http2.DATA, 0, stream, (2 * MIB).to_bytes(5, 'big'))
-            for stream in range(1, 800, 2)))
-        wait_until(lambda: metric(member, 'mainstay_network_memory_waiting') > 0, member.log)
+        for _ in range(200):
+            stalled = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
+            stalled.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put') +
+                            http2.frame(http2.DATA, 0, 1, (2 * MIB).to_bytes(5, 'big')))
+        wait_until(lambda: metric(member, 'mainstay_network_memory_waiting') > 150, member.log)
         self.fill(member, 'large', 1, MIB)
+        member.put({'json': 'v' * (MIB // 2)})
+        self.assertGreater(metric(member, 'mainstay_network_memory_waiting'), 0)
 
 
 if __name__ == '__main__':
