@@ -486,7 +486,7 @@ class Http2Session : public Session {
     }
     me.intake_.OnAnswered(&stream->intake_ticket_);
     me.response_bytes_ -= stream->response_bytes_;
-    me.queued_bytes_ -= stream->queued_bytes_;
+    me.postponed_bytes_ -= stream->postponed_bytes_;
     return 0;
   }
 
@@ -574,7 +574,7 @@ class Http2Session : public Session {
   // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
   // the store (see Expect()). Output with its own limit, such as watch events, does not count.
   size_t response_bytes_ = 0;
-  size_t queued_bytes_ = 0;  // The part of `response_bytes_` that has been produced.
+  size_t postponed_bytes_ = 0;  // The part of `response_bytes_` that waits for permits.
   // IDs of the streams whose responses are paused for lack of memory, oldest first.
   std::deque<int32_t> waiting_;
   // The stream whose response ResumeProducers() is resuming right now, or null. Only this stream
@@ -640,7 +640,8 @@ void Http2Stream::Recount() {
   const size_t output = exempt_ ? 0 : body_.bytes() + body_.count() * kBufferOverheadBytes;
   session_.response_bytes_ += output + expected_ - response_bytes_;
   response_bytes_ = output + expected_;
-  session_.queued_bytes_ += output - std::exchange(queued_bytes_, output);
+  const size_t postponed = permits_.output_waits() ? expected_ : 0;
+  session_.postponed_bytes_ += postponed - std::exchange(postponed_bytes_, postponed);
   const size_t producer = on_capacity_ && head_sent_ ? kProducerOverheadBytes : 0;
   charge_.Set(fixed_bytes() + (sink_ != nullptr ? sink_->held_bytes() : 0) + output + reserved_ +
               producer);
@@ -694,8 +695,8 @@ bool Http2Stream::HasCapacity(Source source) const {
   }
   if (source == Source::kMemory) {
     // A list that waits for a permit must not hold up these reads.
-    const size_t queued = session_.queued_bytes_;
-    return queued <= kSmallAccountBytes || queued < 2 * session_.ResponseBytesMax();
+    const size_t active = used - session_.postponed_bytes_;
+    return active <= kSmallAccountBytes || active < 2 * session_.ResponseBytesMax();
   }
   return session_.waiting_.empty() && used < session_.ResponseBytesMax();
 }

@@ -43,6 +43,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   void OnReceived() override { permits_.OnReceived(); }
   void WhenPermitted(absl::AnyInvocable<void()> produce) override {
     permits_.WhenPermitted(std::move(produce));
+    Recount();
   }
   bool scarce() const override { return permits_.scarce(); }
   bool HasCapacity(Source source) const override;
@@ -96,7 +97,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   size_t reserved_ = 0;
   // The amount that this stream contributes to Http2Session::response_bytes_.
   size_t response_bytes_ = 0;
-  size_t queued_bytes_ = 0;  // Likewise for Http2Session::queued_bytes_.
+  size_t postponed_bytes_ = 0;  // Likewise for Http2Session::postponed_bytes_.
   absl::AnyInvocable<void()> on_capacity_;
   BodyQueue body_;
   // True if the only trailer is "grpc-status: 0". This common case is not stored in trailers_,

@@ -73,7 +73,7 @@ void StreamPermits::OnTick(MonoTime now, bool paused) {
       ++request_->ticks > (slow_ticks_ > 1 ? 1 : kRequestPermitTicksMax)) {
     request_.reset();
   }
-  if (response_ != nullptr && response_->resume) {
+  if (output_waits()) {
     host_.memory().budget().response_permits().Tick(now);
   } else if (response_ != nullptr && ++response_->ticks > 1) {
     response_.reset();

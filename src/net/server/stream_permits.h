@@ -53,6 +53,8 @@ class StreamPermits {
   bool input_blocked() const { return input_waits() && !host_.memory().budget().roomy(); }
   // Returns true if the client has stopped within a large message, and others need that memory.
   bool input_abandoned() const;
+  // Returns true while a part of the response waits for its permit.
+  bool output_waits() const { return response_ != nullptr && response_->resume; }
 
  private:
   struct Claim {
