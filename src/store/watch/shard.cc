@@ -532,16 +532,20 @@ bool Shard::OverByteLimit() const {
 }
 
 bool Shard::CatchUpWaits() const {
-  return OverByteLimit() && p_.stats->unwritten_bytes.load() - stalled_bytes_ >=
-                                static_cast<int64_t>(p_.options.all_streams_bytes_max / 16);
+  const int64_t unwritten = p_.stats->unwritten_bytes.load();
+  const auto limit = static_cast<int64_t>(p_.options.all_streams_bytes_max);
+  return OverByteLimit() && (unwritten - stalled_bytes_ >= limit / 16 || unwritten / 2 >= limit);
 }
 
-bool Shard::LargeEventsWait() {
-  if (!p_.options.memory_is_short || !CatchUpWaits()) {
+bool Shard::LargeEventsWait(bool past) {
+  if (!CatchUpWaits()) {
     return false;
   }
+  if (past && stalled_bytes_ > 0) {
+    return true;
+  }
   if (std::exchange(memory_checked_at_, now_) != now_) {
-    memory_is_short_ = p_.options.memory_is_short();
+    memory_is_short_ = p_.options.memory_is_short && p_.options.memory_is_short();
   }
   return memory_is_short_;
 }

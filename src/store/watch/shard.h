@@ -279,10 +279,11 @@ class Shard : public Task {
   size_t StreamBytesMax() const;
   // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
-  // Like OverByteLimit(), but leaves a sixteenth of the limit to the clients that keep reading.
+  // Like OverByteLimit(), but leaves a sixteenth of the limit to the clients that keep reading, until all streams hold twice the limit.
   bool CatchUpWaits() const;
-  // Returns true if new events must wait as well, because the process is short of memory.
-  bool LargeEventsWait();
+  // Returns true if events that are already in memory must wait too. All of them wait while the
+  // process is short of memory, and `past` events also wait beside stalled streams.
+  bool LargeEventsWait(bool past);
   // Frees memory by failing the streams whose clients have stopped reading. Does nothing unless
   // OverByteLimit() is true. Returns true if any stream was failed.
   bool EndStalled();

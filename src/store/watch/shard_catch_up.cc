@@ -283,7 +283,7 @@ bool Shard::DeliverChunk() {
     return true;
   }
   DeliverTo(group);
-  if (LargeEventsWait()) {
+  if (LargeEventsWait(/*past=*/true)) {
     chunk_.reset();  // The postponed watchers would otherwise be offered this chunk again at once.
   }
   return true;

@@ -152,7 +152,8 @@ void Shard::FlushWatcher(Watcher& watcher) {
   Stream& stream = *watcher.stream;
   constexpr size_t kSmallOutputBytes = 16 << 10;
   if (stream.credit.blocked() ||
-      (stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes && LargeEventsWait())) {
+      (stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes &&
+       LargeEventsWait(/*past=*/flush_revision_.has_value()))) {
     watcher.resume_at = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {

@@ -426,7 +426,7 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
 }
 
 TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
-  Start({.all_streams_bytes_max = 100'000, .memory_is_short = [] { return true; }});
+  Start({.all_streams_bytes_max = 150'000, .memory_is_short = [] { return true; }});
   TestStream& first = Open();
   TestStream& second = Open();
   CreateOk(first, {.key = "k"});
@@ -446,7 +446,7 @@ TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
 }
 
 TEST_F(HubDeliveryTest, WatchersThatWaitForMemoryWhileTheyCatchUpLeaveTheHubIdle) {
-  Start({.all_streams_bytes_max = 100'000, .memory_is_short = [] { return true; }});
+  Start({.all_streams_bytes_max = 150'000, .memory_is_short = [] { return true; }});
   TestStream& first = Open();
   TestStream& second = Open();
   Put("k", std::string(200'000, 'x'));
