@@ -128,6 +128,8 @@ def main():
     results = json.loads(path.read_text()) if path.exists() else {}
     if not options.report:
         servers = find_servers(options)
+        # A host's OpenSSL settings can select a slower key exchange, and etcd ignores them.
+        os.environ['OPENSSL_CONF'] = os.devnull
         path.parent.mkdir(parents=True, exist_ok=True)
         with Bench(options.dir, options.binaries) as bench:
             for name in options.only:

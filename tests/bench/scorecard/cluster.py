@@ -12,9 +12,9 @@ WRITES_PER_SECOND = 500
 
 def idle(candidate):
     with candidate.start(members=3) as server:
-        time.sleep(candidate.seconds(3))  # Keeps the work of the start out of the measurement.
+        time.sleep(candidate.seconds(7))  # Members open the last connections to each other after five seconds.
         with usage(server) as used:
-            time.sleep(candidate.seconds(4))
+            time.sleep(candidate.seconds(5))
         yield 'An idle member', {'CPU time per second, µs': 1e6 * used['cpu_seconds'] / used['seconds'] / 3,
                                  'Memory, MB': used['anonymous_mb']}
 
