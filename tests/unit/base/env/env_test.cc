@@ -1,6 +1,7 @@
 // Tests the POSIX file system, the thread executor, inline execution of tasks and the thread pool.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sched.h>
 #include <sys/resource.h>
 
 #include <atomic>
@@ -15,7 +16,6 @@
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
 #include "base/env/this_thread.h"
-#include <sched.h>
 
 namespace mainstay {
 namespace {
