@@ -72,6 +72,7 @@ nav:
       - operations/usage.md
       - operations/clients.md
       - operations/history.md
+      - operations/objects.md
       - operations/console.md
       - operations/monitoring.md
       - operations/slow-requests.md

@@ -3,3 +3,9 @@ mainstay_library(kube
   SRCS encoding.cc layout.cc objects.cc specs.cc
   DEPS common
   LIBS ZLIB::ZLIB)
+
+# This is a library of its own, so that the server does not contain the table of names.
+mainstay_library(kube_fields
+  SRCS fields.cc fields_decode.cc schema.cc
+  DEPS common kube
+  LIBS absl::strings absl::time)

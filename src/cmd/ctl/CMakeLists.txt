@@ -8,13 +8,13 @@ mainstay_library(ctl
        health/doctor_checks.cc health/doctor_commands.cc health/endpoint_identity.cc
        health/status_command.cc health/tar_archive.cc
        inspect/client_commands.cc inspect/history_command.cc inspect/screen.cc inspect/usage_commands.cc
-       inspect/value_diff.cc inspect/value_lines.cc
+       inspect/field_changes.cc inspect/object_key.cc inspect/value_diff.cc inspect/value_lines.cc
        kv/concurrency_commands.cc kv/distributed_lock.cc kv/kv_commands.cc kv/kv_requests.cc
        kv/lease_commands.cc kv/mirror_command.cc kv/txn_language.cc kv/watch_command.cc
        migrate/migrate_command.cc migrate/migrate_copy.cc migrate/migrate_source.cc
        recovery/backup_commands.cc recovery/backup_output.cc recovery/recover_command.cc
        recovery/snapshot_commands.cc recovery/survivors.cc recovery/undelete_command.cc
-  DEPS common env kube fetch net membership snapshot transport backup client cli session utl undelete
+  DEPS common env kube kube_fields fetch net membership snapshot transport backup client cli session utl undelete
   LIBS ms_proto_admin absl::strings absl::time ${NCURSES_LINK_LIBRARIES})
 set_source_files_properties(inspect/screen.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON INCLUDE_DIRECTORIES "${NCURSES_INCLUDE_DIRS}")
 

@@ -19,6 +19,7 @@
 #include "cmd/ctl/inspect/value_lines.h"
 #include "cmd/undelete/kubernetes.h"
 #include "kube/encoding.h"
+#include "kube/fields.h"
 #include "kube/layout.h"
 #include "kube/objects.h"
 #include "kube/specs.h"
@@ -74,7 +75,7 @@ std::string JsonObject(Input& in, int depth, std::vector<std::string> members = 
   for (int count = in.Byte() % 5; count > 0; --count) {
     const std::string name =
         in.Pick({"uid", "deletionTimestamp", "ownerReferences", "managedFields", "manager", "time",
-                 "kind", "name", "a\\\"b"});
+                 "kind", "name", "data", "status", "fieldsV1", "a\\\"b"});
     members.push_back('"' + name + "\":" + JsonValue(in, depth + 1));
   }
   return '{' + Join(members, ",") + '}';
@@ -102,16 +103,22 @@ std::string StoredValue(Input& in) {
       return std::string(in.Text(in.Byte()));
     case 1:
       return in.Pick<std::string>({"k8s:enc:aescbc:v1:", "\xd9\xd9\xf7japiVersion",
+                                   "\xd9\xd9\xf7\xa3JapiVersionBv1DkindAWDspec",
                                    "\xd9\xd9\xf7qdeletionTimestamp"}) +
              in.ShortText();
     case 2:
     case 3:
     case 4:
-      return JsonObject(in, 0, {R"("apiVersion":"v1")", R"("metadata":)" + JsonObject(in, 1)});
+      return JsonObject(in, 0,
+                        {R"("apiVersion":"v1")",
+                         in.Pick({R"("kind":"Widget")", R"("kind":"Secret")", R"("a":1)"}),
+                         R"("metadata":)" + JsonObject(in, 1)});
     default:
       const std::string metadata = BytesField(1, ProtobufMessage(in, 1));
       const std::string spec = BytesField(2, ProtobufMessage(in, 1));
-      return "k8s\0"s + BytesField(1, BytesField(2, "Pod")) + BytesField(2, metadata + spec);
+      const std::string kind = in.Pick({"Pod", "Service", "ConfigMap", "Secret", "New"});
+      return "k8s\0"s + BytesField(1, BytesField(1, "v1") + BytesField(2, kind)) +
+             BytesField(2, metadata + spec);
   }
 }
 
@@ -131,7 +138,7 @@ void CheckValue(std::string_view value) {
   MS_CHECK(kube::LeaseSecondsOf(value) > 0);
 
   const StatusOr<std::vector<std::string>> lines = cli::ValueLines(value);
-  if (lines.ok() && value.starts_with('{') && Json(value).ok()) {
+  if (lines.ok() && value.starts_with('{') && Json(value).ok() && !kube::DecodeObject(value)) {
     // Indentation changes only white space, so indenting the result again changes nothing.
     const std::string indented = Join(*lines, "\n");
     MS_CHECK(Json(indented).ok() && cli::ValueLines(indented).value() == *lines);
@@ -145,6 +152,19 @@ void CheckDiff(std::string_view before, std::string_view after) {
   for (const std::string& row : Split(diff, '\n')) {
     MS_CHECK_MSG(row.size() <= 100, row);
     MS_CHECK(std::ranges::none_of(row, [](uint8_t c) { return c < ' ' || c == 0x7f; }));
+  }
+  const cli::ChangeSummary summary = cli::SummarizeChange(before, after, {}, 30);
+  MS_CHECK_LE(summary.what.size(), size_t{30});
+  MS_CHECK(std::ranges::all_of(summary.what + summary.manager,
+                               [](char c) { return c >= ' ' && c <= '~'; }));
+  const std::string shown = cli::ShowValue(after);
+  MS_CHECK(ValidUtf8(shown) &&
+           std::ranges::none_of(shown, [](uint8_t c) { return c < ' ' && c != '\n'; }));
+  if (const auto a = kube::DecodeObject(before), b = kube::DecodeObject(after); a && b) {
+    const std::string full =
+        cli::DiffValues(before, after, {.all_fields = true, .show_secrets = true});
+    MS_CHECK_EQ(full.starts_with("@@"), *a != *b);
+    return;
   }
   const auto old_lines = cli::ValueLines(before), new_lines = cli::ValueLines(after);
   MS_CHECK_EQ(diff.starts_with("@@"), old_lines.ok() && new_lines.ok() && *old_lines != *new_lines);
@@ -173,6 +193,22 @@ void CheckFrames(const std::string& plain, Input& in) {
   CheckValue(damaged);
 }
 
+// The data of a Secret stays hidden, whatever fields surround it and wherever it is cut off.
+void CheckSecret(const std::string& other, Input& in) {
+  const std::string entry = BytesField(1, "a") + BytesField(2, "hunter");
+  const auto secret = [start = ProtobufMessage(in, 1),
+                       cut = in.Byte() % 4](const std::string& data) {
+    const std::string whole =
+        "k8s\0"s + BytesField(1, BytesField(1, "v1") + BytesField(2, "Secret")) +
+        BytesField(2, start + BytesField(1, BytesField(12, data)) + BytesField(2, data));
+    return whole.substr(0, whole.size() - static_cast<size_t>(cut));
+  };
+  const std::string one = secret(entry), two = secret(BytesField(1, "a") + BytesField(2, "gather"));
+  MS_CHECK_EQ(cli::ShowValue(one), cli::ShowValue(two));
+  MS_CHECK_EQ(cli::DiffValues(one, two), cli::DiffValues(two, one));
+  CheckDiff(other, one);
+}
+
 void FuzzValues(Input& in) {
   const std::string before = in.Edited(StoredValue(in));
   const std::string after = in.Edited(in.OneIn(4) ? StoredValue(in) : before);
@@ -183,6 +219,7 @@ void FuzzValues(Input& in) {
   }
   CheckDiff(before, after);
   CheckFrames(before, in);
+  CheckSecret(before, in);
 }
 
 std::string Key(const kube::Layout& layout, Input& in) {

@@ -3,20 +3,17 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <map>
 #include <utility>
 
-#include "base/common/coding.h"
+#include "absl/strings/ascii.h"
+
+#include "base/common/go_text.h"
 #include "base/common/json.h"
 #include "base/common/text.h"
-#include "base/common/utf8.h"
 #include "kube/encoding.h"
-#include "kube/objects.h"
 
 namespace mainstay::cli {
 namespace {
-
-constexpr int kFieldDepthMax = 16;
 
 // Collects lines, and drops those beyond the limit.
 struct LimitedLines {
@@ -76,111 +73,105 @@ void AddIndentedJson(std::string_view json, LimitedLines* out) {
   out->Add(std::move(line));
 }
 
-// Returns the path of the field `number` in the message at `parent`. The fields that all Kubernetes
-// objects share get their names, and the others keep their numbers.
-std::string FieldPath(const std::string& parent, uint32_t number) {
-  static const auto& names = *new std::map<std::string_view, std::string_view>{
-      {"type.1", "apiVersion"},
-      {"type.2", "kind"},
-      {".1", "metadata"},
-      {".metadata.1", "name"},
-      {".metadata.2", "generateName"},
-      {".metadata.3", "namespace"},
-      {".metadata.4", "selfLink"},
-      {".metadata.5", "uid"},
-      {".metadata.6", "resourceVersion"},
-      {".metadata.7", "generation"},
-      {".metadata.8", "creationTimestamp"},
-      {".metadata.9", "deletionTimestamp"},
-      {".metadata.10", "deletionGracePeriodSeconds"},
-      {".metadata.11", "labels"},
-      {".metadata.12", "annotations"},
-      {".metadata.13", "ownerReferences"},
-      {".metadata.14", "finalizers"},
-      {".metadata.17", "managedFields"},
-      {".metadata.labels.1", "key"},
-      {".metadata.labels.2", "value"},
-      {".metadata.annotations.1", "key"},
-      {".metadata.annotations.2", "value"},
-      {".metadata.managedFields.1", "manager"},
-      {".metadata.managedFields.2", "operation"},
-      {".metadata.managedFields.3", "apiVersion"},
-      {".metadata.managedFields.4", "time"},
-      {".metadata.managedFields.6", "fieldsType"},
-      {".metadata.managedFields.7", "fieldsV1"},
-      {".metadata.managedFields.8", "subresource"}};
-  std::string path = fmt::format("{}.{}", parent, number);
-  const auto name = names.find(path);
-  return name == names.end() ? path : fmt::format("{}.{}", parent, name->second);
+// Returns `text` as a YAML string, in quotes if it could be mistaken for something else.
+std::string YamlString(const std::string& text) {
+  static constexpr std::string_view kWords[] = {"true", "false", "null", "yes", "no",      "on",
+                                                "off",  "y",     "n",    "-",   "(hidden)"};
+  std::string quoted = GoQuote(text);
+  const bool plain = text.find_first_not_of("0123456789+-._:eExoTZ") != std::string::npos &&
+                     !text.starts_with("0x") && text.find_first_of(" !\"#%&'*,>?@[]`{|}~") != 0 &&
+                     !text.starts_with("- ") && !text.ends_with(' ') && !text.ends_with(':') &&
+                     text.find(": ") == std::string::npos && text.find(" #") == std::string::npos &&
+                     quoted.size() == text.size() + 2 &&
+                     std::ranges::count(kWords, absl::AsciiStrToLower(text)) == 0;
+  const bool is_letter = text.size() == 1 && text.find_first_of("eExoTZ") == 0;
+  return plain || is_letter ? text : quoted;
 }
 
-// Returns true if `bytes` are a well-formed protobuf message without groups.
-bool IsPlainMessage(std::string_view bytes) {
-  WireReader reader(bytes);
-  while (reader.Next()) {
-    if (reader.type() == WireType::kGroup) {
-      return false;
-    }
+// Adds `field` as YAML. Its first line starts with `lead`, and the others are indented as far.
+void AddYaml(const kube::Field& field, FieldRole role, std::string lead, LimitedLines* out) {
+  using enum kube::Field::Kind;
+  const std::string indent(lead.size(), ' ');
+  if (role == FieldRole::kEntry) {
+    lead += (ToInteger<uint32_t>(field.name) ? field.name : YamlString(field.name)) + ": ";
+  } else if (role == FieldRole::kItem) {
+    lead += "- ";
   }
-  return reader.ok();
-}
-
-// Guesses whether a length-delimited field is a string, because many strings also parse as messages. A
-// leading newline is more likely the tag of field 1.
-bool LooksLikeText(std::string_view bytes) {
-  const auto is_control = [](char c) {
-    return static_cast<uint8_t>(c) < ' ' && c != '\n' && c != '\t' && c != '\r';
-  };
-  return !bytes.starts_with('\n') && std::ranges::none_of(bytes, is_control) && ValidUtf8(bytes);
-}
-
-// Adds one line for each scalar field in `message` and in its nested messages.
-void AddProtobufFields(std::string_view message,
-                       const std::string& parent,
-                       int depth,
-                       LimitedLines* out) {
-  for (WireReader reader(message); reader.Next() && !out->overflowed();) {
-    const std::string path = FieldPath(parent, reader.field());
-    const std::string_view bytes = reader.bytes();
-    if (reader.type() != WireType::kBytes) {
-      out->Add(fmt::format("{}: {}", path, reader.i64()));
-    } else if (depth < kFieldDepthMax && !LooksLikeText(bytes) && IsPlainMessage(bytes)) {
-      AddProtobufFields(bytes, path, depth + 1, out);
-    } else {
-      out->AddText(path + ": ", bytes);
-    }
+  if (field.secret) {
+    return out->Add(lead + "(hidden)");
   }
-}
-
-// Adds the lines of a Kubernetes object in its protobuf envelope. Returns false if it is malformed.
-bool AddKubernetesObject(const kube::Envelope& envelope, LimitedLines* out) {
-  const auto& [whole, type, object] = envelope;
-  if (!IsPlainMessage(whole) || !IsPlainMessage(type) || !IsPlainMessage(object)) {
-    return false;
+  if (IsShownAsBlock(field)) {
+    out->Add(lead + (field.text.ends_with("\n\n") ? "|+"
+                     : field.text.ends_with('\n') ? "|"
+                                                  : "|-"));
+    return out->AddText(indent + "  ", field.text);
   }
-  AddProtobufFields(type, "type", 1, out);
-  AddProtobufFields(object, "", 1, out);
-  return true;
+  if (field.kind == kString || field.kind == kLiteral) {
+    return out->Add(lead + (field.kind == kString ? YamlString(field.text) : field.text));
+  }
+  if (field.children.empty()) {
+    return out->Add(lead + (field.kind == kMap ? "{}" : "[]"));
+  }
+  if (role == FieldRole::kEntry) {
+    lead.pop_back();
+    out->Add(std::exchange(lead, field.kind == kMap ? indent + "  " : indent));
+  }
+  for (const kube::Field& child : field.children) {
+    AddYaml(child, field.kind == kMap ? FieldRole::kEntry : FieldRole::kItem, lead, out);
+    lead.assign(lead.size(), ' ');
+  }
 }
 
 }  // namespace
 
-StatusOr<std::vector<std::string>> ValueLines(std::string_view value) {
+std::optional<kube::Field> ViewObject(std::string_view value, const ValueView& view) {
+  std::optional<kube::Field> object = kube::DecodeObject(value);
+  if (object && !view.show_secrets) {
+    kube::MarkSecrets(view.key, *object);
+  }
+  return object;
+}
+
+bool IsShownAsBlock(const kube::Field& field) {
+  const auto newlines = static_cast<size_t>(std::ranges::count(field.text, '\n'));
+  return !field.secret && newlines > 0 && newlines < kValueLinesMax;
+}
+
+std::vector<std::string> FieldLines(const kube::Field& field, FieldRole role) {
+  LimitedLines out;
+  if (field.exists()) {
+    AddYaml(field, role, "", &out);
+  }
+  if (out.overflowed()) {
+    out.lines.back() = "(too many lines to continue)";
+  }
+  return std::move(out.lines);
+}
+
+StatusOr<std::vector<std::string>> ValueLines(std::string_view value, const ValueView& view) {
   const kube::PlainValue plain(value);
-  value = plain.bytes();
-  if (plain.encoding() == kube::Encoding::kUnknown && !LooksLikeText(value)) {
+  const std::string_view bytes = plain.bytes();
+  if (plain.encoding() == kube::Encoding::kUnknown) {
     return FailedPrecondition("the value is a Kubernetes object in an unknown encoding");
   }
   if (plain.encoding() == kube::Encoding::kEncrypted) {
     return FailedPrecondition("the Kubernetes API server has encrypted the value");
   }
   LimitedLines out;
-  const std::optional<kube::Envelope> envelope = kube::ReadEnvelope(value);
-  const bool is_object = envelope && AddKubernetesObject(*envelope, &out);
-  if ((value.starts_with('{') || value.starts_with('[')) && Json(value).ok()) {
-    AddIndentedJson(value, &out);
-  } else if (!is_object && !value.empty()) {
-    out.AddText("", value);
+  if (std::optional<kube::Field> object = ViewObject(value, view)) {
+    for (kube::Field& part : object->children) {
+      if (part.name == "metadata" && !view.all_fields) {
+        std::erase_if(part.children,
+                      [](const kube::Field& f) { return f.name == "managedFields"; });
+      }
+    }
+    AddYaml(*object, FieldRole::kObject, "", &out);
+  } else if (!value.empty() && !view.show_secrets && kube::MayBeSecret(view.key, value)) {
+    return FailedPrecondition("the value may be a Secret, which needs --show-secrets");
+  } else if ((bytes.starts_with('{') || bytes.starts_with('[')) && Json(bytes).ok()) {
+    AddIndentedJson(bytes, &out);
+  } else if (!bytes.empty()) {
+    out.AddText("", bytes);
   }
   if (out.overflowed()) {
     return FailedPrecondition(fmt::format("the value has more than {} lines", kValueLinesMax));

@@ -1,0 +1,215 @@
+#include "kube/fields.h"
+
+#include <algorithm>
+#include <initializer_list>
+#include <set>
+#include <span>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "fmt/format.h"
+
+#include "base/common/text.h"
+#include "kube/encoding.h"
+
+namespace mainstay::kube {
+namespace {
+
+constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+constexpr size_t kManagerEntriesMax = 100;  // Real objects have about ten at most.
+
+bool IsOneOf(std::string_view text, std::initializer_list<std::string_view> choices) {
+  return std::ranges::count(choices, text) > 0;
+}
+
+bool Mentions(std::string_view text, std::string_view part) {
+  return text.find(part) != std::string_view::npos;
+}
+
+// Returns true for ".../secrets/NAMESPACE/NAME", whatever the API server's prefix is.
+bool IsKeyOfSecret(std::string_view key) {
+  key = key.substr(0, key.rfind('/'));
+  return key.substr(0, key.rfind('/')).ends_with("/secrets");
+}
+
+// Hides the values of a map, or all of anything else.
+void MarkEntries(Field& field) {
+  // A name with other characters can be the result of damage, and contain a value.
+  const auto is_sound = [](const Field& entry) {
+    return std::ranges::all_of(entry.name, [](char c) { return c > ' ' && c <= '~'; });
+  };
+  field.secret = field.kind != Field::Kind::kMap || !std::ranges::all_of(field.children, is_sound);
+  for (Field& entry : field.children) {
+    entry.secret = true;
+  }
+}
+
+// Tools copy a Secret into its annotations. After damage to a length, its data can also appear in an
+// unknown field or in a binary string.
+void MarkSecretMetadata(Field& field) {
+  field.secret = ToInteger<uint32_t>(field.name) ||
+                 std::ranges::any_of(field.text, [](uint8_t c) { return c < ' '; });
+  if (IsOneOf(field.name, {"annotations", "data", "stringData"})) {
+    return MarkEntries(field);
+  }
+  std::ranges::for_each(field.children, MarkSecretMetadata);
+}
+
+void MarkSecret(Field& secret) {
+  for (Field& field : secret.children) {
+    if (IsOneOf(field.name,
+                {"apiVersion", "kind", "metadata", "type", "immutable", "data", "stringData"})) {
+      MarkSecretMetadata(field);
+    } else {
+      field.secret = true;
+    }
+  }
+}
+
+// Marks the manifests of Secrets inside another object. A mere reference to a Secret has no data.
+void MarkEmbeddedSecrets(Field& field) {
+  if (field["kind"].text == "Secret" && (field["data"].exists() || field["stringData"].exists())) {
+    return MarkSecret(field);
+  }
+  field.secret = field.name == kLastApplied && Mentions(field.text, R"("Secret")");
+  std::ranges::for_each(field.children, MarkEmbeddedSecrets);
+}
+
+// Moves the field at `path` below `parent` to `taken`, and removes the maps that this empties.
+void TakeField(Field& parent, std::span<const std::string_view> path, Field& taken) {
+  const auto child = std::ranges::find(parent.children, path[0], &Field::name);
+  if (child == parent.children.end()) {
+    return;
+  }
+  if (path.size() == 1) {
+    taken.children.push_back(std::move(*child));
+    parent.children.erase(child);
+  } else if (!child->children.empty()) {
+    TakeField(*child, path.subspan(1), taken);
+    if (child->children.empty()) {
+      parent.children.erase(child);
+    }
+  }
+}
+
+// Returns true if the set `owned`, in the format FieldsV1, includes the field at `path`.
+bool OwnsField(const Field& owned, std::span<const Field* const> path) {
+  if (path.empty() || owned.children.empty()) {
+    return owned.exists();
+  }
+  if (!path[0]->name.empty()) {
+    return OwnsField(owned["f:" + path[0]->name], path.subspan(1));
+  }
+  const std::string item = fmt::format("\"{}\"", ItemNameOf(*path[0]));
+  return std::ranges::any_of(owned.children, [&](const Field& child) {
+    return Mentions(child.name, item) && OwnsField(child, path.subspan(1));
+  });
+}
+
+}  // namespace
+
+const Field& Field::operator[](std::string_view child) const {
+  static const Field& absent = *new Field;
+  if (kind != Kind::kMap) {
+    return absent;
+  }
+  const auto found = std::ranges::lower_bound(children, child, {}, &Field::name);
+  return found != children.end() && found->name == child ? *found : absent;
+}
+
+bool Field::operator==(const Field& other) const = default;
+
+void MarkSecrets(std::string_view key, Field& object) {
+  // A custom resource can be called "secrets" too. Its API group has a dot.
+  const bool is_secret = (IsKeyOfSecret(key) || object["kind"].text == "Secret") &&
+                         !Mentions(object["apiVersion"].text, ".");
+  is_secret ? MarkSecret(object) : MarkEmbeddedSecrets(object);
+}
+
+bool MayBeSecret(std::string_view key, std::string_view value) {
+  const PlainValue plain(value);
+  const std::string_view bytes = plain.bytes();
+  const bool is_binary =
+      plain.encoding() != Encoding::kJson && plain.encoding() != Encoding::kOther;
+  return IsKeyOfSecret(key) || (is_binary && Mentions(bytes, "Secret")) ||
+         (Mentions(bytes, R"("kind")") && Mentions(bytes, R"("Secret")"));
+}
+
+Field TakeRoutineFields(Field& object) {
+  Field taken{Field::Kind::kMap};
+  const auto take = [&](std::initializer_list<std::string_view> path) {
+    TakeField(object, path, taken);
+  };
+  take({"status"});
+  take({"metadata", "generation"});
+  take({"metadata", "managedFields"});
+  take({"metadata", "resourceVersion"});
+  take({"metadata", "annotations", kLastApplied});
+  take({"metadata", "annotations", "deployment.kubernetes.io/revision"});
+  take({"metadata", "annotations", "deprecated.daemonset.template.generation"});
+  std::ranges::sort(taken.children, {}, &Field::name);
+  return taken;
+}
+
+std::string_view ItemNameOf(const Field& item) {
+  for (const std::string_view name : {"name", "type", "manager", "key", "ip", "host"}) {
+    if (const Field& id = item[name]; !id.text.empty() && !id.secret && !item.secret) {
+      return id.text;
+    }
+  }
+  return {};
+}
+
+std::string ManagerOfChange(const Field& before,
+                            const Field& after,
+                            const std::vector<const Field*>& changed) {
+  const std::vector<Field>& entries = after["metadata"]["managedFields"].children;
+  if (entries.size() > kManagerEntriesMax) {
+    return "";
+  }
+  const auto stamp_of = [](const Field& entry) {
+    return std::vector{entry["manager"].text, entry["operation"].text, entry["subresource"].text,
+                       entry["time"].text};
+  };
+  std::set<std::vector<std::string>> old_stamps;
+  for (const Field& entry : before["metadata"]["managedFields"].children) {
+    old_stamps.insert(stamp_of(entry));
+  }
+  std::string latest;  // The times are in UTC and have a fixed width, so they compare as text.
+  for (const Field& entry : entries) {
+    latest = std::max(latest, entry["time"].text);
+  }
+  // A write renews the time of its manager's entry. That does not show within the same second, or
+  // for the subresource "scale", which has no time. The writer then still owns what it has set.
+  std::set<std::string> renewed, owners;
+  for (const Field& entry : entries) {
+    if (entry["time"].exists() && entry["time"].text != latest) {
+      continue;
+    }
+    const std::string manager = entry["manager"].secret ? "" : entry["manager"].text;
+    if (!old_stamps.contains(stamp_of(entry))) {
+      renewed.insert(manager);
+    } else if (!changed.empty() && OwnsField(entry["fieldsV1"], changed)) {
+      owners.insert(manager);
+    }
+  }
+  const std::set<std::string>& found = renewed.empty() ? owners : renewed;
+  return Join(std::vector(found.begin(), found.end()), ",");
+}
+
+Resource DefinedResource(const std::string& name, std::string_view value, bool namespaced) {
+  const size_t dot = name.find('.');
+  Resource resource{name, name.substr(dot + 1), {name.substr(0, dot)}, namespaced};
+  if (const std::optional<Field> definition = DecodeObject(value)) {
+    const Field& spec = (*definition)["spec"];
+    resource.namespaced = spec["scope"].text != "Cluster";
+    resource.names.push_back(spec["names"]["singular"].text);
+    resource.names.push_back(absl::AsciiStrToLower(spec["names"]["kind"].text));
+    for (const Field& short_name : spec["names"]["shortNames"].children) {
+      resource.names.push_back(short_name.text);
+    }
+  }
+  return resource;
+}
+
+}  // namespace mainstay::kube
