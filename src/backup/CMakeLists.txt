@@ -1,5 +1,5 @@
 mainstay_library(backup
-  SRCS environment.cc settings.cc
+  SRCS environment.cc member_process.cc settings.cc
        format/archive.cc format/backup_lease.cc format/frame_codec.cc format/lease_store.cc
        format/redact.cc format/retention.cc
        restore/catalog.cc restore/inventory.cc restore/rebuild.cc restore/replay.cc

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 
@@ -31,6 +32,11 @@ struct AwsEnvironment {
 };
 // Returns the environment of this process.
 AwsEnvironment SystemAwsEnvironment();
+// Like OpenS3Target() of target.h, but takes the variables and the credentials from `env`.
+StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
+                                               std::string credentials_file,
+                                               WorkControl control,
+                                               const AwsEnvironment& env);
 
 // The settings in one section of a file. A setting that is indented below "s3 =" has the key
 // "s3.NAME".

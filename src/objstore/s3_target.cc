@@ -53,6 +53,7 @@ class S3Target : public Target {
  public:
   // `http` follows the proxy variables, and `direct_http` ignores them.
   S3Target(TargetUrl url,
+           const AwsEnvironment& env,
            std::string credentials_file,
            AwsConfig config,
            std::unique_ptr<fetch::HttpClient> http,
@@ -64,7 +65,7 @@ class S3Target : public Target {
         http_(std::move(http)),
         direct_http_(std::move(direct_http)),
         credentials_(
-            {.env = SystemAwsEnvironment(),
+            {.env = env,
              .credentials_file = std::move(credentials_file),
              .bucket_region = url_.region,
              .call_sts = [this](const auto& r) { return http_->Call(r, control_); },
@@ -368,20 +369,32 @@ class S3Target : public Target {
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control) {
-  MS_ASSIGN_OR_RETURN(AwsConfig config, AwsConfig::Load(SystemAwsEnvironment()));
+  return OpenS3Target(std::move(url), std::move(credentials_file), std::move(control),
+                      SystemAwsEnvironment());
+}
+
+StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
+                                               std::string credentials_file,
+                                               WorkControl control,
+                                               const AwsEnvironment& env) {
+  MS_ASSIGN_OR_RETURN(AwsConfig config, AwsConfig::Load(env));
+  const auto either = [&env](const char* upper, const char* lower) {
+    return env.variable(env.variable(upper).empty() ? lower : upper);
+  };
+  const ProxySettings proxy{either("HTTPS_PROXY", "https_proxy"), either("NO_PROXY", "no_proxy"),
+                            either("HTTP_PROXY", "http_proxy")};
   const std::string ca_file =
       url.ca_file.empty() ? config.Setting("AWS_CA_BUNDLE", "ca_bundle") : url.ca_file;
-  auto http =
-      fetch::HttpClient::Create({.ca_file = ca_file, .proxy = ProxySettings::FromEnvironment()});
+  auto http = fetch::HttpClient::Create({.ca_file = ca_file, .proxy = proxy});
   if (absl::IsInvalidArgument(http.status()) && url.ca_file.empty()) {
     return Annotate(absl::StatusCode::kInvalidArgument, http.status(),
                     "AWS_CA_BUNDLE or the AWS profile's ca_bundle: ");
   }
   MS_RETURN_IF_ERROR(http.status());
   MS_ASSIGN_OR_RETURN(auto direct_http, fetch::HttpClient::Create({.ca_file = ca_file}));
-  auto target =
-      std::make_unique<S3Target>(std::move(url), std::move(credentials_file), std::move(config),
-                                 *std::move(http), std::move(direct_http), std::move(control));
+  auto target = std::make_unique<S3Target>(std::move(url), env, std::move(credentials_file),
+                                           std::move(config), *std::move(http),
+                                           std::move(direct_http), std::move(control));
   MS_RETURN_IF_ERROR(target->Locate(""));
   return target;
 }

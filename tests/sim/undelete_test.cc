@@ -79,7 +79,12 @@ class SimulatedCluster final : public undelete::Cluster {
   }
   StatusOr<bool> HasLease(int64_t lease) override { return lease == 0; }
   // The test deletes nothing after the plan is made.
-  Status ReadChanges(int64_t, int64_t, undelete::ChangeLog&) const override { return {}; }
+  Status ReadEvents(const undelete::Selection&,
+                    int64_t,
+                    int64_t,
+                    const undelete::EventVisitor&) const override {
+    return {};
+  }
   MonoTime Now() const override { return c_.world.now(); }
   void Sleep(Span span) const override { c_.world.RunFor(span); }
 

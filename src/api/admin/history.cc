@@ -62,32 +62,11 @@ void ReadPast(const CallPtr& call, bool serializable, Read read, Then then) {
 
 // ---- KeyHistory
 
-const char* WriteCauseName(mvcc::WriteCause cause) {
-  using enum mvcc::WriteCause;
-  switch (cause) {
-    case kPut:
-      return "put";
-    case kDelete:
-      return "delete";
-    case kRangeDelete:
-      return "range delete";
-    case kTxn:
-      return "transaction";
-    case kLeaseRevoke:
-      return "lease revoke";
-    case kLeaseExpiry:
-      return "lease expiry";
-    case kLeaseRevokeOrExpiry:
-      return "lease revoke or expiry";
-  }
-  return "other request";  // A newer version of Mainstay wrote the record.
-}
-
 void FillOrigin(const mvcc::JournalRecord& record,
                 const membership::View& cluster,
                 KeyRevision* to) {
   const mvcc::WriteOrigin& origin = record.origin;
-  to->set_cause(WriteCauseName(origin.cause));
+  to->set_cause(mvcc::WriteCauseName(origin.cause));
   to->set_changes(record.changes);
   to->set_time_ms(origin.time_ms);
   to->set_user(server::PrintablePrefix(origin.user));

@@ -47,13 +47,12 @@ std::string SignedDocument(std::string_view key, std::string_view name, std::str
 
 }  // namespace
 
-StatusOr<FrameCodec> FrameCodec::Load(const std::string& key_file) {
+StatusOr<FrameCodec> FrameCodec::Load(const std::string& key_file, FileSystem& files) {
   FrameCodec out;
   if (key_file.empty()) {
     return out;
   }
-  MS_ASSIGN_OR_RETURN(const std::string text,
-                      ReadWholeFile(PosixFileSystem(), key_file, kKeyFileBytesMax));
+  MS_ASSIGN_OR_RETURN(const std::string text, ReadWholeFile(files, key_file, kKeyFileBytesMax));
   for (const std::string& line : Split(Trim(text), '\n')) {
     if (out.keys_.emplace_back(Unhex(Trim(line)).value_or("")).size() != kKeyBytes) {
       return InvalidArgument(fmt::format(

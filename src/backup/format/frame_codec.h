@@ -18,6 +18,7 @@
 
 #include "base/common/json.h"
 #include "base/common/status.h"
+#include "base/env/file_system.h"
 
 namespace mainstay::backup {
 
@@ -32,7 +33,8 @@ class FrameCodec {
  public:
   // Returns a codec with the keys in `key_file`, which has one key of 64 hex digits per line. The
   // first key is used for writing, and all keys for reading. An empty path disables encryption.
-  static StatusOr<FrameCodec> Load(const std::string& key_file);
+  static StatusOr<FrameCodec> Load(const std::string& key_file,
+                                   FileSystem& files = PosixFileSystem());
 
   bool encrypts() const { return !keys_.empty(); }
 

@@ -20,6 +20,7 @@
 #include "backup/scheduler/member_source.h"
 #include "base/common/check.h"
 #include "base/common/log.h"
+#include "member/apply/write_origin.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/request/entry_codec.h"
 #include "store/snapshot/bolt_reader.h"
@@ -181,8 +182,9 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(status);
     }
     if (inspector_ != nullptr) {
+      MS_RETURN_IF_ERROR(ShowProgress("loading it into the scratch directory"));
       MS_RETURN_IF_ERROR(OpenReplay());
-      MS_RETURN_IF_ERROR(ShowRevision(WallTime(0)));
+      MS_RETURN_IF_ERROR(ShowRevision(WallTime(0), nullptr));
     }
     arrived_ = moment_.backup_only || at_requested_position();
     if (!arrived_) {
@@ -246,10 +248,15 @@ class Rebuilder {
     out_ = {manifest, base.index, base.revision, base.time, manifest.hash, manifest.keys};
     point_ = manifest.point();
     known_until_ = base.time;
+    if (inspector_ != nullptr && inspector_->on_backup) {
+      MS_RETURN_IF_ERROR(inspector_->on_backup(manifest));
+    }
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                         env_.files.Open(path_, OpenMode::kCreate));
     uint64_t size = 0;
     return archive_.ReadSnapshot(manifest, [&](std::string_view bytes) {
+      MS_RETURN_IF_ERROR(ShowProgress(
+          fmt::format("downloading ({}%)", size * 100 / std::max<uint64_t>(manifest.size, 1))));
       return file->WriteAt(std::exchange(size, size + bytes.size()), bytes);
     });
   }
@@ -269,6 +276,8 @@ class Rebuilder {
       if (segments[i].index <= point_.index) {
         continue;
       }
+      MS_RETURN_IF_ERROR(ShowProgress(fmt::format("replaying the WAL, at revision {} of {}",
+                                                  out_.revision, TimeText(out_.time))));
       const StatusOr<ArchivedSegment> segment = ReadContinuation(segments[i]);
       if (segment.ok()) {
         obstacle_ = absl::OkStatus();
@@ -374,7 +383,7 @@ class Rebuilder {
       out_.index = entry.index.value();
       out_.time = std::max(out_.time, time);
       if (std::exchange(out_.revision, replay_->revision()) != replay_->revision()) {
-        MS_RETURN_IF_ERROR(ShowRevision(time));
+        MS_RETURN_IF_ERROR(ShowRevision(time, &entry));
       }
       arrived_ = at_requested_position();
     }
@@ -393,12 +402,23 @@ class Rebuilder {
     return absl::OkStatus();
   }
 
-  Status ShowRevision(WallTime time) {
+  Status ShowProgress(std::string step) const {
+    return inspector_ != nullptr && inspector_->on_progress
+               ? inspector_->on_progress(std::move(step))
+               : absl::OkStatus();
+  }
+
+  Status ShowRevision(WallTime time, const raft::Entry* entry) {
     if (inspector_ == nullptr || !inspector_->on_revision) {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
-    return inspector_->on_revision(view, time);
+    server::DecodedEntry decoded;
+    std::optional<mvcc::WriteOrigin> origin;
+    if (entry != nullptr && server::DecodeAnyEntry(entry->data.view(), &decoded)) {
+      origin = server::OriginOfWrite(decoded);
+    }
+    return inspector_->on_revision(view, time, origin ? &*origin : nullptr);
   }
 
   StatusOr<bool> HasPrivateAlarm() const {

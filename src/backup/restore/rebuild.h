@@ -64,10 +64,15 @@ StatusOr<Rebuilt> Rebuild(const Environment& env,
 // error.
 struct Inspector {
   // Receives the state of the full backup with a time of 0, and then each later revision with the time
-  // of the request that wrote it.
-  std::function<Status(const mvcc::ReadView& view, WallTime time)> on_revision{};
+  // of the request that wrote it. `origin` describes that request, and may be null.
+  std::function<Status(const mvcc::ReadView& view, WallTime time, const mvcc::WriteOrigin* origin)>
+      on_revision{};
   // Receives the last state that the replay has reached, even if the archived WAL ends too early.
   std::function<Status(const mvcc::ReadView& view)> on_end{};
+  // Runs before a full backup is downloaded.
+  std::function<Status(const Manifest& backup)> on_backup{};
+  // Receives a description of the current step, such as "downloading (40%)".
+  std::function<Status(std::string step)> on_progress{};
 };
 // Replays like Rebuild(), but shows the states to `inspector` instead of writing a snapshot file. It
 // uses `path` and `path` + ".store" as scratch space, which the caller must delete after an error.

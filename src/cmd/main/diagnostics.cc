@@ -183,6 +183,7 @@ void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
 void ProcessStatus::FillBackups(const BackupPartRequest& request, MemberBackups& out) const {
   if (p_.backups != nullptr) {
     p_.backups->Respond(request, out);
+    out.set_settings_digest(backup_note_.digest());
   }
 }
 

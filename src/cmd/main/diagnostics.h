@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "api/admin/status_source.h"
+#include "backup/member_process.h"
 #include "backup/scheduler/admin_responder.h"
 #include "cmd/config/config.h"
 #include "member/server/server.h"
@@ -41,6 +42,7 @@ class ProcessStatus : public rpc::admin::StatusSource {
 
  private:
   const Params p_;
+  const backup::SettingsNote backup_note_{p_.config.backups};
   const MonoTime started_ = p_.clock.Now();
 };
 

@@ -1,4 +1,5 @@
 mainstay_library(undelete
   SRCS backups.cc cluster.cc kubernetes.cc past.cc plan.cc room.cc saved_plan.cc search.cc writer.cc
-  DEPS common env mvcc space kube backup client cli session utl
+       backup_source.cc past_reader.cc
+  DEPS common env objstore mvcc space kube backup client cli session utl
   LIBS ms_proto_admin absl::strings)

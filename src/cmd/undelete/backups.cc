@@ -2,13 +2,16 @@
 
 #include <algorithm>
 #include <chrono>
+#include <thread>
 #include <utility>
 
+#include "absl/synchronization/notification.h"
 #include "fmt/format.h"
 
 #include "backup/format/backup_lease.h"
 #include "backup/format/retention.h"
 #include "backup/restore/replay.h"
+#include "base/common/mutex.h"
 #include "cmd/utl/local_snapshot.h"
 
 namespace mainstay::undelete {
@@ -19,6 +22,43 @@ constexpr int kArchiveRounds = 3;
 constexpr std::chrono::seconds kArchiveWaitExtra{10};
 constexpr std::chrono::seconds kArchiveWaitMax{70};
 constexpr std::chrono::milliseconds kArchivePollPeriod{250};
+constexpr absl::Duration kProgressLinePeriod = absl::Seconds(3);
+// The scratch directory may share its disk with a member, so a replay leaves this much free.
+constexpr uint64_t kScratchSpareBytes = 256 << 20;
+
+// Prints the current step to stderr every few seconds. It prints whole lines, because
+// `kubectl exec` and ssh often provide no terminal.
+class ProgressLines {
+ public:
+  ~ProgressLines() { done_.Notify(); }
+  void Set(std::string step) {
+    MutexLock lock(mu_);
+    step_ = std::move(step);
+  }
+
+ private:
+  void Run() {
+    while (!done_.WaitForNotificationWithTimeout(kProgressLinePeriod)) {
+      MutexLock lock(mu_);
+      cli::Err(fmt::format("  ... {}\n", step_));
+    }
+  }
+
+  Mutex mu_;
+  std::string step_ ABSL_GUARDED_BY(mu_) = "waiting for the backup target";
+  absl::Notification done_;
+  std::jthread printer_{[this] { Run(); }};
+};
+
+Status CheckScratchSpace(const std::string& scratch, uint64_t needed) {
+  const std::optional<uint64_t> free = PosixFileSystem().FreeBytes(scratch);
+  if (!free || *free >= needed + kScratchSpareBytes) {
+    return absl::OkStatus();
+  }
+  return ResourceExhausted(fmt::format(
+      "reading the backup needs {} MiB free in {}, which has {} MiB; choose another --scratch-dir",
+      (needed + kScratchSpareBytes) >> 20, scratch.substr(0, scratch.rfind('/')), *free >> 20));
+}
 
 Status Decode(const Buffer& encoded, mvccpb::KeyValue* kv) {
   return kv->ParseFromArray(encoded.view().data(), static_cast<int>(encoded.size()))
@@ -29,11 +69,12 @@ Status Decode(const Buffer& encoded, mvccpb::KeyValue* kv) {
 // Returns a reader for the scratch store. It must not outlive `view`.
 RangeReader ReaderOf(const mvcc::ReadView& view) {
   return [&view](const pb::RangeRequest& request) -> StatusOr<pb::RangeResponse> {
-    const auto read = view.Range({.key = request.key(),
-                                  .range_end = request.range_end(),
-                                  .limit = request.limit(),
-                                  .revision = request.revision(),
-                                  .keys_only = request.keys_only()});
+    const std::string wire = request.SerializeAsString();
+    mvcc::RangeRequest range;
+    if (!mvcc::DecodeRange(wire, &range) || mvcc::CheckRange(range) != Error::kOk) {
+      return InvalidArgument("the range request has no key or an invalid sort order");
+    }
+    const auto read = view.Range(range);
     MS_RETURN_IF_ERROR(read.status());
     const ErrorOr<mvcc::RangeResult>& result = *read;
     if (!result.ok()) {
@@ -42,6 +83,8 @@ RangeReader ReaderOf(const mvcc::ReadView& view) {
           std::max<int64_t>(view.compact_revision(), 1), view.revision(), request.revision()));
     }
     pb::RangeResponse response;
+    response.mutable_header()->set_revision(request.revision());
+    response.set_count(result->count);
     response.set_more(result->more);
     for (const Buffer& kv : result->kvs) {
       MS_RETURN_IF_ERROR(Decode(kv, response.add_kvs()));
@@ -60,33 +103,13 @@ StatusOr<State> StateOf(const mvcc::ReadView& view,
   return state;
 }
 
-Status AddWrite(const mvcc::ReadView& view,
-                const mvcc::ReadView::Write& write,
-                WallTime time,
-                ChangeLog& log) {
-  MS_ASSIGN_OR_RETURN(const Buffer before, view.Get(write.key, write.revision - 1));
-  if (before.empty()) {
-    return absl::OkStatus();
-  }
-  mvccpb::Event event;
-  MS_RETURN_IF_ERROR(Decode(before, event.mutable_prev_kv()));
-  if (write.is_delete) {
-    event.set_type(mvccpb::Event::DELETE);
-  } else {
-    MS_ASSIGN_OR_RETURN(const Buffer after, view.Get(write.key, write.revision));
-    MS_RETURN_IF_ERROR(Decode(after, event.mutable_kv()));
-  }
-  event.mutable_kv()->set_key(std::string(write.key));
-  event.mutable_kv()->set_mod_revision(write.revision);
-  return log.Add(event, time / std::chrono::milliseconds(1));
-}
-
 // Adds the changes that `view` retains after the revision `after`.
 Status AddWrites(const mvcc::ReadView& view, int64_t after, WallTime time, ChangeLog& log) {
   Status status;
   const auto add = [&](const mvcc::ReadView::Write& write) {
     if (log.selection.Contains(write.key)) {
-      status = AddWrite(view, write, time, log);
+      const StatusOr<mvccpb::Event> event = EventOf(view, write);
+      status = event.ok() ? log.Add(*event, time / std::chrono::milliseconds(1)) : event.status();
     }
     return status.ok();
   };
@@ -151,38 +174,84 @@ StatusOr<backup::StoredLineage> ChooseOwnLineage(const backup::Catalog& catalog,
 
 }  // namespace
 
-Backups::Backups(cli::OpenedBackups opened,
-                 backup::StoredLineage lineage,
-                 const std::string& scratch)
-    : opened_(std::move(opened)),
-      lineage_(std::move(lineage)),
-      archive_(opened_.archive(lineage_)),
-      path_(scratch + "/backup") {}
+StatusOr<mvccpb::KeyValue> VersionIn(const mvcc::ReadView& view,
+                                     std::string_view key,
+                                     int64_t revision) {
+  MS_ASSIGN_OR_RETURN(const Buffer encoded, view.Get(key, revision));
+  mvccpb::KeyValue kv;
+  MS_RETURN_IF_ERROR(encoded.empty() ? absl::OkStatus() : Decode(encoded, &kv));
+  return kv;
+}
+
+StatusOr<mvccpb::Event> EventOf(const mvcc::ReadView& view, const mvcc::ReadView::Write& write) {
+  mvccpb::Event event;
+  MS_ASSIGN_OR_RETURN(*event.mutable_prev_kv(), VersionIn(view, write.key, write.revision - 1));
+  if (event.prev_kv().version() == 0) {
+    event.clear_prev_kv();
+  }
+  if (write.is_delete) {
+    event.set_type(mvccpb::Event::DELETE);
+  } else {
+    MS_ASSIGN_OR_RETURN(*event.mutable_kv(), VersionIn(view, write.key, write.revision));
+  }
+  event.mutable_kv()->set_key(std::string(write.key));
+  event.mutable_kv()->set_mod_revision(write.revision);
+  return event;
+}
+
+Backups::Backups(BackupSource source, backup::StoredLineage stored, const std::string& scratch)
+    : source_(std::move(source)),
+      lineage_(std::move(stored)),
+      archive_(source_.opened.archive(lineage_)),
+      scratch_(scratch) {}
 
 StatusOr<std::unique_ptr<Backups>> Backups::Open(const cli::FlagSet& flags,
-                                                 const std::string& url,
                                                  const Cluster& cluster,
+                                                 Purpose purpose,
                                                  bool any_lineage,
-                                                 const std::string& scratch) {
+                                                 const StatusOr<std::string>& scratch) {
+  ProgressLines progress;
   MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cli::ReadLineageFilter(flags));
-  MS_ASSIGN_OR_RETURN(cli::OpenedBackups opened, cli::OpenBackups(flags, url));
+  MS_ASSIGN_OR_RETURN(BackupSource source, OpenBackupSource(cluster, flags, purpose));
+  MS_RETURN_IF_ERROR(scratch.status());
   // Read the cluster's revision after the catalog. Backups with a higher revision then cannot have
   // come from this cluster.
   MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
-  MS_ASSIGN_OR_RETURN(backup::StoredLineage lineage,
-                      ChooseOwnLineage(opened.catalog, filter, now.history_id(), any_lineage));
-  if (!filter.lineage && lineage.end.revision > now.revision()) {
+  MS_ASSIGN_OR_RETURN(
+      backup::StoredLineage lineage,
+      ChooseOwnLineage(source.opened.catalog, filter, now.history_id(), any_lineage));
+  if (!filter.lineage && !cluster.serializable() && lineage.end.revision > now.revision()) {
     return FailedPrecondition(fmt::format(
         "the backups reach revision {}, but the cluster is at revision {}, so a copy of it wrote "
         "them; add --lineage {} to use them anyway",
         lineage.end.revision, now.revision(), backup::LineageName(lineage.id)));
   }
-  return std::unique_ptr<Backups>(new Backups(std::move(opened), std::move(lineage), scratch));
+  return std::unique_ptr<Backups>(new Backups(std::move(source), std::move(lineage), *scratch));
+}
+
+std::string Backups::MemberName(uint64_t id) const {
+  const auto found = source_.member_names.find(id);
+  return found != source_.member_names.end() ? found->second : fmt::format("{:x}", id);
+}
+
+std::string Backups::DescribeStart() const {
+  std::string text =
+      lineage_.backups.empty()
+          ? "the first backup has not been made yet"
+          : fmt::format("the oldest backup is of revision {} and {}",
+                        lineage_.backups.front().revision, TimeText(lineage_.backups.front().time));
+  if (const auto& record = lineage_.record; record && record->lineage.parent != 0) {
+    text += "; for the time before the cluster was restored, add --lineage " +
+            backup::LineageName(record->replaced != 0 ? record->replaced : record->lineage.parent);
+  }
+  return text;
 }
 
 Status Backups::AwaitRevision(int64_t revision) {
   const backup::Environment env = backup::SystemEnvironment();
   const MonoTime start = env.clock.Now();
+  ProgressLines progress;
+  progress.Set(fmt::format("waiting for revision {} to be archived", revision));
   while (lineage_.end.revision < revision && lineage_.lease && !lineage_.lease->log_failing &&
          lineage_.lease->log_every.count() > 0 &&
          env.clock.Now() - start <
@@ -196,12 +265,22 @@ Status Backups::AwaitRevision(int64_t revision) {
   return absl::OkStatus();
 }
 
-StatusOr<backup::Rebuilt> Backups::Inspect(const backup::Moment& moment,
-                                           const backup::Inspector& inspector) {
+Status Backups::Inspect(const backup::Moment& moment, backup::Inspector inspector) {
   const backup::Environment env = backup::SystemEnvironment();
-  MS_RETURN_IF_ERROR(env.files.RemoveTree(path_));
-  MS_RETURN_IF_ERROR(env.files.RemoveTree(path_ + ".store"));
-  return backup::Inspect(env, archive_, moment, path_, inspector);
+  ProgressLines progress;
+  inspector.on_progress = [&](std::string step) {
+    progress.Set(std::move(step));
+    return CheckScratchSpace(scratch_, 0);
+  };
+  inspector.on_backup = [this](const backup::Manifest& manifest) {
+    cli::Err(fmt::format("Reading the backup of {}.\n", TimeText(manifest.label.time)));
+    return CheckScratchSpace(scratch_, 2 * manifest.size);  // The snapshot file and the store.
+  };
+  const std::string path = scratch_ + "/backup";
+  Status status = backup::Inspect(env, archive_, moment, path, inspector).status();
+  status.Update(env.files.RemoveTree(path));
+  status.Update(env.files.RemoveTree(path + ".store"));
+  return status;
 }
 
 StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
@@ -225,9 +304,9 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
     return window;
   }
   last_read_ = window->backup;
-  cli::Err(fmt::format("Searching the backup of {}.\n", TimeText(window->backup.time)));
   int64_t reached = 0;
-  const auto on_revision = [&](const mvcc::ReadView& view, WallTime time) {
+  const auto on_revision = [&](const mvcc::ReadView& view, WallTime time,
+                               const mvcc::WriteOrigin*) {
     return AddWrites(view, std::exchange(reached, view.revision()), time, log);
   };
   const auto on_end = [&](const mvcc::ReadView& view) -> Status {
@@ -239,11 +318,9 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
     return absl::OkStatus();
   };
   const bool needs_wal = window->backup.revision < until;
-  const Status status =
-      Inspect(
-          {.backup = window->backup, .revision = needs_wal ? until : 0, .backup_only = !needs_wal},
-          {on_revision, on_end})
-          .status();
+  const Status status = Inspect(
+      {.backup = window->backup, .revision = needs_wal ? until : 0, .backup_only = !needs_wal},
+      {on_revision, on_end});
   // OutOfRange after the backup was read means that the archived WAL ends early.
   MS_RETURN_IF_ERROR(absl::IsOutOfRange(status) && reached > 0 ? absl::OkStatus() : status);
   return window;
@@ -252,6 +329,18 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
 StatusOr<State> Backups::ReadState(backup::Moment moment,
                                    const Selection& selection,
                                    ValueFile& values) {
+  State state;
+  const auto read = [&](const RangeReader& store, int64_t revision) -> Status {
+    state.revision = revision;
+    MS_ASSIGN_OR_RETURN(state.items, ReadItems(store, selection, revision, values));
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(ReadAt(moment, read));
+  return state;
+}
+
+Status Backups::ReadAt(backup::Moment moment,
+                       const std::function<Status(const RangeReader&, int64_t revision)>& read) {
   const int64_t revision = moment.revision;
   // If the next full backup has not compacted `revision`, read it there. That needs no archived
   // WAL.
@@ -265,15 +354,18 @@ StatusOr<State> Backups::ReadState(backup::Moment moment,
       moment = {.backup = *next, .backup_only = true};
     }
   }
-  cli::Err("Reading the keys from the backups.\n");
-  State state;
-  const auto on_end = [&](const mvcc::ReadView& view) -> Status {
-    MS_ASSIGN_OR_RETURN(state,
-                        StateOf(view, std::min(revision, view.revision()), selection, values));
-    return absl::OkStatus();
+  const auto is_too_late = [&moment](const backup::Label& label) {
+    return moment.time ? label.time > *moment.time
+                       : moment.revision != 0 && label.revision > moment.revision;
   };
-  MS_RETURN_IF_ERROR(Inspect(moment, {.on_end = on_end}).status());
-  return state;
+  if (std::ranges::all_of(lineage_.backups, is_too_late)) {
+    return absl::OutOfRangeError(DescribeStart());
+  }
+  const auto on_end = [&](const mvcc::ReadView& view) {
+    return read(ReaderOf(view),
+                revision == 0 ? view.revision() : std::min(revision, view.revision()));
+  };
+  return Inspect(moment, {.on_end = on_end});
 }
 
 StatusOr<State> ReadSnapshotState(const cli::FlagSet& flags,

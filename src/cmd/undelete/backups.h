@@ -7,11 +7,14 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include "cmd/undelete/backup_source.h"
 #include "cmd/undelete/cluster.h"
 #include "cmd/undelete/past.h"
 #include "cmd/utl/snapshot_source.h"
@@ -34,17 +37,29 @@ struct Window {
   std::optional<State> before_gap{};
 };
 
+// Returns the version of `key` at `revision`. It has no field set if the key did not exist.
+StatusOr<mvccpb::KeyValue> VersionIn(const mvcc::ReadView& view,
+                                     std::string_view key,
+                                     int64_t revision);
+// Returns `write` as a watch event with its prev_kv. REQUIRES: `write` follows the last compaction.
+StatusOr<mvccpb::Event> EventOf(const mvcc::ReadView& view, const mvcc::ReadView::Write& write);
+
 class Backups {
  public:
-  // Opens the target `url` with the flags of WithBackupFlags(), and finds the backups of `cluster`.
+  // Opens the target as OpenBackupSource() does, and finds the backups of `cluster`.
   // Returns FailedPrecondition if it cannot tell which those are. `any_lineage` lets --lineage name
   // the backups of another lineage. `scratch` is an existing private directory.
   static StatusOr<std::unique_ptr<Backups>> Open(const cli::FlagSet& flags,
-                                                 const std::string& url,
                                                  const Cluster& cluster,
+                                                 Purpose purpose,
                                                  bool any_lineage,
-                                                 const std::string& scratch);
+                                                 const StatusOr<std::string>& scratch);
 
+  const backup::StoredLineage& lineage() const { return lineage_; }
+  // Returns the name of a member, or its ID in hex if it is unknown.
+  std::string MemberName(uint64_t id) const;
+  // Returns a clause that says where the backups begin, and how to read the lineage before them.
+  std::string DescribeStart() const;
   // Returns the ID of the chosen lineage, in the form of --lineage.
   std::string lineage_name() const { return backup::LineageName(lineage_.id); }
   // Waits until the archived WAL reaches `revision`, for at most a few archiving intervals. Returns
@@ -60,15 +75,21 @@ class Backups {
   // Returns the selected keys at the revision or the time of `moment`.
   StatusOr<State> ReadState(backup::Moment moment, const Selection& selection, ValueFile& values);
 
- private:
-  Backups(cli::OpenedBackups opened, backup::StoredLineage lineage, const std::string& scratch);
-  StatusOr<backup::Rebuilt> Inspect(const backup::Moment& moment,
-                                    const backup::Inspector& inspector);
+  // Calls `read` with a store that has the state at `moment`, and with the revision of that state.
+  // The caller must discard what it has read if the result is an error.
+  Status ReadAt(backup::Moment moment,
+                const std::function<Status(const RangeReader&, int64_t revision)>& read);
+  // Runs backup::Inspect() in the scratch directory, and prints its progress to stderr. Returns
+  // ResourceExhausted if the backup does not fit there.
+  Status Inspect(const backup::Moment& moment, backup::Inspector inspector);
 
-  cli::OpenedBackups opened_;
+ private:
+  Backups(BackupSource source, backup::StoredLineage stored, const std::string& scratch);
+
+  BackupSource source_;
   backup::StoredLineage lineage_;
   backup::Archive archive_;
-  const std::string path_;
+  const std::string scratch_;
   std::optional<backup::Label> last_read_;
 };
 

@@ -32,6 +32,11 @@ StatusOr<T> WithClientErrorText(StatusOr<T> result) {
 
 }  // namespace
 
+Status Cluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) const {
+  return ReadEvents(log.selection, after, until,
+                    [&log](const mvccpb::Event& event) { return log.Add(event, 0); });
+}
+
 RangeReader Cluster::reader() const {
   return [this](const pb::RangeRequest& request) { return Range(request); };
 }
@@ -48,12 +53,14 @@ StatusOr<KeyHistoryResponse> Cluster::LastWrite(const std::string& key, int64_t 
   request.set_key(key);
   request.set_limit(1);
   request.set_max_revision(revision);
+  request.set_serializable(serializable());
   return Ask<KeyHistoryResponse>(request);
 }
 
 StatusOr<int64_t> Cluster::RevisionAt(int64_t time_ms) const {
   RevisionAtTimeRequest request;
   request.set_time_ms(time_ms);
+  request.set_serializable(serializable());
   MS_ASSIGN_OR_RETURN(const RevisionAtTimeResponse response, Ask<RevisionAtTimeResponse>(request));
   return response.revision();
 }
@@ -90,18 +97,21 @@ StatusOr<bool> RemoteCluster::HasLease(int64_t lease) {
   return leases_[lease];
 }
 
-Status RemoteCluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) const {
+Status RemoteCluster::ReadEvents(const Selection& selection,
+                                 int64_t after,
+                                 int64_t until,
+                                 const EventVisitor& visit) const {
   if (after >= until) {
     return absl::OkStatus();
   }
-  const auto [key, range_end] = log.selection.Range();
+  const auto [key, range_end] = selection.Range();
   const std::unique_ptr<client::Watch> watch =
       to_.client->StartWatch({.key = key,
                               .range_end = range_end,
                               .start_revision = after + 1,
                               .prev_kv = true,
                               .fragment = true,
-                              .require_leader = true,
+                              .require_leader = !serializable_,
                               .pending_max = kWatchResponsesMax});
   const Clock& clock = SystemClock();
   for (MonoTime heard = clock.Now(); after < until;) {
@@ -122,7 +132,7 @@ Status RemoteCluster::ReadChanges(int64_t after, int64_t until, ChangeLog& log) 
       if (!event.has_prev_kv() && event.kv().version() != 1) {
         return absl::OutOfRangeError("the history was compacted while it was read; try again");
       }
-      MS_RETURN_IF_ERROR(log.Add(event, 0));
+      MS_RETURN_IF_ERROR(visit(event));
     }
     after = result->IsProgress() ? result->header.revision()
                                  : result->events.back().kv().mod_revision();

@@ -7,6 +7,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -17,6 +18,13 @@
 #include "proto/mainstay/history.pb.h"
 
 namespace mainstay::undelete {
+
+using EventVisitor = std::function<Status(const mvccpb::Event&)>;
+
+// Returns true if `status` may mean that the cluster no longer has a revision or its time.
+inline bool IsBeyondHistory(const Status& status) {
+  return absl::IsOutOfRange(status) || absl::IsFailedPrecondition(status);
+}
 
 class Cluster {
  public:
@@ -31,9 +39,14 @@ class Cluster {
                        google::protobuf::Message* response) const = 0;
   // Returns true if the lease exists or `lease` is 0. The cluster is asked once for each lease.
   virtual StatusOr<bool> HasLease(int64_t lease) = 0;
-  // Adds the changes after revision `after`, at least up to revision `until`, to `log`. Fails with
-  // OutOfRange if they have been compacted.
-  virtual Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const = 0;
+  // Calls `visit` for the events in the range of `selection` after revision `after`, at least up to
+  // revision `until`. Each has its prev_kv. Fails with OutOfRange if they have been compacted.
+  virtual Status ReadEvents(const Selection& selection,
+                            int64_t after,
+                            int64_t until,
+                            const EventVisitor& visit) const = 0;
+  // Returns true if questions about the history are answered without a quorum.
+  virtual bool serializable() const { return false; }
   // The clock by which the caller waits for the cluster.
   virtual MonoTime Now() const = 0;
   virtual void Sleep(std::chrono::nanoseconds span) const = 0;
@@ -45,6 +58,8 @@ class Cluster {
     MS_RETURN_IF_ERROR(Admin(request, &response));
     return response;
   }
+  // Adds the events of ReadEvents() to `log`.
+  Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const;
   // Returns a reader for linearizable range requests. It must not outlive this object.
   RangeReader reader() const;
   // Returns the current version of `key`, or nullopt if the key does not exist.
@@ -63,19 +78,25 @@ class Cluster {
 class RemoteCluster final : public Cluster {
  public:
   // `to` must be open and outlive this object.
-  explicit RemoteCluster(const cli::ConnectedSession& to) : to_(to) {}
+  explicit RemoteCluster(const cli::ConnectedSession& to, bool without_quorum = false)
+      : to_(to), serializable_(without_quorum) {}
 
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request) const override;
   StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const override;
   Status Admin(const google::protobuf::Message& request,
                google::protobuf::Message* response) const override;
   StatusOr<bool> HasLease(int64_t lease) override;
-  Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const override;
+  Status ReadEvents(const Selection& selection,
+                    int64_t after,
+                    int64_t until,
+                    const EventVisitor& visit) const override;
+  bool serializable() const override { return serializable_; }
   MonoTime Now() const override;
   void Sleep(std::chrono::nanoseconds span) const override;
 
  private:
   const cli::ConnectedSession& to_;
+  const bool serializable_;
   std::map<int64_t, bool> leases_{{0, true}};
 };
 

@@ -22,11 +22,6 @@ using Entry = std::pair<const ChangeLog::Position, Change>;
 // The plan lists the objects that were deleted at most this long before their namespace.
 constexpr int64_t kShortlyBeforeMs = 60'000;
 constexpr int kCompactionRetriesMax = 3;
-constexpr char kStoreHistory[] = "the store's history";
-constexpr char kBackupsAdvice[] =
-    "give --from URL or set MAINSTAY_BACKUP_TO, with --backup-key-file if they are encrypted, or "
-    "give "
-    "the member's settings with --env-file";
 
 // The deletion of one key. Kubernetes often deletes an object in two steps: it marks the object as
 // terminating, and deletes the key later.
@@ -143,12 +138,14 @@ class Search {
     if (backups_ != nullptr) {
       return absl::OkStatus();
     }
-    if (options_.source.empty()) {
-      return NotFound(fmt::format("the store was compacted at revision {}; to read the backups, {}",
-                                  compacted_, kBackupsAdvice));
+    auto opened =
+        Backups::Open(flags_, cluster_, Purpose::kWriteBack, any_lineage, options_.scratch);
+    if (!opened.ok() && options_.source.empty() && !flags_.Changed("lineage")) {
+      no_backups_ = Message(opened.status());
+      return NotFound(
+          fmt::format("the store was compacted at revision {}; {}", compacted_, no_backups_));
     }
-    MS_ASSIGN_OR_RETURN(
-        backups_, Backups::Open(flags_, options_.source, cluster_, any_lineage, options_.scratch));
+    MS_ASSIGN_OR_RETURN(backups_, std::move(opened));
     return backups_->AwaitRevision(revision);
   }
 
@@ -178,11 +175,12 @@ class Search {
       const StatusOr<int64_t> revision = cluster_.RevisionAt(*options_.time_ms);
       if (revision.ok()) {
         moment = {.revision = *revision};
-      } else if (!IsUnknownTime(revision.status())) {
+      } else if (!IsBeyondHistory(revision.status())) {
         return revision.status();
-      } else if (options_.source.empty()) {
-        return Annotate(absl::StatusCode::kNotFound, revision.status(), "",
-                        fmt::format("; to read the backups, {}", kBackupsAdvice));
+      } else if (const Status opened = OpenBackups(now_.revision()); !opened.ok()) {
+        return no_backups_.empty() ? opened
+                                   : Annotate(absl::StatusCode::kNotFound, revision.status(), "",
+                                              "; " + no_backups_);
       }
     }
     if (moment.revision > now_.revision() && !options_.time_ms && !names_lineage &&
@@ -213,10 +211,6 @@ class Search {
     return plan;
   }
 
-  static bool IsUnknownTime(const Status& status) {
-    return absl::IsOutOfRange(status) || absl::IsFailedPrecondition(status);
-  }
-
   StatusOr<Plan> SearchBackward() {
     for (int read = 0;; ++read) {
       MS_ASSIGN_OR_RETURN(Finding finding, selection_.kind == Selection::Kind::kNamespace
@@ -226,8 +220,10 @@ class Search {
         return *std::move(finding.plan);
       }
       std::optional<Window> window;
-      if (timed_after_ > 1 && !options_.source.empty() && read < kSearchedBackupsMax) {
-        MS_RETURN_IF_ERROR(OpenBackups(known_after_));
+      if (timed_after_ > 1 && read < kSearchedBackupsMax) {
+        if (const Status opened = OpenBackups(known_after_); !opened.ok()) {
+          return no_backups_.empty() ? opened : GiveUp(std::move(finding), NothingFound());
+        }
         MS_ASSIGN_OR_RETURN(window, backups_->ReadEarlierChanges(known_after_, timed_after_, log_));
       }
       if (!window) {
@@ -261,8 +257,8 @@ class Search {
       finding.plan->notes.push_back(fmt::format(
           "The deletion may have begun at or before revision {}, and be larger than this plan. {}",
           timed_after_,
-          options_.source.empty()
-              ? fmt::format("To search the backups, {}.", kBackupsAdvice)
+          !no_backups_.empty()
+              ? fmt::format("The search ended there: {}.", no_backups_)
               : "The backups do not tell. Use --revision to choose an earlier moment."));
     }
     return *std::move(finding.plan);
@@ -270,11 +266,10 @@ class Search {
 
   Status NothingFound() const {
     std::string text = "no deletion was found";
-    if (known_after_ > 1 && options_.source.empty()) {
+    if (known_after_ > 1 && !no_backups_.empty()) {
       text = fmt::format(
-          "the store was compacted at revision {}, and no deletion began after that; to search the "
-          "backups, {}",
-          compacted_, kBackupsAdvice);
+          "the store was compacted at revision {}, and no deletion began after that; {}",
+          compacted_, no_backups_);
     } else if (known_after_ > 1) {
       text = fmt::format(
           "no deletion began after revision {}; for an earlier one, give --at or --revision",
@@ -344,7 +339,7 @@ class Search {
       return *timed_since_ms_ <= time_ms;
     }
     const Status status = cluster_.RevisionAt(std::max<int64_t>(time_ms, 1)).status();
-    MS_RETURN_IF_ERROR(IsUnknownTime(status) ? absl::OkStatus() : status);
+    MS_RETURN_IF_ERROR(IsBeyondHistory(status) ? absl::OkStatus() : status);
     return status.ok();
   }
 
@@ -578,6 +573,7 @@ class Search {
   const cli::FlagSet& flags_;
   ChangeLog log_;
   std::unique_ptr<Backups> backups_;  // Null until the backups are needed.
+  std::string no_backups_;            // Why the cluster's backups could not be opened, or empty.
   KeyHistoryResponse now_;
   int64_t compacted_ = 0;    // The oldest revision that the cluster can read.
   int64_t known_after_ = 0;  // The changes after this revision have been read.

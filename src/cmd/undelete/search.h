@@ -38,7 +38,7 @@ struct SearchOptions {
   std::chrono::milliseconds gap{0};
   bool gap_chosen = false;   // If true, `gap` also joins requests that deleted several keys.
   bool drop_leases = false;  // Restore a key whose lease has ended, without a lease.
-  std::string source{};      // A backup target, snapshot file or data directory. May be empty.
+  std::string source{};      // The backup target, snapshot or data directory, if one is named.
   std::string scratch{};     // An existing private directory.
 };
 

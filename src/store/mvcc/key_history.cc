@@ -46,6 +46,27 @@ void PlaceWrite(TimePosition::Write write, int64_t time_ms, TimePosition* positi
 
 }  // namespace
 
+const char* WriteCauseName(WriteCause cause) {
+  using enum WriteCause;
+  switch (cause) {
+    case kPut:
+      return "put";
+    case kDelete:
+      return "delete";
+    case kRangeDelete:
+      return "range delete";
+    case kTxn:
+      return "transaction";
+    case kLeaseRevoke:
+      return "lease revoke";
+    case kLeaseExpiry:
+      return "lease expiry";
+    case kLeaseRevokeOrExpiry:
+      return "lease revoke or expiry";
+  }
+  return "other request";  // A newer version of Mainstay wrote the record.
+}
+
 StatusOr<bool> ReadView::ForEachVersion(
     const VersionQuery& query, const std::function<void(const RetainedVersion&)>& visit) const {
   const KeyRecord* const key = FindKey(published_->root, query.key);

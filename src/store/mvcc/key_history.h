@@ -11,6 +11,9 @@
 
 namespace mainstay::mvcc {
 
+// Returns the name of `cause` for KeyRevision.cause, such as "range delete".
+const char* WriteCauseName(WriteCause cause);
+
 // Selects versions of one key.
 struct VersionQuery {
   std::string_view key;

@@ -247,9 +247,12 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/b', '/p/c')
         prefix = ('/p/', '--prefix', '--dry-run')
         self.assertEqual(self.undelete(*prefix, '--gap=0s')['restored'], ['/p/c'])
+        self.assertEqual(self.undelete(*prefix, '--gap=1h')['restored'], ['/p/a', '/p/b', '/p/c'])
+        self.m.stop()
+        self.m.start('--backup-to=')
         partial = self.undelete(*prefix, '--gap=1h')
         self.assertEqual(partial['restored'], ['/p/b', '/p/c'])
-        self.assertIn('may have begun', partial['notes'])
+        self.assertRegex(partial['notes'], 'may have begun.*backups would have had the answer')
         self.assertEqual(self.undelete(*prefix, '--gap=1h', '--from', self.c.url)['restored'], ['/p/a', '/p/b', '/p/c'])
 
     def test_a_compacted_deletion_is_found_in_an_older_backup_and_its_wal(self):
@@ -264,8 +267,7 @@ class KeysTest(UndeleteTestCase):
             self.compact()
             self.c.wait_for_backup(self.m)
         for moment in ((), ('--revision', first)):
-            self.assertRegex(self.refusal('/a', *moment), f'^Error: the store was compacted at revision {self.revision()}[,;].* '
-                             'give --from URL or set MAINSTAY_BACKUP_TO.* --backup-key-file .* --env-file')
+            self.assertIn('the backups', self.undelete('/a', *moment, '--dry-run')['source'])
         for moment, value in (((), b'last'), (('--revision', first), b'first')):
             self.assertNotIn('"level"', self.attempt('/a', *moment, '--dry-run', '--from', self.c.url).stderr)
             self.assertIn('the backups', self.undelete('/a', *moment, MAINSTAY_BACKUP_TO=self.c.url)['source'])
@@ -281,6 +283,8 @@ class KeysTest(UndeleteTestCase):
         self.m.start('--backup-to=')
         self.delete('/p/a')
         self.compact()
+        for moment in ((), ('--revision', saved), ('--at=-1h',)):
+            self.assertRegex(self.refusal('/p/a', *moment), 'compacted.* backups would have had the answer.* --backup-to')
         self.assertIn(f'add --revision {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
         self.assertIn('The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes'])
         self.assertEqual(self.values(), {'/p/a': b'a'})
@@ -535,8 +539,7 @@ class KubernetesTest(UndeleteTestCase):
             self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
             self.compact()
             self.finish_deletion()
-            self.assertIn('set MAINSTAY_BACKUP_TO', self.refusal('--namespace', 'shop'))
-            self.undelete('--namespace', 'shop', '--from', self.c.url)
+            self.undelete('--namespace', 'shop')
             self.assert_shop_is_back()
 
     def test_an_interrupted_run_leaves_the_namespace_missing_and_the_next_run_finishes(self):

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "backup/format/archive.h"
+#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
@@ -15,6 +16,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/inspect/value_diff.h"
 #include "cmd/ctl/kv/kv_requests.h"
+#include "cmd/undelete/past_reader.h"
 #include "cmd/utl/snapshot_source.h"
 #include "proto/mainstay/history.pb.h"
 
@@ -210,6 +212,21 @@ int PrintKeyDiff(const ConnectedSession& to, const KeyHistoryRequest& request, i
       DiffHeader("---", diff.from()) + DiffHeader("+++", diff.to()) + diff.diff());
 }
 
+// Prints `status` if it is an error, and returns the exit code.
+int ExitAfterReadingPast(const Status& status) {
+  if (status.ok()) {
+    return kExitOk;
+  }
+  if (absl::IsUnimplemented(status)) {
+    return FailAdminCall(status);
+  }
+  std::string text(Message(status));
+  if (EtcdErrorOf(status) == Error::kPermissionDenied || EtcdErrorOf(status) == Error::kUserEmpty) {
+    text += "; reading the past needs a --user with the root role";
+  }
+  return Fail(kExitError, text);
+}
+
 int RunHistory(Invocation& in) {
   if (in.args.size() != 1) {
     return Fail(kExitBadArguments, "history needs one key as its argument");
@@ -243,7 +260,9 @@ int RunHistory(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   if (from < 1 && from_time) {
-    MS_RETURN_IF_FAILED(FindRevisionAt(to, *from_time, serializable, from));
+    const auto revision = undelete::RemoteCluster(to, serializable).RevisionAt(*from_time);
+    MS_RETURN_IF_FAILED(ExitAfterReadingPast(revision.status()));
+    from = *revision;
   }
   if (diff) {
     return PrintKeyDiff(to, request, from);
@@ -257,33 +276,44 @@ int RunHistory(Invocation& in) {
 
 }  // namespace
 
-int ParseAtFlag(const FlagSet& flags, int64_t& time_ms) {
-  if (flags.Changed("rev")) {
-    return Fail(kExitBadArguments, "--at and --rev cannot be set at the same time, choose one");
+Command WithAtFlags(Command command) {
+  command.flags.push_back({"at", 0, FlagType::kString, "",
+                           "read at this time or revision, such as -10m, even if it is compacted"});
+  return undelete::WithPastFlags(std::move(command));
+}
+
+int RejectFlagsOfAt(const FlagSet& flags) {
+  const Command added = WithAtFlags({});
+  for (const FlagSpec& flag : added.flags) {
+    if (flags.Changed(flag.name)) {
+      return Fail(kExitBadArguments,
+                  fmt::format("--{} needs --at; use --at -0s for the present", flag.name));
+    }
   }
-  const std::optional<int64_t> time = ParseTimeOrAge(flags.String("at"));
-  if (!time) {
-    return Fail(kExitBadArguments,
-                "--at must be a negative duration, such as -10m, or a time with its zone, such as "
-                "2026-05-17T09:30:00Z");
-  }
-  time_ms = *time;
   return kExitOk;
 }
 
-int FindRevisionAt(const ConnectedSession& to,
-                   int64_t time_ms,
-                   bool serializable,
-                   int64_t& revision) {
-  RevisionAtTimeRequest request;
-  request.set_time_ms(time_ms);
-  request.set_serializable(serializable);
-  const auto response =
-      client::AdminClient(*to.client).Call<RevisionAtTimeResponse>(request, to.session.Timed());
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
+int GetAt(Invocation& in,
+          ConnectedSession& to,
+          pb::RangeRequest request,
+          const undelete::RangeReader& read,
+          pb::RangeResponse& response) {
+  if (in.flags.Changed("rev")) {
+    return Fail(kExitBadArguments, "--at and --rev cannot be set at the same time, choose one");
   }
-  revision = response->revision();
+  const std::optional<undelete::When> when = undelete::ParseWhen(in.flags.String("at"));
+  if (!when) {
+    return Fail(kExitBadArguments,
+                "--at must be a negative duration such as -10m, a time with its zone such as "
+                "2026-05-17T09:30:00Z, or a revision");
+  }
+  const auto scratch = undelete::PrepareToReadPast(in.flags);
+  MS_RETURN_IF_FAILED(to.Open(in));
+  const undelete::RemoteCluster cluster(to, request.serializable());
+  undelete::PastReader past(cluster, in.flags, undelete::PathOf(scratch), undelete::Purpose::kShow);
+  StatusOr<undelete::PastRange> then = past.Range(std::move(request), *when, read);
+  MS_RETURN_IF_FAILED(ExitAfterReadingPast(then.status()));
+  response = std::move(then->response);
   return kExitOk;
 }
 

@@ -1,21 +1,24 @@
-// Resolves the flag --at of `get` to a revision.
+// Implements the flag --at of `get`.
 //
 // Errors      Functions that return int return an exit code. If the code is not kExitOk, the function has
 //             already printed the error.
 #pragma once
 
-#include <cstdint>
-
 #include "cmd/session/session.h"
+#include "cmd/undelete/past.h"
 
 namespace mainstay::cli {
 
-// Parses the flag --at into `time_ms`, in the form of RevisionAtTimeRequest.time_ms.
-int ParseAtFlag(const FlagSet& flags, int64_t& time_ms);
-// Asks the cluster for its revision at `time_ms`, and stores the answer in `revision`.
-int FindRevisionAt(const ConnectedSession& to,
-                   int64_t time_ms,
-                   bool serializable,
-                   int64_t& revision);
+// Returns `command` with --at, and with the flags that apply only together with it.
+Command WithAtFlags(Command command);
+// Fails if one of the flags that need --at is set.
+int RejectFlagsOfAt(const FlagSet& flags);
+// Opens `to`, and executes `request` on the state at the time of --at. `read` executes a request on
+// the cluster. Call this function before any thread starts.
+int GetAt(Invocation& in,
+          ConnectedSession& to,
+          pb::RangeRequest request,
+          const undelete::RangeReader& read,
+          pb::RangeResponse& response);
 
 }  // namespace mainstay::cli

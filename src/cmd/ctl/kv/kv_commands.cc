@@ -19,20 +19,19 @@ constexpr std::string_view kKvGroup = "Key-value commands";
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
   MS_RETURN_IF_FAILED(MakeGet(in.flags, in.args, request));
-  int64_t time_ms = 0;
-  if (in.flags.Changed("at")) {
-    MS_RETURN_IF_FAILED(ParseAtFlag(in.flags, time_ms));
-  }
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
+  const auto read = [&](const pb::RangeRequest& range) {
+    return in.flags.Bool("stream") ? to.client->RangeStream(range, to.session.Timed())
+                                   : to.client->Range(range, to.session.Timed());
+  };
+  absl::StatusOr<pb::RangeResponse> response;
   if (in.flags.Changed("at")) {
-    int64_t revision = 0;
-    MS_RETURN_IF_FAILED(FindRevisionAt(to, time_ms, request.serializable(), revision));
-    request.set_revision(revision);
+    MS_RETURN_IF_FAILED(GetAt(in, to, request, read, response.emplace()));
+  } else {
+    MS_RETURN_IF_FAILED(RejectFlagsOfAt(in.flags));
+    MS_RETURN_IF_FAILED(to.Open(in));
+    response = read(request);
   }
-  const absl::StatusOr<pb::RangeResponse> response =
-      in.flags.Bool("stream") ? to.client->RangeStream(request, to.session.Timed())
-                              : to.client->Range(request, to.session.Timed());
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));
   }
@@ -195,15 +194,13 @@ int RunTxn(Invocation& in) {
 
 Command GetCommand() {
   // GetFlags() lacks --at, because a read inside a transaction cannot use it.
-  std::vector<FlagSpec> flags = GetFlags();
-  flags.push_back(
-      {"at", 0, FlagType::kString, "", "read at this time, such as -10m or 2026-05-17T09:30:00Z"});
-  return {.name = "get",
-          .arguments = "[options] <key> [range_end]",
-          .summary = "Reads a key or a range of keys, now or at an earlier time (--at -10m)",
-          .group = std::string(kKvGroup),
-          .flags = std::move(flags),
-          .run = RunGet};
+  return WithAtFlags(
+      {.name = "get",
+       .arguments = "[options] <key> [range_end]",
+       .summary = "Reads a key or a range of keys, now or at an earlier time (--at -10m)",
+       .group = std::string(kKvGroup),
+       .flags = GetFlags(),
+       .run = RunGet});
 }
 
 Command PutCommand() {

@@ -1,0 +1,242 @@
+#include "backup/member_process.h"
+
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <optional>
+#include <sstream>
+#include <string_view>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "backup/format/frame_codec.h"
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "base/common/sha256.h"
+#include "base/common/text.h"
+#include "base/env/file_system.h"
+#include "base/env/random.h"
+#include "objstore/aws_config.h"
+
+namespace mainstay::backup {
+namespace {
+
+constexpr char kNoteName[] = "mainstay-backup-settings";
+constexpr size_t kProcFileBytesMax = 2 << 20;
+// The fields of a note, which null bytes separate.
+enum NoteField : uint8_t { kNonce, kUrl, kKeyFile, kCredentialsFile, kWorkingDir, kNoteFields };
+
+// Returns the start of a file in /proc, or "" if its process has ended or is closed to this user.
+std::string ReadProcFile(const std::string& path) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+  if (fd < 0) {
+    return "";
+  }
+  std::string text(kProcFileBytesMax, '\0');
+  text.resize(static_cast<size_t>(std::max<ssize_t>(::read(fd, text.data(), text.size()), 0)));
+  ::close(fd);
+  return text;
+}
+
+// Returns the numbers in the line `name` of the text of /proc/PID/status.
+std::vector<uint32_t> IdsIn(const std::string& status, std::string_view name) {
+  std::vector<uint32_t> ids;
+  for (const std::string& line : Split(status, '\n')) {
+    std::istringstream words(line.starts_with(name) ? line.substr(name.size()) : "");
+    for (uint32_t id = 0; words >> id;) {
+      ids.push_back(id);
+    }
+  }
+  return ids;
+}
+
+bool IsSameFile(const std::string& one, const std::string& other) {
+  std::error_code missing;
+  return std::filesystem::equivalent(one, other, missing);
+}
+
+// A read-only view of the files of the process whose directory in /proc is `proc`.
+class FilesOfProcess final : public FileSystem {
+ public:
+  FilesOfProcess(const std::string& proc, std::string working_dir)
+      : root_(proc + "/root"),
+        working_dir_(std::move(working_dir)),
+        status_(ReadProcFile(proc + "/status")) {}
+
+  // Returns a path by which this process reaches the file. Fails if the other one cannot read it.
+  StatusOr<std::string> Translate(const std::string& path) const {
+    MS_ASSIGN_OR_RETURN(const int fd, OpenAsProcess(path));
+    const std::string opened = fmt::format("/proc/self/fd/{}", fd);
+    std::error_code error;
+    const std::string resolved = std::filesystem::read_symlink(opened, error);
+    const bool shared = IsSameFile(opened, resolved);
+    ::close(fd);
+    if (error) {
+      return ErrnoStatus("resolve " + path, error.value());
+    }
+    return shared ? resolved : root_ + resolved;
+  }
+
+  StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
+    MS_RETURN_IF_ERROR(mode == OpenMode::kRead ? absl::OkStatus() : Refusal());
+    MS_ASSIGN_OR_RETURN(const int fd, OpenAsProcess(path));
+    auto file = PosixFileSystem().Open(fmt::format("/proc/self/fd/{}", fd), mode);
+    ::close(fd);
+    return file;
+  }
+  bool Exists(const std::string& path) override { return Translate(path).ok(); }
+
+  Status Rename(const std::string&, const std::string&) override { return Refusal(); }
+  Status Remove(const std::string&) override { return Refusal(); }
+  Status RemoveTree(const std::string&) override { return Refusal(); }
+  Status MakeDirs(const std::string&) override { return Refusal(); }
+  StatusOr<std::vector<std::string>> List(const std::string&) override { return Refusal(); }
+  std::optional<uint64_t> FreeBytes(const std::string&) override { return std::nullopt; }
+  StatusOr<std::vector<FileSize>> ListSizes(const std::string&) override { return Refusal(); }
+  Status SyncDir(const std::string&) override { return Refusal(); }
+  StatusOr<std::unique_ptr<FileLock>> Lock(const std::string&) override { return Refusal(); }
+
+ private:
+  static Status Refusal() { return Internal("a member's files can only be read"); }
+
+  // Gives the calling thread the real IDs of the process. Returns false and sets errno if it fails.
+  // The C library's functions would change all threads.
+  bool AdoptUser() const {
+    const auto user = IdsIn(status_, "Uid:");
+    const auto group = IdsIn(status_, "Gid:");
+    const auto groups = IdsIn(status_, "Groups:");
+    errno = ESRCH;
+    return !user.empty() && !group.empty() &&
+           (user[0] == ::geteuid() ||
+            (::syscall(SYS_setgroups, groups.size(), groups.data()) == 0 &&
+             ::syscall(SYS_setgid, group[0]) == 0 && ::syscall(SYS_setuid, user[0]) == 0));
+  }
+
+  // Returns a descriptor, which the caller must close.
+  StatusOr<int> OpenAsProcess(const std::string& path) const {
+    constexpr int kFlags = O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC;
+    const std::string absolute = path.starts_with('/') ? path : working_dir_ + "/" + path;
+    const bool same_root = IsSameFile(root_, "/");
+    const int root = ::open(root_.c_str(), O_PATH | O_CLOEXEC);
+    if (root < 0) {
+      return ErrnoStatus("open " + root_, errno);
+    }
+    int fd = -1, error = 0;
+    std::thread([&] {
+      if (AdoptUser()) {
+        const open_how how{kFlags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS};
+        fd = static_cast<int>(::syscall(SYS_openat2, root, absolute.c_str(), &how, sizeof(how)));
+        // Kernels before 5.6 and old seccomp profiles lack openat2().
+        if (fd < 0 && (errno == ENOSYS || errno == EPERM) && same_root) {
+          fd = ::openat(root, ("." + absolute).c_str(), kFlags);
+        }
+      }
+      error = errno;
+    }).join();
+    ::close(root);
+    return fd >= 0 ? StatusOr<int>(fd) : ErrnoStatus("open the member's " + absolute, error);
+  }
+
+  const std::string root_, working_dir_, status_;
+};
+
+class FoundProcess final : public MemberProcess {
+ public:
+  FoundProcess(const std::string& proc, std::vector<std::string> note)
+      : note_(std::move(note)),
+        variables_(Split(ReadProcFile(proc + "/environ"), '\0')),
+        files_(proc, note_[kWorkingDir]) {}
+
+  const std::string& url() const override { return note_[kUrl]; }
+  StatusOr<FrameCodec> LoadCodec() override { return FrameCodec::Load(note_[kKeyFile], files_); }
+
+  StatusOr<std::unique_ptr<objstore::Target>> OpenTarget() override {
+    MS_ASSIGN_OR_RETURN(objstore::TargetUrl where, objstore::ParseTargetUrl(url()));
+    if (!where.directory.empty()) {
+      MS_ASSIGN_OR_RETURN(std::string directory, files_.Translate(where.directory));
+      return objstore::OpenDirectoryTarget(std::move(directory), {});
+    }
+    const objstore::AwsEnvironment env{SystemClock(), files_,
+                                       [this](const std::string& name) { return Variable(name); }};
+    MS_ASSIGN_OR_RETURN(const objstore::AwsConfig config, objstore::AwsConfig::Load(env));
+    for (const std::string& ca_file :
+         {where.ca_file, config.Setting("AWS_CA_BUNDLE", "ca_bundle"), Variable("SSL_CERT_FILE")}) {
+      if (!ca_file.empty()) {
+        MS_ASSIGN_OR_RETURN(where.ca_file, files_.Translate(ca_file));
+        break;
+      }
+    }
+    return objstore::OpenS3Target(std::move(where), note_[kCredentialsFile], {}, env);
+  }
+
+ private:
+  std::string Variable(const std::string& name) const {
+    const auto found = std::ranges::find_if(
+        variables_, [&name](const std::string& entry) { return entry.starts_with(name + "="); });
+    return found == variables_.end() ? "" : found->substr(name.size() + 1);
+  }
+
+  const std::vector<std::string> note_, variables_;
+  FilesOfProcess files_;
+};
+
+}  // namespace
+
+SettingsNote::SettingsNote(const Settings& settings) {
+  if (settings.url.empty()) {
+    return;
+  }
+  std::error_code removed;  // Without a working directory, relative paths fail for the member too.
+  const std::string note = Join(
+      {fmt::format("{:x}-{:x}", SystemRandom().Next64(), SystemRandom().Next64()), settings.url,
+       settings.key_file, settings.credentials_file, std::filesystem::current_path(removed)},
+      std::string(1, '\0'));
+  fd_ = ::memfd_create(kNoteName, MFD_CLOEXEC);
+  if (fd_ >= 0 && ::write(fd_, note.data(), note.size()) == std::ssize(note)) {
+    digest_ = Hex(Sha256Of(note));
+    return;
+  }
+  const Status status = ErrnoStatus("create an anonymous file", errno);
+  MS_LOG(kWarn, "mainstayctl on this host will need flags to read the backups")
+      .Error(Message(status));
+}
+
+SettingsNote::~SettingsNote() {
+  if (fd_ >= 0) {
+    ::close(fd_);
+  }
+}
+
+std::unique_ptr<MemberProcess> MemberProcess::Find(const std::vector<std::string>& digests) {
+  // Errors are normal here: processes end, and most belong to other users.
+  const auto list = [](const std::string& dir) {
+    return PosixFileSystem().List(dir).value_or(std::vector<std::string>());
+  };
+  const std::string link = fmt::format("/memfd:{} (deleted)", kNoteName);
+  for (const std::string& pid : list("/proc")) {
+    for (const std::string& fd : list(fmt::format("/proc/{}/fd", pid))) {
+      const std::string path = fmt::format("/proc/{}/fd/{}", pid, fd);
+      if (std::error_code closed; std::filesystem::read_symlink(path, closed).native() != link) {
+        continue;
+      }
+      const std::string note = ReadProcFile(path);
+      std::vector<std::string> fields = Split(note, '\0');
+      if (fields.size() >= kNoteFields && std::ranges::count(digests, Hex(Sha256Of(note))) > 0) {
+        return std::make_unique<FoundProcess>("/proc/" + pid, std::move(fields));
+      }
+    }
+  }
+  return nullptr;
+}
+
+}  // namespace mainstay::backup

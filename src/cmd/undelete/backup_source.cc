@@ -1,0 +1,111 @@
+#include "cmd/undelete/backup_source.h"
+
+#include <algorithm>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "fmt/format.h"
+
+#include "proto/mainstay/backup.pb.h"
+
+namespace mainstay::undelete {
+namespace {
+
+constexpr char kHostAdvice[] = "run the command on a member's host as root or as the member's user";
+
+StatusOr<cli::OpenedBackups> OpenAsMember(backup::MemberProcess& member,
+                                          const cli::FlagSet& flags) {
+  cli::OpenedBackups out;
+  MS_ASSIGN_OR_RETURN(out.codec, flags.Changed("backup-key-file")
+                                     ? backup::FrameCodec::Load(flags.String("backup-key-file"))
+                                     : member.LoadCodec());
+  MS_ASSIGN_OR_RETURN(out.target, member.OpenTarget());
+  MS_ASSIGN_OR_RETURN(out.catalog, backup::ReadCatalog(*out.target, out.codec));
+  return out;
+}
+
+StatusOr<cli::OpenedBackups> OpenReported(const BackupResponse& response,
+                                          const cli::FlagSet& flags,
+                                          std::string_view url_flag,
+                                          Purpose purpose) {
+  const auto member = std::ranges::find_if(
+      response.members(), [](const MemberBackups& one) { return !one.target().empty(); });
+  if (member == response.members().end()) {
+    return NotFound(fmt::format(
+        "backups would have had the answer, but no {}member makes any; start the members with "
+        "--backup-to, or name existing backups with --{} URL",
+        response.missing().empty() ? "" : "responding ", url_flag));
+  }
+  const std::string& url = member->target();
+  const StatusOr<objstore::TargetUrl> where = objstore::ParseTargetUrl(url);
+  if (!where.ok() || !std::ranges::all_of(url, absl::ascii_isprint)) {
+    return FailedPrecondition(
+        fmt::format("the members report an unusable backup target; give --{} URL", url_flag));
+  }
+  const bool lacks_key =
+      member->encrypted() && cli::FlagOrServerVariable(flags, "backup-key-file").empty();
+  const bool chooses_host = !where->endpoint.empty() || !where->ca_file.empty() ||
+                            where->region.find('.') != std::string::npos;
+  if (chooses_host || purpose == Purpose::kWriteBack) {
+    return FailedPrecondition(fmt::format(
+        "to read the backups, {}, or confirm their location with --{}={}{}", kHostAdvice, url_flag,
+        cli::ShellWord(url), lacks_key ? " and give --backup-key-file" : ""));
+  }
+  if (lacks_key) {
+    return FailedPrecondition(fmt::format(
+        "the backups in {} are encrypted; {}, or give --backup-key-file", url, kHostAdvice));
+  }
+  StatusOr<cli::OpenedBackups> opened = cli::OpenBackups(flags, url);
+  if (!opened.ok()) {
+    return Annotate(absl::StatusCode::kFailedPrecondition, opened.status(),
+                    fmt::format("cannot read the backups in {}: ", url),
+                    fmt::format("; {}", kHostAdvice));
+  }
+  return opened;
+}
+
+}  // namespace
+
+StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
+                                        const cli::FlagSet& flags,
+                                        Purpose purpose) {
+  const char* const url_flag = flags.Has("backup-url") ? "backup-url" : "from";
+  const std::string named = flags.Changed(url_flag) ? flags.String(url_flag)
+                                                    : cli::FlagOrServerVariable(flags, "backup-to");
+  if (flags.Changed(url_flag) && named.empty()) {
+    return InvalidArgument(fmt::format("--{} must be the URL of a backup target", url_flag));
+  }
+  BackupResponse response;
+  if (const Status asked = cluster.Admin(BackupStatusRequest(), &response);
+      !asked.ok() && named.empty()) {
+    return Annotate(absl::StatusCode::kFailedPrecondition, asked,
+                    "the member does not say where its backups are: ",
+                    fmt::format("; give --{} URL", url_flag));
+  }
+  BackupSource source;
+  std::vector<std::string> digests;
+  for (const MemberBackups& member : response.members()) {
+    source.member_names[member.id()] = member.name();
+    if (!member.settings_digest().empty()) {
+      digests.push_back(member.settings_digest());
+    }
+  }
+  const bool own_settings = flags.Changed(url_flag) || flags.Changed("backup-credentials-file") ||
+                            (flags.Changed("env-file") && !named.empty());
+  if (!own_settings && !digests.empty()) {
+    source.member = backup::MemberProcess::Find(digests);
+  }
+  // Under `kubectl exec`, the command inherits the member's variables but not its flags.
+  if (source.member != nullptr && !named.empty() && named != source.member->url()) {
+    source.member = nullptr;
+  }
+  MS_ASSIGN_OR_RETURN(source.opened, source.member != nullptr ? OpenAsMember(*source.member, flags)
+                                     : !named.empty()
+                                         ? cli::OpenBackups(flags, named)
+                                         : OpenReported(response, flags, url_flag, purpose));
+  return source;
+}
+
+}  // namespace mainstay::undelete

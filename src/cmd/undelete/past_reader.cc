@@ -1,0 +1,126 @@
+#include "cmd/undelete/past_reader.h"
+
+#include <chrono>
+#include <utility>
+
+#include "fmt/format.h"
+
+#include "base/common/log.h"
+#include "base/common/text.h"
+#include "cmd/undelete/backups.h"
+
+namespace mainstay::undelete {
+
+std::optional<When> ParseWhen(const std::string& text) {
+  if (const int64_t revision = ToInteger<int64_t>(text).value_or(0); revision > 0) {
+    return When{.revision = revision};
+  }
+  const std::optional<int64_t> time_ms = cli::ParseTimeOrAge(text);
+  return time_ms ? std::optional(When{.time_ms = time_ms}) : std::nullopt;
+}
+
+cli::Command WithPastFlags(cli::Command command) {
+  command.flags.push_back({"backup-url", 0, cli::FlagType::kString, "",
+                           "backup target for compacted revisions (default: that of the members)"});
+  command.flags = cli::WithBackupFlags(std::move(command.flags));
+  return cli::WithEnvFile(std::move(command));
+}
+
+StatusOr<std::unique_ptr<cli::ScratchDir>> PrepareToReadPast(const cli::FlagSet& flags) {
+  SetLogLevel(LogLevel::kWarn);  // The replay of a backup would log as a member does.
+  return cli::ScratchDir::Make(flags.String("scratch-dir"));
+}
+
+StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cli::ScratchDir>>& scratch) {
+  if (!scratch.ok()) {
+    return Annotate(absl::StatusCode::kFailedPrecondition, scratch.status(), "cannot ",
+                    "; choose another place with --scratch-dir");
+  }
+  return (*scratch)->path();
+}
+
+PastReader::PastReader(const Cluster& cluster,
+                       const cli::FlagSet& flags,
+                       StatusOr<std::string> scratch,
+                       Purpose purpose)
+    : cluster_(cluster), flags_(flags), scratch_(std::move(scratch)), purpose_(purpose) {}
+
+PastReader::~PastReader() = default;
+
+StatusOr<bool> PastReader::ReadsOtherLineage(const KeyHistoryResponse& now) const {
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cli::ReadLineageFilter(flags_));
+  return filter.lineage && *filter.lineage != now.history_id();
+}
+
+StatusOr<Backups*> PastReader::OpenBackups() {
+  if (backups_ == nullptr) {
+    MS_ASSIGN_OR_RETURN(backups_,
+                        Backups::Open(flags_, cluster_, purpose_, /*any_lineage=*/true, scratch_));
+  }
+  return backups_.get();
+}
+
+StatusOr<PastRange> PastReader::RangeInBackups(pb::RangeRequest request,
+                                               const When& when,
+                                               int64_t awaited_revision) {
+  MS_ASSIGN_OR_RETURN(Backups* const backups, OpenBackups());
+  MS_RETURN_IF_ERROR(backups->AwaitRevision(awaited_revision));
+  backup::Moment moment{.revision = when.revision};
+  if (when.time_ms) {
+    moment.time = std::chrono::milliseconds(*when.time_ms);
+  }
+  PastRange out{.source = "the backups of lineage " + backups->lineage_name()};
+  const auto read = [&](const RangeReader& store, int64_t revision) -> Status {
+    out.revision = revision;
+    request.set_revision(revision);
+    MS_ASSIGN_OR_RETURN(out.response, store(request));
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(backups->ReadAt(moment, read));
+  return out;
+}
+
+StatusOr<PastRange> PastReader::Range(pb::RangeRequest request,
+                                      const When& when,
+                                      const RangeReader& live) {
+  MS_ASSIGN_OR_RETURN(KeyHistoryResponse now, cluster_.Describe());
+  MS_ASSIGN_OR_RETURN(const bool other_lineage, ReadsOtherLineage(now));
+  When fixed = when.CountedFrom(now.time_ms());
+  if (other_lineage) {
+    return RangeInBackups(request, fixed, 0);
+  }
+  const StatusOr<int64_t> revision = when.time_ms        ? cluster_.RevisionAt(*when.time_ms)
+                                     : when.revision > 0 ? when.revision
+                                                         : now.revision();
+  Status failure = revision.status();
+  if (revision.ok()) {
+    fixed = {.revision = *revision};
+    if (*revision >= now.compact_revision()) {
+      request.set_revision(*revision);
+      StatusOr<pb::RangeResponse> response = live ? live(request) : cluster_.Range(request);
+      if (response.ok()) {
+        return PastRange{*std::move(response), *revision, kStoreHistory};
+      }
+      failure = response.status();
+    }
+  }
+  MS_RETURN_IF_ERROR(IsBeyondHistory(failure) ? absl::OkStatus() : failure);
+  if (!failure.ok()) {  // A compaction may have happened meanwhile.
+    MS_ASSIGN_OR_RETURN(now, cluster_.Describe());
+  }
+  if (revision.value_or(1) >= now.compact_revision()) {
+    return failure;
+  }
+  StatusOr<PastRange> archived =
+      RangeInBackups(request, fixed, revision.value_or(now.compact_revision()));
+  if (!archived.ok()) {
+    std::string why = revision.ok() ? fmt::format("revision {} has been compacted", *revision)
+                                    : std::string(Message(failure));
+    why += why.ends_with('.') ? " Also, " : "; ";
+    return Annotate(absl::StatusCode::kFailedPrecondition, archived.status(), why);
+  }
+  // If the cluster has this revision and doubts its time, the backups know no better.
+  return archived->revision > now.compact_revision() ? failure : archived;
+}
+
+}  // namespace mainstay::undelete
