@@ -16,6 +16,7 @@ namespace mainstay::kube {
 namespace {
 
 constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+constexpr size_t kNameBytesMax = 253;
 constexpr size_t kManagerEntriesMax = 100;  // Real objects have about ten at most.
 
 bool IsOneOf(std::string_view text, std::initializer_list<std::string_view> choices) {
@@ -100,7 +101,7 @@ bool OwnsField(const Field& owned, std::span<const Field* const> path) {
   if (!path[0]->name.empty()) {
     return OwnsField(owned["f:" + path[0]->name], path.subspan(1));
   }
-  const std::string item = fmt::format("\"{}\"", ItemNameOf(*path[0]));
+  const std::string item = fmt::format("\"{}\"", ItemNameOf(*path[0]).substr(0, kNameBytesMax));
   return std::ranges::any_of(owned.children, [&](const Field& child) {
     return Mentions(child.name, item) && OwnsField(child, path.subspan(1));
   });

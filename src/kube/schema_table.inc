@@ -133,7 +133,7 @@ constexpr const char* kMessageRows[] = {
 ("admissionregistration.k8s.io/v1alpha1.AuditAnnotation 1:key:!s 2:valueExpression:!s"),
 ("admissionregistration.k8s.io/v1alpha1.ExpressionWarning 2:fieldRef:!s 3:warning:!s"),
 ("admissionregistration.k8s.io/v1alpha1.JSONPatch 1:expression:s"),
-("admissionregistration.k8s.io/v1alpha1.MatchCondition 1::[s 2::[s"),
+("admissionregistration.k8s.io/v1alpha1.MatchCondition 1:name:s 2:expression:s"),
 ("admissionregistration.k8s.io/v1alpha1.MatchResources 1:namespaceSelector:meta.LabelSelector"
  " 2:objectSelector:meta.LabelSelector 3:resourceRules:[NamedRuleWithOperations"
  " 4:excludeResourceRules:[NamedRuleWithOperations 7:matchPolicy:!s"),

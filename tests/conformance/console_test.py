@@ -160,6 +160,18 @@ class ConsolePageTest(FastTestCase):
         tab.click('a', 'Older')
         tab.wait_for_text(rf'updated.*\b{created}\s+created.*\b2 writes', '#versions')
 
+    def test_the_history_shows_the_diff_of_each_write_as_text(self):
+        member = self.member()
+        for image in ('web:1', 'web:2', '<img src>'):
+            member.ctl('put', 'key', json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'spec': {'image': image}}))
+        tab = self.open_console(member)
+        tab.click('nav a', 'Key history')
+        tab.wait_for_text('Enter a key')
+        tab.evaluate('location.hash = "history?key=key"')
+        tab.wait_for_text('image: <img src>', '.diff .good')
+        tab.click('#versions a', 'image: web:1 -> web:2')
+        tab.wait_for_text('image: web:1', '.diff .bad')
+
     def test_hostile_keys_are_shown_as_text_and_lead_to_their_own_history(self):
         member = self.member()
         revisions = {text: put(member, key, 100) for key, text in HOSTILE_KEYS.items()}

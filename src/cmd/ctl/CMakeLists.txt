@@ -4,7 +4,7 @@ mainstay_library(ctl
   SRCS admin_output.cc root.cc
        cluster/auth_commands.cc cluster/check_commands.cc cluster/cluster_commands.cc
        cluster/member_commands.cc cluster/quota_commands.cc
-       console/access.cc console/console_command.cc console/handler.cc
+       console/access.cc console/console_command.cc console/handler.cc console/key_change.cc
        health/doctor_checks.cc health/doctor_commands.cc health/endpoint_identity.cc
        health/status_command.cc health/tar_archive.cc
        inspect/client_commands.cc inspect/history_command.cc inspect/screen.cc inspect/usage_commands.cc

@@ -6,7 +6,7 @@ import json
 import re
 import socket
 
-from harness import ROOT, TIMEOUT_S, FastTestCase, main, run
+from harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run
 from harness.console import Console
 
 READ_ONLY_METHODS = {'ClusterStatus', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'KeyHistory'}
@@ -101,6 +101,22 @@ class ConsoleTest(FastTestCase):
         self.assertEqual({method for method in methods if call(console, secret, method).status != 404}, READ_ONLY_METHODS)
         self.assertEqual(request(console, 'GET', '/api/ClusterStatus', secret).status, 404)
         self.assertEqual(request(console, 'POST', '/v3/kv/put', secret, '{}').status, 405)
+
+    def test_diffs_show_only_what_the_flag_allows_and_never_a_secret(self):
+        for kind in ('ConfigMap', 'Secret'):
+            self.server.ctl('put', kind, json.dumps({'apiVersion': 'v1', 'kind': kind, 'data': {'a': 'hunter'}}))
+        self.server.ctl('put', 'plain', 'hunter')
+        for flags, expected in ((['--diffs=none'], []), ([], ['ConfigMap']), (['--diffs=all'], ['ConfigMap', 'plain'])):
+            console = Console(self.server, *flags)
+            secret = open_session(console)
+            self.assertEqual(call(console, None, 'KeyChange').status, 401)
+            texts = {key: call(console, secret, 'KeyChange', json.dumps({'key': encode(key)})).text
+                     for key in ('ConfigMap', 'Secret', 'plain')}
+            self.assertEqual([key for key, text in texts.items() if 'hunter' in text], expected)
+        self.assertIn('a: (hidden)', texts['Secret'])
+
+        self.server.ctl('compact', self.server.call('kv/put', {'key': encode('plain')})['header']['revision'])
+        self.assertIn('is compacted', call(console, secret, 'KeyChange', json.dumps({'key': encode('plain')})).text)
 
     def test_malformed_and_large_requests_are_refused(self):
         console = Console(self.server)

@@ -52,6 +52,10 @@ int RunConsole(Invocation& in) {
   if (port > UINT16_MAX) {
     return Fail(kExitBadArguments, "--port must be at most 65535");
   }
+  const std::string& diffs = in.flags.String("diffs");
+  if (diffs != "none" && diffs != "objects" && diffs != "all") {
+    return Fail(kExitBadArguments, "--diffs must be none, objects or all");
+  }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   // Report a wrong endpoint or wrong credentials in the terminal, where the operator can fix them.
@@ -62,7 +66,10 @@ int RunConsole(Invocation& in) {
   }
 
   ConsoleAccess access(SystemRandom());
-  ConsoleHandler handler(to, access);
+  ConsoleHandler handler(to, access,
+                         diffs == "all"       ? ConsoleDiffs::kAll
+                         : diffs == "objects" ? ConsoleDiffs::kObjects
+                                              : ConsoleDiffs::kNone);
   net::Server server({.loops = 1,
                       .connections_per_client_max = kConsoleConnectionsMax,
                       .memory_bytes_max = kConsoleMemoryBytesMax,
@@ -94,7 +101,9 @@ Command ConsoleCommand() {
               "with your credentials, and runs until you stop it.",
           .group = kInspectionGroup,
           .flags = {{"port", 0, FlagType::kUint, "0",
-                     "Port to listen on, for example for an SSH tunnel (0 picks a free port)"}},
+                     "Port to listen on, for example for an SSH tunnel (0 picks a free port)"},
+                    {"diffs", 0, FlagType::kString, "objects",
+                     "Values whose diffs the page shows: none, objects (of Kubernetes) or all"}},
           .run = RunConsole};
 }
 

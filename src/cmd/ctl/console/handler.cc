@@ -4,6 +4,7 @@
 #include <google/protobuf/util/json_util.h>
 
 #include <algorithm>
+#include <functional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -40,6 +41,28 @@ struct ConsoleResponse {
   std::string_view content_type = "text/plain; charset=utf-8";
 };
 
+ConsoleResponse ClusterFailure(const Status& status) {
+  return {kHttpUnavailable,
+          JsonObject()
+              .Add("code", static_cast<int>(status.code()))
+              .Add("message", Message(status))
+              .Finish(),
+          kConsoleJsonType};
+}
+
+ConsoleResponse KeyChangeResponse(const ConnectedSession& cluster,
+                                  ConsoleDiffs allowed,
+                                  const std::string& json) {
+  KeyHistoryRequest request;
+  if (!google::protobuf::util::JsonStringToMessage(json, &request).ok()) {
+    return {kHttpBadRequest, "The request is not a KeyHistoryRequest."};
+  }
+  const StatusOr<std::string> change =
+      DescribeKeyChange(cluster, allowed, request.key(), request.max_revision());
+  return change.ok() ? ConsoleResponse{kHttpOk, *change, kConsoleJsonType}
+                     : ClusterFailure(change.status());
+}
+
 // Parses `json` as a Request, calls the method that takes it, and returns the result as JSON.
 template <class Request, class Response>
 ConsoleResponse CallWithJson(client::AdminClient& admin,
@@ -52,12 +75,7 @@ ConsoleResponse CallWithJson(client::AdminClient& admin,
   }
   const StatusOr<Response> response = admin.Call<Response>(request, call);
   if (!response.ok()) {
-    return {kHttpUnavailable,
-            JsonObject()
-                .Add("code", static_cast<int>(response.status().code()))
-                .Add("message", Message(response.status()))
-                .Finish(),
-            kConsoleJsonType};
+    return ClusterFailure(response.status());
   }
   util::JsonPrintOptions options;
 #if GOOGLE_PROTOBUF_VERSION >= 5026000
@@ -78,7 +96,7 @@ struct ConsoleMethod {
   ConsoleResponse (*call)(client::AdminClient&, const client::CallOptions&, const std::string&);
 };
 
-// The only methods that a browser can reach. Never add a method that changes the cluster or
+// The only Admin methods that a browser can reach. Never add a method that changes the cluster or
 // returns values.
 constexpr ConsoleMethod kConsoleMethods[] = {
     {"ClusterStatus", CallWithJson<ClusterStatusRequest, ClusterStatusResponse>},
@@ -180,7 +198,7 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
     Respond({kHttpOk,
              JsonObject()
                  .Add("secret", *secret)
-                 .Add("endpoints", Join(handler_.session_.endpoints(), ", "))
+                 .Add("endpoints", Join(handler_.cluster_.session.endpoints(), ", "))
                  .Finish(),
              kConsoleJsonType});
   }
@@ -191,13 +209,24 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
     }
     const std::string_view name = std::string_view(head.path).substr(kConsoleApiPrefix.size());
     const auto* const method = std::ranges::find(kConsoleMethods, name, &ConsoleMethod::name);
-    if (method == std::end(kConsoleMethods)) {
-      return Respond({kHttpNotFound, "The console does not offer this method."});
+    ConsoleHandler& handler = handler_;
+    if (method != std::end(kConsoleMethods)) {
+      RespondFromPool([&handler, method, json = std::move(body_)] {
+        return method->call(handler.admin_, handler.cluster_.session.Timed(), json);
+      });
+    } else if (name == "KeyChange") {
+      RespondFromPool([&handler, json = std::move(body_)] {
+        return KeyChangeResponse(handler.cluster_, handler.diffs_, json);
+      });
+    } else {
+      Respond({kHttpNotFound, "The console does not offer this method."});
     }
-    // The pool's thread must not use `this`, because the browser can go away at any time.
-    auto call = [this, method, &handler = handler_, gate = gate_, json = std::move(body_)] {
-      ConsoleResponse result = method->call(handler.admin_, handler.session_.Timed(), json);
-      gate->Post([this, response = std::move(result)] { Respond(response); });
+  }
+
+  // `work` must not use `this`, because the browser can go away at any time.
+  void RespondFromPool(std::function<ConsoleResponse()> work) {
+    auto call = [this, gate = gate_, run = std::move(work)] {
+      gate->Post([this, response = run()] { Respond(response); });
     };
     if (!handler_.calls_->TrySubmit(std::move(call))) {
       Respond({kHttpTooManyRequests, "Too many requests are waiting for the cluster."});
@@ -210,8 +239,11 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
   std::string body_;
 };
 
-ConsoleHandler::ConsoleHandler(const ConnectedSession& cluster, ConsoleAccess& access)
-    : session_(cluster.session),
+ConsoleHandler::ConsoleHandler(const ConnectedSession& cluster,
+                               ConsoleAccess& access,
+                               ConsoleDiffs diffs)
+    : cluster_(cluster),
+      diffs_(diffs),
       access_(access),
       admin_(*cluster.client),
       calls_(NewThreadPool("console", kConsoleCallThreads, kConsoleCallsWaitingMax)) {}

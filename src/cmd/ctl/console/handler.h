@@ -3,6 +3,7 @@
 //   GET  /, /NAME      A file of the page. The files contain no data, so they need no session.
 //   POST /session      Exchanges the one-time token for a session secret.
 //   POST /api/METHOD   Calls a read-only method of mainstay.Admin. It needs a session secret.
+//                      The method KeyChange is the console's own. See key_change.h.
 //
 // Both POST requests carry their secret in the header "Authorization: Bearer SECRET". The bodies of
 // /api/ use protobuf's standard JSON mapping. That mapping writes 64-bit integers as strings, so
@@ -20,6 +21,7 @@
 #include "base/env/executor.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/console/access.h"
+#include "cmd/ctl/console/key_change.h"
 #include "cmd/session/session.h"
 #include "net/http/http.h"
 
@@ -27,12 +29,13 @@ namespace mainstay::cli {
 
 class ConsoleHandler : public net::Handler {
  public:
-  ConsoleHandler(const ConnectedSession& cluster, ConsoleAccess& access);
+  ConsoleHandler(const ConnectedSession& cluster, ConsoleAccess& access, ConsoleDiffs diffs);
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 
  private:
   class HttpRequest;
-  const Session& session_;
+  const ConnectedSession& cluster_;
+  const ConsoleDiffs diffs_;
   ConsoleAccess& access_;
   client::AdminClient admin_;
   std::unique_ptr<WorkPool> calls_;

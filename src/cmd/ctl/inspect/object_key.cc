@@ -153,8 +153,9 @@ StatusOr<std::string> ResolveKey(const undelete::Cluster& cluster,
   const bool has_form = parts.size() == 2 && !parts[0].empty() && !parts[1].empty();
   const bool has_namespace = !flags.String("namespace").empty();
   if (!has_namespace) {
-    MS_ASSIGN_OR_RETURN(const bool plain,
-                        has_form ? IsPlainKey(cluster, argument) : StatusOr<bool>(true));
+    MS_ASSIGN_OR_RETURN(const bool plain, has_form && !flags.Changed("namespace")
+                                              ? IsPlainKey(cluster, argument)
+                                              : StatusOr<bool>(true));
     if (plain) {
       return argument;
     }

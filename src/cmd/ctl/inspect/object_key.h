@@ -22,9 +22,9 @@ StatusOr<kube::Layout> FindLayout(const undelete::Cluster& cluster, const FlagSe
 // Returns the key that `argument` stands for. The object need not exist. RESOURCE/NAME names an
 // object if --namespace is set. Without that flag, it does so only if the store holds a Kubernetes
 // with such a resource, no key starts with "RESOURCE/", and the argument has no retained write.
-// The namespace is then "default". Any
-// other argument is itself the key. Fails with InvalidArgument if the resource is ambiguous, or if
-// --namespace is set and the argument names no object.
+// The namespace is then "default". Any other argument is itself the key, as is any argument with an
+// empty --namespace. Fails with InvalidArgument if the resource is ambiguous, or if there is a
+// namespace and the argument names no object.
 StatusOr<std::string> ResolveKey(const undelete::Cluster& cluster,
                                  const FlagSet& flags,
                                  const std::string& argument);

@@ -1,16 +1,28 @@
-// Shows the retained writes of one key. The parameters are `key` and `until`, which is the newest
-// revision to show. The console never fetches values, because they can be secrets.
+// Shows the retained writes of one key. The parameters are `key`, `until`, which is the newest
+// revision to list, and `diff`, which is the revision whose diff is shown. The page never receives
+// values. The command renders the diffs, and hides secrets in them.
 import {call} from './api.js';
 import {badge, byId, element, link, placeholder, render, table, viewAddress} from './dom.js';
 import {count, dateAndTime, duration, hexId, keyBytes, plural, size, visible} from './format.js';
 
 const REVISIONS_MAX = 100;
+const SUMMARIES_MAX = 20;
+const DIFF_TONES = {'+': '.good', '-': '.bad', '@': '.accent'};
 
 let shownKey = '';
+// The responses of KeyChange for the listed writes, so that a refresh reads no value again.
+let knownChanges = new Map();
 
 byId('history-form').addEventListener('submit', (event) => {
   event.preventDefault();
   location.hash = viewAddress('history', {key: byId('history-key').value});
+});
+
+// The diff is above the table, which can be longer than the window.
+byId('versions').addEventListener('click', (event) => {
+  if (event.target.closest('a')) {
+    window.scrollTo(0, 0);
+  }
 });
 
 function changeBadge(write) {
@@ -30,10 +42,24 @@ function timeOf(write, now) {
 
 const causeOf = ({cause, changes}) => changes > 1 ? `${cause} of ${count(changes)} keys` : cause;
 
-function writeTable({revisions, time_ms: now}) {
+function diffPanel({revision, change: {diff, manager}}) {
+  const lineOf = (text) => element(`div${DIFF_TONES[text[0]] ?? ''}`, text);
+  return [element('h2', `Revision ${revision} `, manager && element('small', `by ${manager}`)),
+    diff.startsWith('@@') ?
+      element('div.diff.key', {tabindex: 0}, diff.trimEnd().split('\n').map(lineOf)) :
+      element('p.muted', diff)];
+}
+
+function writeTable({revisions, selected, time_ms: now}, parameters) {
+  const diffLink = (write) => link('history',
+    {...Object.fromEntries(parameters), diff: write.revision},
+    element(write === selected ? 'strong' : 'span', write.change?.what || 'Show'));
   return table([
     ['Revision', (write) => element('span.key', write.revision), 'nowrap'],
     ['Change', changeBadge],
+    ['Diff', diffLink, 'summary'],
+    ...revisions.some((write) => write.change?.manager) ?
+      [['Manager', (write) => write.change?.manager || '–', 'nowrap']] : [],
     ['Time', (write) => timeOf(write, now), 'nowrap'],
     ['Request', (write) => causeOf(write) || '–'],
     ['User', (write) => write.user || '–', 'text'],
@@ -51,7 +77,6 @@ function footer({revisions, more, compact_revision: compacted, missing}, key, un
     !more && compacted !== '0' && `The history before revision ${compacted} is compacted.`,
     ...revisions.map((write) => write.unknown_reason),
     ...missing.map((member) => `${member.name} ${member.reason}.`),
-    'To compare values, use mainstayctl history --diff.',
   ]);
   return element('div.spread.footer',
     element('span.muted', visible([...remarks].filter(Boolean).join(' '))),
@@ -60,19 +85,41 @@ function footer({revisions, more, compact_revision: compacted, missing}, key, un
       more && link('history', {key, until: BigInt(revisions.at(-1).revision) - 1n}, 'Older')));
 }
 
+// Sets the property `change` of each of `writes`.
+async function loadChanges(key, lineage, writes) {
+  const changes = new Map();
+  for (const write of new Set(writes)) {
+    const id = `${lineage} ${write.revision} ${key}`;
+    write.change = knownChanges.get(id) ??
+      await call('KeyChange', {key: keyBytes(key), max_revision: write.revision});
+    changes.set(id, write.change);
+  }
+  knownChanges = changes;
+}
+
 export async function load(parameters) {
   const key = parameters.get('key') ?? '';
   // Set the input only when the key changes, so that a refresh does not disturb typing.
   if (key !== shownKey) {
     byId('history-key').value = shownKey = key;
   }
+  if (key === '') {
+    return null;
+  }
   // A serializable read also works without a quorum.
-  return key === '' ? null : call('KeyHistory', {key: keyBytes(key), limit: REVISIONS_MAX,
+  const response = await call('KeyHistory', {key: keyBytes(key), limit: REVISIONS_MAX,
     max_revision: parameters.get('until'), serializable: true});
+  const {revisions, history_id: lineage} = response;
+  const selected =
+    revisions.find((write) => write.revision === parameters.get('diff')) ?? revisions[0];
+  await loadChanges(key, lineage, selected ? [selected, ...revisions.slice(0, SUMMARIES_MAX)] : []);
+  return {...response, selected};
 }
 
 export function show(response, parameters) {
+  render('diff', response?.selected && diffPanel(response.selected));
   render('versions', response === null ?
     placeholder('Enter a key, or click one in the key space.') :
-    [writeTable(response), footer(response, parameters.get('key'), parameters.get('until'))]);
+    [writeTable(response, parameters),
+      footer(response, parameters.get('key'), parameters.get('until'))]);
 }
