@@ -29,6 +29,15 @@ def moment():
 
 
 class HistoryTest(FastTestCase):
+    def test_get_decodes_an_object_only_on_request(self):
+        member, value = self.member(), '{"apiVersion":"v1","kind":"Secret","data":{"a":"eA=="}}'
+        member.ctl('put', '/registry/secrets/shop/db', value)
+        get = ('get', '/registry/secrets/shop/db', '--at=-0s', '--print-value-only')
+        self.assertEqual(member.ctl(*get), value + '\n')
+        self.assertEqual(member.ctl(*get, '--decode'), 'apiVersion: v1\ndata:\n  a: (hidden)\nkind: Secret\n')
+        self.assertIn('a: eA==', member.ctl(*get, '--decode', '--show-secrets'))
+        self.assertIn('need --decode', error_of(member, *get, '--show-secrets=false'))
+
     def test_history_names_who_wrote_and_deleted_in_every_way(self):
         member = self.member('--heartbeat-interval=20', '--election-timeout=200')
         member.ctl('user', 'add', 'alice:secret')

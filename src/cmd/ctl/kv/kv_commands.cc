@@ -2,11 +2,13 @@
 #include <fmt/format.h>
 
 #include <iostream>
+#include <utility>
 
 #include "base/common/go_text.h"
 #include "base/common/status.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/inspect/history_command.h"
+#include "cmd/ctl/inspect/value_diff.h"
 #include "cmd/ctl/kv/kv_requests.h"
 #include "cmd/ctl/kv/txn_language.h"
 #include "cmd/session/session.h"
@@ -19,6 +21,10 @@ constexpr std::string_view kKvGroup = "Key-value commands";
 int RunGet(Invocation& in) {
   pb::RangeRequest request;
   MS_RETURN_IF_FAILED(MakeGet(in.flags, in.args, request));
+  if (!in.flags.Bool("decode") &&
+      (in.flags.Changed("all-fields") || in.flags.Changed("show-secrets"))) {
+    return Fail(kExitBadArguments, "--all-fields and --show-secrets need --decode");
+  }
   ConnectedSession to;
   const auto read = [&](const pb::RangeRequest& range) {
     return in.flags.Bool("stream") ? to.client->RangeStream(range, to.session.Timed())
@@ -34,6 +40,12 @@ int RunGet(Invocation& in) {
   }
   if (!response.ok()) {
     return Fail(kExitError, ErrorText(response.status()));
+  }
+  if (in.flags.Bool("decode")) {
+    for (mvccpb::KeyValue& kv : *response->mutable_kvs()) {
+      const std::string text = ShowValue(kv.value(), ValueViewOf(in.flags, kv.key()));
+      kv.set_value(text.substr(0, text.rfind('\n')));  // The printer ends the line.
+    }
   }
   const Format format = to.session.printer().format();
   if (in.flags.Bool("count-only") && format != Format::kFields) {
@@ -194,13 +206,16 @@ int RunTxn(Invocation& in) {
 
 Command GetCommand() {
   // GetFlags() lacks --at, because a read inside a transaction cannot use it.
-  return WithAtFlags(
+  Command command = WithAtFlags(
       {.name = "get",
        .arguments = "[options] <key> [range_end]",
        .summary = "Reads a key or a range of keys, now or at an earlier time (--at -10m)",
        .group = std::string(kKvGroup),
        .flags = GetFlags(),
        .run = RunGet});
+  command.flags.push_back(
+      {"decode", 0, FlagType::kBool, "false", "show Kubernetes objects as YAML, and indent JSON"});
+  return WithValueViewFlags(std::move(command));
 }
 
 Command PutCommand() {
