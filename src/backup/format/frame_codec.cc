@@ -75,8 +75,10 @@ StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_vie
   return absl::UnauthenticatedError(
       fmt::format("{} {}", name,
                   id.empty()   ? "is not encrypted, so the key cannot prove that it is genuine"
-                  : encrypts() ? "needs a key that is not in the key file"
-                               : "is encrypted and needs --backup-key-file"));
+                  : encrypts() ? "needs a key that is not in the key file; --backup-key-file must "
+                                 "also hold the key that the members had at that time"
+                               : "is encrypted and needs --backup-key-file; use a copy of the "
+                                 "members' key file, without which nobody can read the backups"));
 }
 
 std::string FrameCodec::Encode(std::string_view name,

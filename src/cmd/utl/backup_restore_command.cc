@@ -15,6 +15,7 @@
 #include "base/common/json_writer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "base/common/variables.h"
 #include "base/env/file_system.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/restore_plan.h"
@@ -22,6 +23,7 @@
 #include "cmd/utl/restored_member.h"
 #include "cmd/utl/snapshot_source.h"
 #include "member/datadir/restore.h"
+#include "store/backend/backend.h"
 #include "store/snapshot/snapshot_status.h"
 
 namespace mainstay::cli {
@@ -36,7 +38,7 @@ struct RestoreResult {
   int64_t last_revision = 0;
   WallTime last_seen{0};
   std::string successor;   // The ID of a lineage that has replaced the restored one, if any.
-  server::Options member;  // The member that this machine runs. It is known only if `written`.
+  server::Options member;  // The member that this machine runs. Its name may be unknown in a plan.
   bool written = false;
   std::string owner;  // The user who owns the written directories.
 
@@ -179,12 +181,22 @@ StatusOr<int64_t> RevisionToBump(const RebuiltState& state, const std::string& s
   return std::max<int64_t>(hash.compact_revision, 0);
 }
 
-Status WriteRestoredMember(const FlagSet& flags,
-                           const backup::Catalog& catalog,
-                           const std::string& snapshot,
-                           RestoredDirectories& directories,
-                           RestoreResult* result) {
+// Checks that this machine can restore its member, and restores it if `writes` is true.
+Status RestoreOwnMember(const FlagSet& flags,
+                        bool writes,
+                        const backup::Catalog& catalog,
+                        const std::string& snapshot,
+                        RestoredDirectories& directories,
+                        RestoreResult* result) {
   result->member = directories.member();
+  MS_ASSIGN_OR_RETURN(const auto file, PosixFileSystem().Open(snapshot, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
+  directories.WarnIfShortOfSpace(bytes);
+  if (const server::UrlsByName& members = result->cluster.members;
+      members.size() > 1 && !flags.Changed("plan") && FlagOrServerVariable(flags, "name").empty()) {
+    // The printed commands supply the names.
+    return server::CheckJoinedCluster(members.begin()->first, members);
+  }
   MS_RETURN_IF_ERROR(IdentifyNewMember(flags, result->cluster, &result->member));
   server::RestoreOptions options;
   options.snapshot = snapshot;
@@ -197,6 +209,18 @@ Status WriteRestoredMember(const FlagSet& flags,
   options.check_origin = [&](const std::string& origin) {
     return CheckStartIsUnused(catalog, *result, origin);
   };
+  if (!writes) {
+    if (!result->bumped() ||
+        result->state.highest_revision.value_or(0) < result->plan.start_revision) {
+      return absl::OkStatus();
+    }
+    // A cluster has begun at this revision. Only a restored store tells whether it has this data.
+    options.member.data_dir = snapshot + ".trial";
+    options.member.wal_dir.clear();
+    return server::RestoreMember(
+        PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
+        options);
+  }
   MS_RETURN_IF_ERROR(directories.Write(options));
   result->owner = directories.OwnerName();
   result->written = true;
@@ -265,6 +289,9 @@ std::string CommandForMember(const Invocation& in,
       add(flag, in.flags.String(flag));
     }
   }
+  if (in.flags.Changed("initial-advertise-peer-urls")) {
+    add("initial-advertise-peer-urls", Join(result.cluster.members.at(name), ","));
+  }
   if (result.cluster.token != kDefaultClusterToken) {
     add("initial-cluster-token", result.cluster.token);
   }
@@ -318,17 +345,39 @@ std::string RestoreSummary(const RestoreResult& result) {
   return out;
 }
 
+// Returns the variables on which the printed commands rely, unless they have an --env-file.
+std::vector<std::string> NeededVariables(const FlagSet& flags) {
+  std::vector<std::string> out;
+  for (const std::string_view name :
+       {"data-dir", "wal-dir", "backup-to", "backup-key-file", "backup-credentials-file"}) {
+    if (!flags.Changed("env-file") && !flags.Changed(name == "backup-to" ? "from" : name) &&
+        !FlagOrServerVariable(flags, name).empty()) {
+      out.push_back(VariableOfFlag(name));
+    }
+  }
+  return out;
+}
+
 std::string RestoreNextSteps(const Invocation& in, const RestoreResult& result) {
   const bool several = result.cluster.members.size() > 1;
   std::vector<std::string> steps;
   if (!result.written) {
+    if (several) {
+      steps.emplace_back("Check each machine: run its command from below with --dry-run added.");
+    }
     steps.emplace_back("Under Kubernetes, stop the API servers first.");
     steps.push_back(several ? "Stop all members, and move their data directories aside."
                             : "Stop the member, and move its data directory aside.");
+    if (!result.member.wal_dir.empty()) {
+      steps.back() += " Do the same with the WAL files.";
+    }
     std::string step =
         several ? "Restore each member on its machine, with this one plan:" : "Restore the member:";
     for (const auto& [name, urls] : result.cluster.members) {
       step += "\n       " + CommandForMember(in, result, name);
+    }
+    if (const std::vector<std::string> needed = NeededVariables(in.flags); !needed.empty()) {
+      step += "\n     The shell must have " + Join(needed, ", ") + ".";
     }
     steps.push_back(step);
   } else if (several) {
@@ -385,10 +434,7 @@ Status RestoreFromBackups(const Invocation& in) {
   const bool dry_run = flags.Bool("dry-run");
   WarnIfServerLooksElsewhere(flags);
   // Reserve the directories first, because the download can take a long time.
-  std::unique_ptr<RestoredDirectories> directories;
-  if (!dry_run) {
-    MS_ASSIGN_OR_RETURN(directories, RestoredDirectories::Reserve(flags));
-  }
+  MS_ASSIGN_OR_RETURN(const auto directories, RestoredDirectories::Reserve(flags));
   SetLogLevel(LogLevel::kWarn);
   MS_ASSIGN_OR_RETURN(const auto scratch, ScratchDir::Make(flags.String("scratch-dir")));
   const std::string snapshot = scratch->path() + "/snapshot.db";
@@ -397,10 +443,8 @@ Status RestoreFromBackups(const Invocation& in) {
                                                 ? FollowPlan(flags, backups, snapshot)
                                                 : MakePlan(flags, backups, snapshot));
   const bool may_differ = result.cluster.members.size() > 1 && !flags.Changed("plan");
-  if (!dry_run && !may_differ) {
-    MS_RETURN_IF_ERROR(
-        WriteRestoredMember(flags, backups.catalog, snapshot, *directories, &result));
-  }
+  MS_RETURN_IF_ERROR(RestoreOwnMember(flags, /*writes=*/!dry_run && !may_differ, backups.catalog,
+                                      snapshot, *directories, &result));
   Out(flags.String("write-out") == "json" ? RestoreJson(in, result)
                                           : RestoreSummary(result) + RestoreNextSteps(in, result));
   if (!result.bumped()) {
@@ -430,7 +474,7 @@ Command UtilityRestoreCommand() {
           "  restore --env-file /etc/default/mainstay --at -10m --dry-run",
       .flags = WithPointInTimeFlags(
           {kBackupUrlFlag,
-           {"dry-run", 0, kBool, "false", "print the plan without writing a data directory"},
+           {"dry-run", 0, kBool, "false", "run all checks and print the plan, but write nothing"},
            {"plan", 0, kString, "", "restore exactly what an earlier run printed, or fail"},
            {"name", 0, kString, "", "name of the member to restore (default: $ETCD_NAME)"},
            {"data-dir", 0, kString, "", "data directory to create (default: $ETCD_DATA_DIR)"},

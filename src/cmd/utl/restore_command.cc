@@ -4,6 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <cerrno>
+
 #include "base/common/log.h"
 #include "base/common/status.h"
 #include "base/common/text.h"
@@ -214,6 +216,9 @@ Status RepairLog(const server::Options& options, bool dry_run) {
     return absl::OkStatus();
   }
   PrintSalvage(plan);
+  if (::access(dir.wal.c_str(), W_OK) != 0 && errno != ENOENT) {
+    return ErrnoStatus("write to " + dir.wal, errno);
+  }
   if (dry_run) {
     fmt::print("The WAL was not changed (--dry-run).\n");
     return absl::OkStatus();

@@ -104,12 +104,35 @@ std::vector<std::string> MissingDirectories(const std::string& dir) {
   return missing;
 }
 
-// Returns true if the effective user may write to `dir`, or may create it.
-bool MayWrite(const std::string& dir) {
+// Returns `dir` if it exists, or else its deepest ancestor that does.
+fs::path ExistingPart(const std::string& dir) {
   const std::vector<std::string> missing = MissingDirectories(dir);
-  const fs::path existing =
-      missing.empty() ? fs::path(dir) : fs::path(missing.back()).parent_path();
-  return ::faccessat(AT_FDCWD, existing.c_str(), W_OK, AT_EACCESS) == 0;
+  return missing.empty() ? fs::path(dir) : fs::path(missing.back()).parent_path();
+}
+
+// Returns true if the effective user may write to the directory `dir`, or may create it.
+bool MayWrite(const std::string& dir) {
+  return ::faccessat(AT_FDCWD, (ExistingPart(dir) / ".").c_str(), W_OK, AT_EACCESS) == 0;
+}
+
+// Fails if the restore needs a file inside `dir`, which must be empty by then.
+Status CheckHoldsNoInput(const FlagSet& flags, const std::string& dir) {
+  for (const std::string_view flag :
+       {"from", "env-file", "backup-key-file", "backup-credentials-file"}) {
+    std::string path =
+        flag == "from" ? FindBackupUrl(flags).value_or("") : FlagOrServerVariable(flags, flag);
+    if (constexpr std::string_view kScheme = "file://"; path.starts_with(kScheme)) {
+      path.erase(0, kScheme.size());
+    }
+    if (!path.empty() && !IsUrl(path) &&
+        (NormalPath(path) / "").string().starts_with((NormalPath(dir) / "").string())) {
+      return FailedPrecondition(
+          fmt::format("{} is inside {}, which must be moved aside; copy it elsewhere, and give the "
+                      "copy in --{}",
+                      path, dir, flag));
+    }
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
@@ -119,11 +142,12 @@ StatusOr<std::unique_ptr<RestoredDirectories>> RestoredDirectories::Reserve(cons
   MS_ASSIGN_OR_RETURN(out->member_, ChooseDirectories(flags));
   out->user_ = ::geteuid();
   for (const std::string& dir : {out->member_.data_dir, out->member_.wal_dir}) {
+    MS_RETURN_IF_ERROR(dir.empty() ? absl::OkStatus() : CheckHoldsNoInput(flags, dir));
     if (out->user_ == 0 && !dir.empty()) {
       std::tie(out->user_, out->group_) = FindOwner(dir);
     }
   }
-  MS_RETURN_IF_ERROR(out->AsOwner([&out] { return out->CheckAndMark(); }));
+  MS_RETURN_IF_ERROR(out->AsOwner([&] { return out->CheckAndMark(flags.Bool("dry-run")); }));
   return out;
 }
 
@@ -144,7 +168,7 @@ RestoredDirectories::~RestoredDirectories() {
   }
 }
 
-Status RestoredDirectories::CheckAndMark() {
+Status RestoredDirectories::CheckAndMark(bool dry_run) {
   for (const std::string& dir : {member_.data_dir, member_.wal_dir}) {
     if (!dir.empty() && !MayWrite(dir)) {
       return FailedPrecondition(fmt::format(
@@ -153,11 +177,23 @@ Status RestoredDirectories::CheckAndMark() {
           OwnerName(), dir));
     }
   }
+  Status free = server::CheckRestoreDirectories(PosixFileSystem(), member_);
+  if (dry_run && !absl::IsFailedPrecondition(free)) {
+    return free;
+  }
+  if (dry_run) {
+    if (!FindMemberDirectory(member_.data_dir)) {
+      Err(fmt::format("Warning: {}, and no member was found; check the path.\n", Message(free)));
+    } else if (!MayWrite(NormalPath(member_.data_dir).parent_path())) {
+      Err(fmt::format("Warning: user {} cannot create {} again, so move only its contents aside.\n",
+                      OwnerName(), member_.data_dir));
+    }
+    return absl::OkStatus();
+  }
   if (const auto member = FindMemberDirectory(member_.data_dir); member && IsRunning(*member)) {
     return Unavailable(
         fmt::format("a member is running in {}; stop all members first", member_.data_dir));
   }
-  const Status free = server::CheckRestoreDirectories(PosixFileSystem(), member_);
   if (absl::IsFailedPrecondition(free)) {
     return Annotate(absl::StatusCode::kFailedPrecondition, free, "",
                     "; move the old directory aside, and keep it until the restored cluster works");
@@ -171,6 +207,14 @@ Status RestoredDirectories::CheckAndMark() {
 std::string RestoredDirectories::OwnerName() const {
   const passwd* const entry = ::getpwuid(user_);  // NOLINT(concurrency-mt-unsafe): main thread
   return entry != nullptr ? entry->pw_name : std::to_string(user_);
+}
+
+void RestoredDirectories::WarnIfShortOfSpace(uint64_t bytes) const {
+  if (const auto free = PosixFileSystem().FreeBytes(ExistingPart(member_.data_dir));
+      free && *free < bytes) {
+    Err(fmt::format("Warning: the restore needs about {} MiB, but only {} MiB are free for {}.\n",
+                    (bytes >> 20) + 1, *free >> 20, member_.data_dir));
+  }
 }
 
 Status RestoredDirectories::Write(server::RestoreOptions options) {

@@ -11,6 +11,7 @@
 
 #include <sys/types.h>
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -26,6 +27,7 @@ class RestoredDirectories {
  public:
   // Takes the directories from the flags or the server's variables, and marks the data directory as
   // an unfinished restore. Fails if a directory is unknown, in use, not empty or not writable.
+  // With --dry-run, marks nothing and accepts old data, which the operator moves aside later.
   static StatusOr<std::unique_ptr<RestoredDirectories>> Reserve(const FlagSet& flags);
   RestoredDirectories() = default;
   RestoredDirectories(const RestoredDirectories&) = delete;
@@ -37,11 +39,13 @@ class RestoredDirectories {
   const server::Options& member() const { return member_; }
   // Returns the name of the user who owns the written files.
   std::string OwnerName() const;
+  // Prints a warning if the data directory's disk has fewer than `bytes` free.
+  void WarnIfShortOfSpace(uint64_t bytes) const;
   // Calls server::RestoreMember() as the owner. The snapshot file must be in a ScratchDir.
   Status Write(server::RestoreOptions options);
 
  private:
-  Status CheckAndMark();
+  Status CheckAndMark(bool dry_run);
   Status AsOwner(const std::function<Status()>& work) const;
 
   server::Options member_;

@@ -163,8 +163,12 @@ StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& sou
     return ErrnoStatus("open " + source, errno);
   }
   OpenedBackups out;
-  MS_ASSIGN_OR_RETURN(out.codec,
-                      backup::FrameCodec::Load(FlagOrServerVariable(flags, "backup-key-file")));
+  auto codec = backup::FrameCodec::Load(FlagOrServerVariable(flags, "backup-key-file"));
+  if (!codec.ok()) {
+    return Annotate(codec.status().code(), codec.status(), "cannot read the backup key: ",
+                    "; give a copy of the members' key file in --backup-key-file");
+  }
+  out.codec = *std::move(codec);
   MS_ASSIGN_OR_RETURN(
       out.target, objstore::OpenTarget(IsUrl(source) ? source : std::string("file://") + path,
                                        FlagOrServerVariable(flags, "backup-credentials-file"), {}));

@@ -488,7 +488,8 @@ class ThreeMembersTest(TestCase):
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         for member in c.members:
             member.kill()
-        plan = json.loads(c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', '--dry-run', '-w', 'json'))
+        plan = json.loads(c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', '--dry-run',
+                                '--data-dir', c.work / 'planned', '-w', 'json'))
         for member in c.members:
             shutil.rmtree(member.dir)
             c.utl('restore', '--from', c.url, '--plan', plan['plan'], *member.identity_flags())

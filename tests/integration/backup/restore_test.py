@@ -47,7 +47,14 @@ class RestoreTestCase(TestCase):
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
         return done.stderr
 
+    def refusal(self, *flags, **variables):
+        """Returns the error of a restore, and checks that a dry run fails in the same way."""
+        error = self.error('restore', *flags, **variables)
+        self.assertEqual(self.error('restore', '--dry-run', *flags, **variables), error)
+        return error
+
     def plan(self, *flags, **variables):
+        variables.setdefault('ETCD_DATA_DIR', str(self.c.work / 'planned'))
         return json.loads(self.utl('restore', '--dry-run', '-w', 'json', *flags, **variables))
 
     def lose_all_members(self):
@@ -152,6 +159,26 @@ class OneMemberTest(RestoreTestCase):
         self.assertIn('revision 2, which is not safe for Kubernetes', done.stdout)
         self.assertIn('clients may have seen revision 4', done.stderr)
 
+    def test_a_dry_run_refuses_what_the_real_run_refuses(self):
+        self.assertIn('the data directory is unknown', self.refusal())
+        self.assertIn('is relative', self.refusal(ETCD_DATA_DIR='data'))
+        self.assertIn('MAINSTAY_MEMBER_ADDRESS is', self.refusal('--data-dir=new', MAINSTAY_MEMBER_ADDRESS='10.9.9.9'))
+        for flag, error in (('--name=m9', 'not among the members'), ('--wal-dir=new/member/x', 'is inside'),
+                            (f'--data-dir={self.c.key_file}/x', 'cannot write'), ('--backup-key-file=new/key', 'copy it elsewhere'),
+                            ('--backup-key-file=', "members' key file"), ('--backup-key-file=lost', 'cannot read the backup key')):
+            self.assertIn(error, self.refusal('--data-dir=new', flag))
+        self.assertFalse((self.c.work / 'new').exists())
+
+    def test_the_printed_command_keeps_a_flag_that_overrides_a_variable(self):
+        m = self.m
+        self.variables['ETCD_INITIAL_ADVERTISE_PEER_URLS'] = 'http://10.9.9.9:2380'
+        plan = self.utl('restore', '--dry-run', '--data-dir', m.dir, '--initial-advertise-peer-urls', m.peer_url)
+        self.assertIn('must have MAINSTAY_BACKUP_TO, MAINSTAY_BACKUP_KEY_FILE.', plan)
+        self.lose_all_members()
+        self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]))
+        m.start()
+        self.assertEqual(state(m)[0], BUMP + 1)
+
     def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
         m = self.m
         self.assertIn('the data directory is unknown', self.error('restore'))
@@ -213,7 +240,8 @@ class OneMemberTest(RestoreTestCase):
         m.start('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
         self.save({'k': 'later'})
         wait_until(lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log)
-        self.assertRegex(self.error('restore', '--dry-run', '--revision', revision), 'backup has: +m1=.*\n.*last had: +renamed')
+        self.assertRegex(self.error('restore', '--dry-run', '--data-dir=new', '--revision', revision),
+                         'backup has: +m1=.*\n.*last had: +renamed')
 
     def test_a_plan_is_refused_after_its_cluster_has_written(self):
         m = self.m
@@ -236,7 +264,8 @@ class OneMemberTest(RestoreTestCase):
         self.utl('restore', '--plan', first, '--data-dir', m.dir)
         m.start()
         self.c.wait_for_backup(m)
-        self.assertIn('already reached revision 1002', self.error('restore', '--plan', same_start, '--data-dir=new'))
+        self.assertIn('already reached revision 1002', self.refusal('--plan', same_start, '--data-dir=new'))
+        self.plan('--plan', first)
         self.save({'c': '3'})
         self.assertIn('already reached revision 1003', self.error('restore', '--plan', next_start, '--data-dir=new'))
         self.assertFalse((self.c.work / 'new').exists())
@@ -308,6 +337,8 @@ class ThreeMembersTest(RestoreTestCase):
         for member in c.members:
             self.env_file(member, 'ETCD_INITIAL_CLUSTER_TOKEN=a token' if member is self.m else 'ETCD_INITIAL_CLUSTER=stale')
         commands = re.findall('mainstayutl (restore --plan .*)', self.utl('restore', '--env-file=m1.env', '--dry-run'))
+        for command in commands:
+            self.assertIn('Nothing was written', self.utl(*shlex.split(command), '--dry-run'))
         self.m.call('lease/grant', {'ID': 7, 'TTL': 900})  # This changes the state, but not the revision.
         self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
         c.wait_until_archived(self.m)
@@ -343,8 +374,8 @@ class ThreeMembersTest(RestoreTestCase):
             self.assertIn('several members need one plan', done.stderr)
 
     def test_no_printed_command_has_the_path_of_another_member(self):
-        for flag, path, expected in (('data-dir', '/srv/m1.etcd/', '/srv/m2.etcd/'), ('wal-dir', '/wal/m3', '/wal/m2'),
-                                     ('data-dir', '/srv/m10', '/srv/m10'), ('data-dir', '/m1/data', '<data-dir of m2>')):
+        for flag, path, expected in (('data-dir', 'srv/m1.etcd/', 'srv/m2.etcd/'), ('wal-dir', 'wal/m3', 'wal/m2'),
+                                     ('data-dir', 'srv/m10', 'srv/m10'), ('data-dir', 'm1/data', '<data-dir of m2>')):
             command = self.plan(f'--{flag}={path}')['members'][1]['command']
             self.assertTrue(command.endswith(f'--name m2 --{flag} {expected}'), command)
 
@@ -374,7 +405,8 @@ class ThreeMembersTest(RestoreTestCase):
         self.assertIn('give --name', self.error(*restore, '--data-dir=new'))
         self.assertIn('--name is m2, but ETCD_NAME is m1', self.error(*restore, '--name=m2', ETCD_NAME='m1'))
         # kubeadm lists only the first member in that member's --initial-cluster.
-        self.assertIn('unclear which members', self.error('restore', '--dry-run', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
+        self.assertIn('unclear which members',
+                      self.error('restore', '--dry-run', '--data-dir=new', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
         self.plan(ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
 
     def test_members_that_were_restored_differently_say_how_to_restore_them_again(self):

@@ -183,6 +183,7 @@ class KeysTest(UndeleteTestCase):
         self.put({'/p/lock': 'v'}, lease=7)
         self.m.call('lease/revoke', {'ID': 7})
         self.assertRegex(self.refusal('/p/', '--prefix'), f'restore /p/revoked .* WARNING: .* passed over .* --revision {whole}')
+        self.assertIn('--yes does not accept', self.refusal('/p/', '--prefix', '--dry-run'))
         self.assertEqual(self.undelete('/p/', '--prefix', '--revision', whole)['restored'], ['/p/revoked'])
 
     def test_a_key_that_was_deleted_twice_is_pointed_out(self):

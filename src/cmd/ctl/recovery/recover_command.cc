@@ -190,7 +190,8 @@ class RecoveryPlan {
     if (from_archive_) {
       line = fmt::format("mainstayutl restore --at latest --lineage {} --from {}",
                          backup::LineageName(archive_->lineage), ShellWord(archive_->url));
-      for (const char* flag : {"env-file", "backup-key-file", "backup-credentials-file"}) {
+      for (const char* flag :
+           {"env-file", "backup-key-file", "backup-credentials-file", "scratch-dir"}) {
         if (const std::string value = FlagOrServerVariable(flags_, flag); !value.empty()) {
           line += fmt::format(" \\\n        --{} {}", flag, ShellWord(value));
         }

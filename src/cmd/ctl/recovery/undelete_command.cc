@@ -426,6 +426,9 @@ Status Undelete(const FlagSet& flags,
   if (!room.shortage.empty()) {
     return ResourceExhausted(room.shortage + "\nA dry run saves no values.");
   }
+  if (flags.Bool("dry-run") && flags.Bool("yes") && CountRestored(plan) > 0) {
+    MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
+  }
   if (saved->saved() && !flags.Bool("dry-run")) {
     // A run that writes nothing may still have found displaced keys.
     MS_RETURN_IF_ERROR(writes ? absl::OkStatus() : saved->Save(plan));
