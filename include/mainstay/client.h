@@ -87,11 +87,15 @@ struct Options {
   // once per endpoint, on the thread that is waiting to connect. It runs when the call's deadline
   // passes, or after two seconds if the call has no deadline.
   std::function<void(const std::string& endpoint, const std::string& reason)> on_unreachable{};
-  // Optional callback for diagnosing why the cluster does not respond. It runs once per endpoint,
-  // on the thread that makes the call, in two cases:
-  // - A call has failed with an unspecific error, such as a timeout. `still_waits` is false.
-  // - A call or stream without a deadline keeps retrying in vain. `still_waits` is true.
-  std::function<void(const Options& options, const std::string& endpoint, bool still_waits)>
+  // The state of a call that has received no response.
+  enum Waiting {
+    kGaveUp,         // It has failed with an unspecific error, such as a timeout.
+    kUntilDeadline,  // It has no connection after half a second, and at least a second remains.
+    kForever,        // It has no deadline, and keeps retrying in vain.
+  };
+  // Optional callback for diagnosing why the cluster does not respond. It runs for each endpoint,
+  // on the thread that makes the call, and may run again while the call waits.
+  std::function<void(const Options& options, const std::string& endpoint, Waiting waiting)>
       on_no_response{};
 };
 

@@ -31,6 +31,9 @@ namespace {
 // While no channel is connected, Connected() checks all channels at this interval.
 constexpr std::chrono::milliseconds kConnectSlice{20};
 constexpr std::chrono::seconds kReportAfter{2};
+// See Options::kUntilDeadline.
+constexpr std::chrono::milliseconds kReportEarlyAfter{500};
+constexpr std::chrono::seconds kReportEarlyReserve{1};
 constexpr std::chrono::seconds kStreamLoginMax{5};
 constexpr std::chrono::milliseconds kRetryPause{25};
 
@@ -300,6 +303,8 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
                                                     const std::function<bool()>& stopped) {
   const size_t first = next_.fetch_add(1, std::memory_order_relaxed);
   TimePoint report_at = deadline == TimePoint::max() ? Clock::now() + kReportAfter : deadline;
+  TimePoint early_at;
+  size_t next_reported = 0;
   for (bool waited = false;; waited = true) {
     for (size_t i = 0; i < channels_.size(); ++i) {
       const auto& channel = channels_[(first + i) % channels_.size()];
@@ -308,12 +313,21 @@ std::shared_ptr<grpc::Channel> Transport::Connected(TimePoint deadline,
       }
     }
     const TimePoint now = Clock::now();
+    early_at = waited ? early_at : now + kReportEarlyAfter;
+    // Report one endpoint in each round, so that a slow callback hardly delays a new connection.
+    if (options_.on_no_response && deadline != TimePoint::max() && now >= early_at &&
+        now + kReportEarlyReserve <= deadline) {
+      options_.on_no_response(options_, options_.endpoints[next_reported], Options::kUntilDeadline);
+      next_reported = (next_reported + 1) % channels_.size();
+      early_at = next_reported == 0 ? now + kReportAfter : now;
+      continue;
+    }
     if (waited && now >= report_at) {
       report_at = TimePoint::max();
       if (!refused_as_not_ready_.load(std::memory_order_relaxed)) {
         ReportUnreachable();
       }
-      ReportNoResponse(/*still_waits=*/deadline == TimePoint::max());
+      ReportNoResponse(deadline == TimePoint::max() ? Options::kForever : Options::kGaveUp);
     }
     if (now >= deadline || (stopped && stopped())) {
       return nullptr;
@@ -333,9 +347,9 @@ void Transport::ReportUnreachable() {
   }
 }
 
-void Transport::ReportNoResponse(bool still_waits) {
+void Transport::ReportNoResponse(Options::Waiting waiting) {
   for (size_t i = 0; options_.on_no_response && i < options_.endpoints.size(); ++i) {
-    options_.on_no_response(options_, options_.endpoints[i], still_waits);
+    options_.on_no_response(options_, options_.endpoints[i], waiting);
   }
 }
 
@@ -399,7 +413,7 @@ absl::Status Transport::PrepareReopen(const absl::Status& ended,
                                       int& refusals,
                                       TimePoint deadline) {
   if (EtcdErrorOf(ended) == Error::kNoConnection && channels_.size() == 1) {
-    ReportNoResponse(/*still_waits=*/true);
+    ReportNoResponse(Options::kForever);
   }
   if (ended.ok() || absl::IsUnavailable(ended) || absl::IsInternal(ended)) {
     return absl::OkStatus();
@@ -427,7 +441,7 @@ absl::Status Transport::Retry(const Attempts& how, const Send& send) {
   if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ||
       absl::IsUnimplemented(status) ||
       (absl::IsUnknown(status) && !Message(status).starts_with(kEtcdServerPrefix))) {
-    ReportNoResponse(/*still_waits=*/false);
+    ReportNoResponse(Options::kGaveUp);
   }
   return status;
 }
@@ -462,7 +476,7 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     // Pause after each round of attempts. A round has as many attempts as there are endpoints.
     if (static_cast<size_t>(attempt) % channels_.size() == 0) {
       if (transient && how.deadline == TimePoint::max()) {
-        ReportNoResponse(/*still_waits=*/true);
+        ReportNoResponse(Options::kForever);
       }
       std::this_thread::sleep_until(std::min(how.deadline, Clock::now() + kRetryPause));
     }

@@ -99,7 +99,7 @@ class Transport {
   absl::Status Retry(const Attempts& how, const Send& send);
   absl::Status RetryWithoutReport(const Attempts& how, const Send& send);
   void ReportUnreachable();
-  void ReportNoResponse(bool still_waits);
+  void ReportNoResponse(Options::Waiting waiting);
 
   Options options_;
   std::vector<std::shared_ptr<grpc::Channel>> channels_;

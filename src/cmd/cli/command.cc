@@ -231,9 +231,39 @@ int RunHelp(const std::string& program,
       names += (names.empty() ? "`" : " `") + word + "`";
     }
     Err(fmt::format("Unknown help topic [{}]\n", names) + UsageText(program, {&root}) + "\n");
-    return kExitOk;
+    return ActsAsEtcdTool(program) ? kExitOk : kExitError;
   }
   return PrintHelp(program, found.path);
+}
+
+// Reports that the first argument names no subcommand, and returns the exit code.
+int UnknownCommand(const Invocation& in) {
+  const std::string& typed = in.args[0];
+  const auto other = in.command->elsewhere.find(typed);
+  const bool is_elsewhere = other != in.command->elsewhere.end();
+  Fail(kExitError, fmt::format("unknown command {} for \"{}\"{}", GoQuote(typed), in.path,
+                               is_elsewhere ? "" : Suggestions(*in.command, typed)));
+  Err(fmt::format("Run '{} --help' for usage.\n", in.path));
+  if (is_elsewhere) {
+    Hint(other->second);
+  }
+  return kExitError;
+}
+
+// Prints a hint if one of `args` is a flag whose name is almost that of a known flag.
+void SuggestFlag(const Invocation& in,
+                 std::vector<FlagSpec> known,
+                 const std::vector<std::string>& args) {
+  known.insert(known.end(), in.inherited.begin(), in.inherited.end());
+  for (const std::string& arg : args) {
+    const std::string typed = arg.starts_with("--") ? arg.substr(2, arg.find('=') - 2) : "";
+    const auto distance = [&typed](const FlagSpec& flag) { return EditDistance(typed, flag.name); };
+    const auto best = std::ranges::min_element(known, {}, distance);
+    if (best != known.end() && best->name != typed &&
+        distance(*best) <= std::min<size_t>(typed.size() / 3, 2)) {
+      Hint(fmt::format("did you mean --{} instead of --{}?", best->name, typed));
+    }
+  }
 }
 
 }  // namespace
@@ -255,19 +285,29 @@ int RunCommandLine(const std::string& program,
   for (const FlagSpec& flag : own) {
     invocation.flags.Add(flag);
   }
-  if (const std::optional<std::string> error =
-          invocation.flags.Parse(found.rest, invocation.args, invocation.dash)) {
-    return UsageError(program, found.path, *error);
-  }
+  const std::optional<std::string> error =
+      invocation.flags.Parse(found.rest, invocation.args, invocation.dash);
   if (invocation.flags.help_wanted()) {
     return PrintHelp(program, found.path);
   }
-  if (found.path.size() == 1 && !invocation.args.empty()) {
-    const std::string& typed = invocation.args[0];
-    Fail(kExitError, fmt::format("unknown command {} for \"{}\"{}", GoQuote(typed), program,
-                                 Suggestions(root, typed)));
-    Err(fmt::format("Run '{} --help' for usage.\n", program));
-    return kExitError;
+  const bool is_root = found.path.size() == 1;
+  const bool mistyped = !invocation.args.empty() && (is_root || !invocation.command->run);
+  // etcdctl reports a bad flag first, and prints the help for a mistyped subcommand.
+  const bool as_etcd =
+      ActsAsEtcdTool(program) && std::ranges::none_of(found.path, &Command::extension);
+  if (mistyped && (!as_etcd || (is_root && !error))) {
+    return UnknownCommand(invocation);
+  }
+  if (error) {
+    const int code = UsageError(program, found.path, *error);
+    SuggestFlag(invocation, own, found.rest);
+    return code;
+  }
+  if (mistyped) {
+    const int code = PrintHelp(program, found.path);
+    Hint(fmt::format("nothing was done, because `{}` has no command {}", invocation.path,
+                     GoQuote(invocation.args[0])));
+    return code;
   }
   if (invocation.command->name == "help" && found.path.size() == 2) {
     return RunHelp(program, root, invocation.args);
@@ -276,6 +316,14 @@ int RunCommandLine(const std::string& program,
     return PrintHelp(program, found.path);
   }
   return invocation.command->run(invocation);
+}
+
+bool ActsAsEtcdTool(std::string_view program) {
+  return program == "etcdctl" || program == "etcdutl";
+}
+
+void Hint(std::string_view text) {
+  Err(fmt::format("Hint: {}\n", text));
 }
 
 int Fail(int code, std::string_view text) {

@@ -8,6 +8,7 @@
 
 #include <cstdio>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -50,6 +51,8 @@ struct Command {
   // True for a command that etcdctl lacks. An abbreviation selects it only if it matches no command of
   // etcdctl, so that `wat` still means `watch` although `watchers` exists.
   bool extension = false;
+  // Hints for words that a user may expect to be subcommands, but that belong to another program.
+  std::map<std::string, std::string> elsewhere{};
 };
 
 // The parsed command line, which is passed to Command::run.
@@ -85,6 +88,12 @@ int RunCommandLine(const std::string& program,
                    const Command& root,
                    const std::vector<std::string>& args);
 
+// Returns true if the binary was invoked as etcdctl or etcdutl. It then keeps even their unhelpful
+// errors and exit codes, and only adds hints (decision D169).
+bool ActsAsEtcdTool(std::string_view program);
+
+// Prints "Hint: text" to stderr.
+void Hint(std::string_view text);
 // Prints "Error: text" to stderr and returns `code`.
 int Fail(int code, std::string_view text);
 // Writes `text` to stdout and flushes it. Kills the process with SIGPIPE if stdout is a broken

@@ -23,7 +23,9 @@ Command MainstayctlRoot() {
   };
   add_extension(LiveMigrateCommand());
   add_extension(QuotaCommand());
-  add_extension(BackupCommand());
+  Command backup = BackupCommand();
+  backup.elsewhere["restore"] = "use `mainstayutl restore`";
+  add_extension(std::move(backup));
   add_extension(ClusterStatusCommand());
   add_extension(RecoverQuorumCommand());
   add_extension(DoctorCommand());
@@ -38,6 +40,9 @@ Command MainstayctlRoot() {
   add_extension(LeasesCommand());
   add_extension(LocksCommand());
   add_extension(SlowCommand());
+  for (const std::string name : {"restore", "drill", "cert", "export"}) {
+    root.elsewhere[name] = "use `mainstayutl " + name + "`";
+  }
   return root;
 }
 

@@ -1,5 +1,7 @@
 #include "cmd/session/diagnosis.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <chrono>
 #include <future>
@@ -15,6 +17,8 @@
 #include "base/common/http_status.h"
 #include "base/common/mutex.h"
 #include "base/common/text.h"
+#include "base/env/clock.h"
+#include "base/x509/issue.h"
 #include "client/probe.h"
 #include "cmd/cli/command.h"
 #include "member/transport/network.h"
@@ -24,6 +28,8 @@ namespace mainstay::cli {
 namespace {
 
 constexpr std::chrono::seconds kProbeTimeout(2);
+// The time for all probes of one endpoint, while a request with a deadline waits for them.
+constexpr std::chrono::milliseconds kEarlyProbesTime(500);
 // Limits the number of endpoints that are probed, because each probe uses a thread.
 constexpr size_t kProbedEndpointsMax = 16;
 
@@ -31,13 +37,15 @@ constexpr size_t kProbedEndpointsMax = 16;
 // the command failed with that error.
 constexpr std::pair<Error, std::string_view> kAdviceByError[] = {
     {Error::kUserEmpty,
-     "if authentication is on, log in with --user, or give a client certificate with --cert and "
-     "--key"},
+     "if authentication is on, log in with --user, or give a client certificate with "
+     "--certs-dir or with --cert and --key"},
     {Error::kNoSpace,
      "the store has reached its quota or filled its disk; see `quota status`, delete keys and run "
      "`compaction`, or raise --quota-backend-bytes; if the alarm stays, run `alarm disarm`"},
     {Error::kNotSupportedForLearner,
      "this endpoint is a learner; name a voting member in --endpoints, or run `member promote`"},
+    {Error::kMemberNotFound, "no member has this name or ID; see `member list`"},
+    {Error::kBadLeaderTransferee, "the new leader must be a voting member; see `member list`"},
     {Error::kCorrupt,
      "a CORRUPT alarm is active, because members differ or `migrate` has closed this cluster; see "
      "`alarm list` and `endpoint hashkv --cluster --compare` before you disarm it"},
@@ -52,15 +60,18 @@ struct Failures {
   }
   Mutex mu;
   std::map<std::string, client::Options> unresponsive_endpoints ABSL_GUARDED_BY(mu);
-  std::set<std::string> explained_while_waiting ABSL_GUARDED_BY(mu);
+  std::set<std::pair<std::string, client::Options::Waiting>> probed_while_waiting
+      ABSL_GUARDED_BY(mu);
+  std::set<std::string> printed_hints ABSL_GUARDED_BY(mu);
   Status last_shown ABSL_GUARDED_BY(mu);
 };
 
 // The result of probing one endpoint.
 struct Finding {
   // The outcome of the probe. Hints are printed in the order of these values, so that the most
-  // important hint comes last.
-  enum class Kind { kUnreachable, kHealthy, kCannotServe } kind;
+  // important hint comes last. Unlike kUnreachable, kWrongSettings cannot be caused by a member
+  // that is merely starting.
+  enum class Kind { kUnreachable, kWrongSettings, kHealthy, kCannotServe } kind;
   std::string text;
 };
 
@@ -110,110 +121,173 @@ std::string DescribeUnresponsiveMembers(client::Options options, const std::stri
   return silent.empty() ? "" : fmt::format(" No response from {}.", Join(silent, ", "));
 }
 
-// Requests /members from `url` over HTTP/1.1. Only a peer port serves this path, so the response
-// reveals whether the user gave a peer URL by mistake.
-StatusOr<transport::UrlResponse> GetMembersPage(const std::string& url,
-                                                const client::TlsOptions& tls) {
-  return transport::CallUrl(url, {.path = "/members"},
-                            {.cert_file = tls.cert_file,
-                             .key_file = tls.key_file,
-                             .ca_file = tls.ca_file,
-                             // Do not verify the server's certificate. This request only finds out
-                             // what kind of port `url` is, and the earlier gRPC probe has already
-                             // reported any certificate error.
-                             .skip_verify = true},
-                            kProbeTimeout);
-}
+// Finds out why no connection to an endpoint can be made.
+class ConnectionProbe {
+ public:
+  // No request lasts beyond `deadline`. The arguments must outlive this object.
+  ConnectionProbe(const client::Options& options, const std::string& endpoint, MonoTime deadline)
+      : tls_(options.tls),
+        endpoint_(endpoint),
+        route_(client::RouteTo(options, endpoint)),
+        deadline_(deadline) {}
 
-// Returns the hint for an endpoint with which gRPC could not complete a handshake. gRPC does not
-// report the reason, so this function tries the port with HTTP/1.1, with and without TLS.
-std::string ExplainFailedHandshake(const std::string& url, const client::TlsOptions& tls) {
-  const size_t colon = url.find(':');
-  const bool secure = url[colon - 1] == 's';
-  const std::string other_url =
-      secure ? url.substr(0, colon - 1) + url.substr(colon) : std::string(url).insert(colon, "s");
-  const StatusOr<transport::UrlResponse> page = GetMembersPage(url, tls);
-  if (Mentions(page.status(), "i/o timeout")) {
-    return "does not accept connections; check the address, the host and firewalls";
+  // Returns the hint for gRPC's connection error `error`.
+  Finding Explain(const Status& error) const {
+    if (!net::ParseUrl(route_.url).ok() || endpoint_.find(':') == std::string::npos) {
+      return Wrong(
+          "is not a valid endpoint; write HOST:PORT, such as 127.0.0.1:2379 or "
+          "https://10.0.0.1:2379");
+    }
+    if (Mentions(error, "x509: ")) {
+      return NamesPeerCertificate(error)
+                 ? PeerPort()
+                 : Wrong(fmt::format(
+                       "has a certificate that is not accepted ({}); {}", Message(error),
+                       tls_.ca_file.empty()
+                           ? "give the cluster's CA with --certs-dir or --cacert"
+                           : "check " + tls_.ca_file +
+                                 ", and use a name or address that the certificate lists"));
+    }
+    if (route_.proxy) {
+      return Unreachable(fmt::format(
+          "cannot be reached through the proxy {} ({}); add the host to NO_PROXY, or correct "
+          "HTTPS_PROXY",
+          *route_.proxy, Message(error)));
+    }
+    if (Mentions(error, "Connection refused") || Mentions(error, "No such file")) {
+      return Unreachable(
+          "refuses connections because nothing listens there; start the member, or correct "
+          "--endpoints");
+    }
+    if (Mentions(error, "DNS resolution") || Mentions(error, "errors resolving")) {
+      return Unreachable(
+          "has a host name that does not resolve; correct --endpoints or the name service");
+    }
+    if (Mentions(error, "Failed to connect") || Mentions(error, "unreachable")) {
+      return Unreachable(fmt::format(
+          "cannot be reached ({}); check the address, the network and firewalls", Message(error)));
+    }
+    return ExplainFailedHandshake();
   }
-  if (absl::IsDeadlineExceeded(page.status()) || Mentions(page.status(), "timeout")) {
-    return "accepts connections but does not respond. The member is frozen, still starting, "
-           "waiting for `migrate`, or an etcd that has had no quorum since it started; see its log";
-  }
-  if (page.ok() && page->cluster != ClusterId(0)) {
-    return "is a peer port; use the member's client URL, usually on port 2379";
-  }
-  // Any other HTTP response means that the port belongs to some other HTTP service. The exception
-  // is status 400 on an http:// URL, because that is how etcd's TLS port responds to a plaintext
-  // request. That case is handled below.
-  if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
-    return "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls";
-  }
-  const StatusOr<transport::UrlResponse> other = GetMembersPage(other_url, tls);
-  if (!secure && (other.ok() || Mentions(other.status(), "remote error: tls") ||
-                  Mentions(other.status(), "read: ") || Mentions(other.status(), "write: "))) {
-    return "expects TLS; use https:// with --cacert, and --cert and --key if it requires them";
-  }
-  if (secure && other.ok() && other->response.status != kHttpBadRequest) {
-    return "does not use TLS; use http://";
-  }
-  if (secure && tls.cert_file.empty()) {
-    return fmt::format(
-        "ends TLS connections without a client certificate ({}); give --cert and --key",
-        Message(page.status()));
-  }
-  if (secure) {
-    return fmt::format(
-        "ends TLS connections with the client certificate {} ({}); check that it has not expired "
-        "and comes from the member's --trusted-ca-file, and see the member's log",
-        tls.cert_file, Message(page.status()));
-  }
-  return fmt::format("is not an etcd client port ({}); check --endpoints",
-                     page.ok() ? "HTTP status 400" : Message(page.status()));
-}
 
-// Returns a hint that explains why no connection to `endpoint` could be made. `probe` is the
-// connection error. The hint is a sentence without its subject, such as "cannot be reached", and
-// the caller puts the endpoint in front of it.
-std::string ExplainNoConnection(const client::Options& options,
-                                const std::string& endpoint,
-                                const Status& probe) {
-  const client::EndpointRoute route = client::RouteTo(options, endpoint);
-  if (!net::ParseUrl(route.url).ok() || endpoint.find(':') == std::string::npos) {
-    return "is not a valid endpoint; write HOST:PORT, such as 127.0.0.1:2379 or "
-           "https://10.0.0.1:2379";
+ private:
+  using Page = StatusOr<transport::UrlResponse>;
+
+  Finding Unreachable(const std::string& text) const {
+    return {Finding::Kind::kUnreachable, endpoint_ + " " + text};
   }
-  if (Mentions(probe, "x509: ")) {
-    return fmt::format(
-        "has a certificate that is not accepted ({}); check --cacert, and use a name or address "
-        "that the certificate lists",
-        Message(probe));
+  Finding Wrong(const std::string& text) const {
+    return {Finding::Kind::kWrongSettings, endpoint_ + " " + text};
   }
-  if (route.proxy) {
-    return fmt::format(
-        "cannot be reached through the proxy {} ({}); add the host to NO_PROXY, or correct "
-        "HTTPS_PROXY",
-        *route.proxy, Message(probe));
+  Finding PeerPort() const {
+    return Wrong("is a peer port; use the member's client URL, usually on port 2379");
   }
-  if (Mentions(probe, "Connection refused") || Mentions(probe, "No such file")) {
-    return "refuses connections because nothing listens there; start the member, or correct "
-           "--endpoints";
+
+  static bool IsTlsAlert(const Page& page) { return Mentions(page.status(), "remote error: tls"); }
+  static bool NamesPeerCertificate(const Status& error) {
+    return Mentions(error, fmt::format("subject CN={},", x509::kPeerCommonName));
   }
-  if (Mentions(probe, "DNS resolution") || Mentions(probe, "errors resolving")) {
-    return "has a host name that does not resolve; correct --endpoints or the name service";
+
+  // Requests /members, which only a peer port serves, over HTTP/1.1.
+  Page GetMembers(const std::string& url, const net::ClientTlsOptions& tls) const {
+    return transport::CallUrl(
+        url, {.path = "/members"}, tls,
+        std::clamp<std::chrono::nanoseconds>(deadline_ - SystemClock().Now(),
+                                             std::chrono::milliseconds(1), kProbeTimeout));
   }
-  if (Mentions(probe, "Failed to connect") || Mentions(probe, "unreachable")) {
-    return fmt::format("cannot be reached ({}); check the address, the network and firewalls",
-                       Message(probe));
+
+  // Returns true if `url`, which has responded with `page`, is known to be a peer port.
+  bool IsPeerPort(const std::string& url, const Page& page) const {
+    if (!IsTlsAlert(page)) {
+      return page.ok() && page->cluster != ClusterId(0);
+    }
+    // The port refuses clients, so only its own certificate tells. A failed verification names it.
+    net::ClientTlsOptions failing;
+    failing.ca_file = tls_.ca_file;
+    failing.server_name = "invalid";
+    return NamesPeerCertificate(GetMembers(url, failing).status());
   }
-  return ExplainFailedHandshake(route.url, options.tls);
-}
+
+  // gRPC does not report why a handshake failed, so try the port with and without TLS.
+  Finding ExplainFailedHandshake() const {
+    const std::string& url = route_.url;
+    const size_t colon = url.find(':');
+    const bool secure = url[colon - 1] == 's';
+    const std::string other_url =
+        secure ? url.substr(0, colon - 1) + url.substr(colon) : std::string(url).insert(colon, "s");
+    // These requests carry no secret, and gRPC has already reported any certificate error.
+    const net::ClientTlsOptions unverified{.cert_file = tls_.cert_file,
+                                           .key_file = tls_.key_file,
+                                           .ca_file = tls_.ca_file,
+                                           .skip_verify = true};
+    const Page page = GetMembers(url, unverified);
+    if (Mentions(page.status(), "i/o timeout")) {
+      return Unreachable("does not accept connections; check the address, the host and firewalls");
+    }
+    if (absl::IsDeadlineExceeded(page.status()) || Mentions(page.status(), "timeout")) {
+      return Unreachable(
+          "accepts connections but does not respond. The member is frozen, still starting, "
+          "waiting for `migrate`, or an etcd that has had no quorum since it started; see its log");
+    }
+    if (IsPeerPort(url, page)) {
+      return PeerPort();
+    }
+    // etcd's TLS port responds to a plaintext request with status 400. Any other response comes
+    // from another HTTP service, or from a member that has started only just now.
+    if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
+      return Unreachable(
+          "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls");
+    }
+    const Page other = GetMembers(other_url, unverified);
+    if (IsPeerPort(other_url, other)) {
+      return PeerPort();
+    }
+    if (secure) {
+      return other.ok() && other->response.status != kHttpBadRequest
+                 ? Wrong("does not use TLS; use http://")
+                 : ExplainEndedTls(page);
+    }
+    constexpr char kExpectsTls[] =
+        "expects TLS; use https:// with --certs-dir, or with --cacert, --cert and --key";
+    if (other.ok() || IsTlsAlert(other)) {
+      return Wrong(kExpectsTls);
+    }
+    if (Mentions(other.status(), "read: ") || Mentions(other.status(), "write: ")) {
+      return Unreachable(kExpectsTls);
+    }
+    return Unreachable(fmt::format("is not an etcd client port ({}); check --endpoints",
+                                   page.ok() ? "HTTP status 400" : Message(page.status())));
+  }
+
+  Finding ExplainEndedTls(const Page& page) const {
+    std::string text =
+        tls_.cert_file.empty()
+            ? fmt::format(
+                  "ends TLS connections without a client certificate ({}); give --cert and --key, "
+                  "or --certs-dir",
+                  Message(page.status()))
+            : fmt::format(
+                  "ends TLS connections with the client certificate {} ({}); check that it has not "
+                  "expired "
+                  "and comes from the member's --trusted-ca-file, and see the member's log",
+                  tls_.cert_file, Message(page.status()));
+    if (route_.url.ends_with(":2380")) {
+      text = "is probably a peer port, so try port 2379. It " + text;
+    }
+    return IsTlsAlert(page) ? Wrong(text) : Unreachable(text);
+  }
+
+  const client::TlsOptions& tls_;
+  const std::string& endpoint_;
+  const client::EndpointRoute route_;
+  const MonoTime deadline_;
+};
 
 Finding Diagnose(const client::Options& options, const std::string& endpoint) {
   using enum Finding::Kind;
   const auto probe = client::ProbeEndpoint(options, endpoint, kProbeTimeout);
   if (!MemberResponded(probe.status())) {
-    return {kUnreachable, endpoint + " " + ExplainNoConnection(options, endpoint, probe.status())};
+    return ConnectionProbe(options, endpoint, kNever).Explain(probe.status());
   }
   if (EtcdErrorOf(probe.status()) == Error::kNoLeader) {
     return {kCannotServe,
@@ -233,24 +307,55 @@ Finding Diagnose(const client::Options& options, const std::string& endpoint) {
                         "may have been applied"};
 }
 
+// A terminal shows each hint once. A log gets it again, so that its last line names the cause.
 void PrintHint(std::string_view text) {
-  Err(fmt::format("Hint: {}\n", text));
+  Failures& failures = Failures::Instance();
+  MutexLock lock(failures.mu);
+  if (failures.printed_hints.emplace(text).second || ::isatty(STDERR_FILENO) == 0) {
+    Hint(text);
+  }
+}
+
+// Prints a hint if a short probe finds the cause. Stays silent in a script that may be waiting for a
+// member to start, as etcdctl does. Returns false if the probe ran out of time.
+bool ExplainEarly(const client::Options& options, const std::string& endpoint) {
+  const MonoTime deadline = SystemClock().Now() + kEarlyProbesTime;
+  const Status probe = client::ProbeEndpoint(options, endpoint, kEarlyProbesTime).status();
+  if (MemberResponded(probe) || absl::IsDeadlineExceeded(probe)) {
+    return MemberResponded(probe);
+  }
+  const Finding found = ConnectionProbe(options, endpoint, deadline).Explain(probe);
+  const bool in_time = SystemClock().Now() < deadline;
+  if (in_time && (found.kind == Finding::Kind::kWrongSettings || ::isatty(STDERR_FILENO) != 0)) {
+    PrintHint(found.text);
+  }
+  return in_time;
 }
 
 }  // namespace
 
-void NoteNoResponse(const client::Options& options, const std::string& endpoint, bool still_waits) {
+void NoteNoResponse(const client::Options& options,
+                    const std::string& endpoint,
+                    client::Options::Waiting waiting) {
+  const bool early = waiting == client::Options::kUntilDeadline;
   Failures& failures = Failures::Instance();
   {
     MutexLock lock(failures.mu);
-    if (failures.unresponsive_endpoints.size() < kProbedEndpointsMax) {
+    if (!early && failures.unresponsive_endpoints.size() < kProbedEndpointsMax) {
       failures.unresponsive_endpoints.try_emplace(endpoint, options);
     }
-    if (!still_waits || !failures.explained_while_waiting.insert(endpoint).second) {
+    if (waiting == client::Options::kGaveUp ||
+        !failures.probed_while_waiting.emplace(endpoint, waiting).second) {
       return;
     }
   }
-  if (const Finding found = Diagnose(options, endpoint); found.kind != Finding::Kind::kHealthy) {
+  if (early) {
+    if (!ExplainEarly(options, endpoint)) {
+      MutexLock lock(failures.mu);
+      failures.probed_while_waiting.erase({endpoint, waiting});
+    }
+  } else if (const Finding found = Diagnose(options, endpoint);
+             found.kind != Finding::Kind::kHealthy) {
     PrintHint(found.text);
   }
 }

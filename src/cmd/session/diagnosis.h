@@ -2,9 +2,8 @@
 // which often hides the cause. This module prints additional lines that begin with "Hint: " and
 // name the cause and the next step.
 //
-// Role        When a request gets no response, its endpoint is recorded. The recorded endpoints are
-//             probed after the command has failed, so that probing does not delay a command that
-//             recovers.
+// Role        When a request gets no response, its endpoint is recorded, and is probed after the
+//             command has failed. A short probe may give the hint earlier (decision D169).
 // Threads     All functions are thread-safe.
 #pragma once
 
@@ -18,10 +17,11 @@ namespace mainstay::cli {
 // Records that `endpoint` did not respond, so that ExplainFailure() probes it later. This is the
 // callback for client::Options::on_no_response.
 //
-// `still_waits` is true if the request is still being retried. The command may then never finish,
-// and ExplainFailure() would never run. In that case this function probes the endpoint itself and
-// prints a hint, at most once for each endpoint.
-void NoteNoResponse(const client::Options& options, const std::string& endpoint, bool still_waits);
+// While the request is still waiting, this function probes the endpoint itself and may print a hint,
+// at most once for each endpoint and value of `waiting`.
+void NoteNoResponse(const client::Options& options,
+                    const std::string& endpoint,
+                    client::Options::Waiting waiting);
 
 // Records the latest error that was shown to the user, so that ExplainFailure() can add advice for
 // it.

@@ -15,6 +15,7 @@
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/time_text.h"
+#include "base/env/file_system.h"
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
 #include "cmd/session/grpc_log.h"
@@ -101,6 +102,47 @@ int CheckKeyPairFlags(const client::TlsOptions& tls) {
   return kExitOk;
 }
 
+// Takes the files that `tls` does not name yet from --certs-dir. Returns an exit code.
+int ReadCertsDir(const std::string& dir, client::TlsOptions& tls) {
+  if (const Status listed = PosixFileSystem().List(dir).status(); !listed.ok()) {
+    return Fail(kExitBadArguments, fmt::format("--certs-dir: {}", Message(listed)));
+  }
+  if (tls.ca_file.empty()) {
+    tls.ca_file = dir + "/ca.crt";
+  }
+  if (!tls.cert_file.empty() || !tls.key_file.empty()) {
+    return kExitOk;
+  }
+  // The directory is that of a client, of kubeadm, or of a member.
+  for (const char* stem : {"/client", "/healthcheck-client", "/server"}) {
+    if (PosixFileSystem().Exists(dir + stem + ".crt")) {
+      tls.cert_file = dir + stem + ".crt";
+      tls.key_file = dir + stem + ".key";
+      return kExitOk;
+    }
+  }
+  return Fail(kExitBadArguments,
+              fmt::format("--certs-dir {} has no client.crt or server.crt; name a directory that "
+                          "`mainstayutl cert client` has created, such as certs/admin",
+                          dir));
+}
+
+// Reports that both `flag` and its variable are set, and returns the exit code.
+int FailOnConflict(const Invocation& invocation, std::string_view flag) {
+  const std::string name = EnvironmentName(flag);
+  if (ActsAsEtcdTool(invocation.program)) {
+    PrintLogLine("fatal", "flags/flag.go:86",
+                 "conflicting environment variable is shadowed by corresponding command-line flag "
+                 "(either unset environment variable or disable flag))",
+                 VariableField(name));
+  } else {
+    Fail(kExitError, fmt::format("both --{} and the variable {} are set", flag, name));
+  }
+  Hint(fmt::format("run `unset {0}`, or write `{0}=... {1}` without the flag", name,
+                   invocation.program));
+  return kExitError;
+}
+
 const char* Environment(const std::string& name) {
   return std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread starts
 }
@@ -138,6 +180,9 @@ const std::vector<FlagSpec>& GlobalFlags() {
        true},
       {"insecure-skip-tls-verify", 0, kBool, "false",
        "do not verify the server's certificate (insecure; for tests only)", true},
+      {"certs-dir", 0, kString, "",
+       "directory from `mainstayutl cert` or kubeadm that supplies --cacert, --cert and --key",
+       true},
       {"cert", 0, kString, "", "file with the client's TLS certificate", true},
       {"key", 0, kString, "", "file with the private key for --cert", true},
       {"cacert", 0, kString, "",
@@ -159,15 +204,17 @@ const std::vector<FlagSpec>& GlobalFlags() {
 
 int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>& extra_names) {
   std::vector<std::string> used;
-  std::vector<std::string> shadowed;
+  // Otherwise, `--certs-dir certs/app` would act as the user in an exported ETCDCTL_CERT.
+  const bool ignores_tls_files = invocation.flags.Changed("certs-dir");
   for (const FlagSpec& flag : invocation.inherited) {
     const std::string name = EnvironmentName(flag.name);
-    if (invocation.flags.Changed(flag.name)) {
-      shadowed.push_back(name);
-      continue;
-    }
     const char* value = Environment(name);
-    if (value != nullptr && *value != '\0') {
+    if (ignores_tls_files && (flag.name == "certs-dir" || flag.name == "cacert" ||
+                              flag.name == "cert" || flag.name == "key")) {
+      used.push_back(name);
+    } else if (value != nullptr && invocation.flags.Changed(flag.name)) {
+      return FailOnConflict(invocation, flag.name);
+    } else if (value != nullptr && *value != '\0') {
       used.push_back(name);
       // Like etcdctl, silently ignore a value that does not parse.
       static_cast<void>(invocation.flags.Set(flag.name, value));
@@ -179,20 +226,15 @@ int ApplyEnvironment(Invocation& invocation, const std::vector<std::string_view>
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view text = *entry;
     const std::string name(text.substr(0, text.find('=')));
-    if (std::find(used.begin(), used.end(), name) != used.end()) {
+    if (!text.starts_with(kPrefix) || name == "ETCDCTL_TABLE_STYLE" ||
+        std::ranges::count(used, name) > 0) {
       continue;
     }
-    if (std::find(shadowed.begin(), shadowed.end(), name) != shadowed.end()) {
-      PrintLogLine(
-          "fatal", "flags/flag.go:86",
-          "conflicting environment variable is shadowed by corresponding command-line flag "
-          "(either unset environment variable or disable flag))",
-          VariableField(name));
-      return kExitError;
-    }
-    if (text.starts_with(kPrefix) && name != "ETCDCTL_TABLE_STYLE") {
+    if (ActsAsEtcdTool(invocation.program)) {
       PrintLogLine("warn", "flags/flag.go:94", "unrecognized environment variable",
                    VariableField(text));
+    } else {
+      Err(fmt::format("Warning: ignoring the unknown or empty variable {}.\n", name));
     }
   }
   return kExitOk;
@@ -207,6 +249,9 @@ int Session::ReadTls(const FlagSet& flags) {
     if (into->empty() && flags.Changed(name)) {
       return Fail(kExitBadArguments, fmt::format("empty string is passed to --{} option", name));
     }
+  }
+  if (flags.Changed("certs-dir")) {
+    MS_RETURN_IF_FAILED(ReadCertsDir(flags.String("certs-dir"), tls));
   }
   const bool by_domain =
       !flags.Bool("insecure-discovery") && !flags.String("discovery-srv").empty();
@@ -248,7 +293,9 @@ int Session::Open(Invocation& invocation) {
   if (!flags.Bool("debug")) {
     RedirectGrpcLog(ConnectionLog::OnGrpcLog);
   }
-  options_.on_unreachable = ConnectionLog::OnUnreachable;
+  if (ActsAsEtcdTool(invocation.program) || flags.Bool("debug")) {
+    options_.on_unreachable = ConnectionLog::OnUnreachable;
+  }
   options_.on_no_response = NoteNoResponse;
   fail_if_missing_ = flags.Bool("fail-if-missing");
   options_.endpoints.clear();

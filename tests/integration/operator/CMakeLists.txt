@@ -2,6 +2,7 @@ add_executable(damage_store damage_store.cc)
 target_link_libraries(damage_store PRIVATE ms_datadir)
 
 foreach(name
+    advice
     audit
     clients
     connections

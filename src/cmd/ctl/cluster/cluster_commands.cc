@@ -445,7 +445,7 @@ int RunMoveLeader(Invocation& in) {
     }
     uint64_t target = 0;
     MS_RETURN_IF_FAILED(
-        ResolveMember(session, *client, in.args[0], GoParseUint(in.args[0], 16).error, target));
+        ResolveMember(session, *client, in, GoParseUint(in.args[0], 16).error, target));
     const auto response = client->MoveLeader(target, session.Timed());
     if (!response.ok()) {
       return Fail(kExitError, ErrorText(response.status()));

@@ -1,6 +1,8 @@
 // Implements the `member` commands of mainstayctl.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "absl/strings/match.h"
 
 #include "base/common/go_text.h"
@@ -85,7 +87,7 @@ int ConnectToChange(Invocation& in, ConnectedSession& to, uint64_t& id) {
   }
   MS_RETURN_IF_FAILED(to.Open(in));
   return ResolveMember(
-      to.session, *to.client, in.args[0],
+      to.session, *to.client, in,
       fmt::format("bad member ID arg ({}), expecting ID in Hex", GoParseUint(in.args[0], 16).error),
       id);
 }
@@ -134,9 +136,10 @@ int RunPromote(Invocation& in) {
 
 int ResolveMember(const Session& session,
                   client::Client& client,
-                  const std::string& text,
+                  const Invocation& in,
                   std::string_view unknown,
                   uint64_t& id) {
+  const std::string& text = in.args[0];
   // A hexadecimal number of this length is taken as an ID without asking the cluster.
   constexpr size_t kCertainIdDigits = 15;
   const Parsed<uint64_t> number = GoParseUint(text, 16);
@@ -149,8 +152,10 @@ int ResolveMember(const Session& session,
   if (!list.ok()) {
     return Fail(kExitError, ErrorText(list.status()));
   }
-  std::vector<std::string> matches;
+  std::vector<std::string> matches, names;
   for (const pb::Member& member : list->members()) {
+    names.push_back(member.name().empty() ? fmt::format("{:x}", member.id())
+                                          : GoQuote(member.name()));
     if (number.ok() && member.id() == number.value) {
       id = number.value;
       return kExitOk;
@@ -166,9 +171,14 @@ int ResolveMember(const Session& session,
                             Join(matches, ", ")));
   }
   if (matches.empty() && !number.ok()) {
+    std::ranges::sort(names);
+    const std::string cause =
+        fmt::format("no member is named {}; the members are {}", GoQuote(text), Join(names, ", "));
+    if (!ActsAsEtcdTool(in.program)) {
+      return Fail(kExitBadArguments, cause);
+    }
     const int code = Fail(kExitBadArguments, unknown);
-    Err(fmt::format("Hint: no member is named {}; `member list` shows the names and IDs\n",
-                    GoQuote(text)));
+    Hint(cause);
     return code;
   }
   return kExitOk;
