@@ -18,6 +18,7 @@
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "cmd/bootstrap/gateway_client.h"
+#include "cmd/bootstrap/join_advice.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::main {
@@ -216,6 +217,7 @@ class Joiner {
     etcdserverpb::MemberListRequest request;
     request.set_linearizable(true);
     std::vector<std::string> errors;
+    size_t peer_ports = 0;
     for (const std::string& endpoint : ClusterEndpoints(config_, members_)) {
       etcdserverpb::MemberListResponse response;
       Status status = AskCluster(config_, tools_, endpoint, "list", request, &response);
@@ -223,14 +225,31 @@ class Joiner {
         endpoint_ = endpoint;
         endpoint_id_ = MemberId(response.header().member_id());
         members_ = MembersIn(response);
-      }
-      if (status.ok() || absl::IsFailedPrecondition(status)) {
         return status;
       }
-      errors.emplace_back(Message(status));
+      const std::string_view advice = JoinAdvice(config_, endpoint, status);
+      if ((!advice.empty() || EtcdErrorOf(status) == Error::kPageNotFound) &&
+          IsPeerPort(endpoint)) {
+        ++peer_ports;
+        errors.push_back(endpoint +
+                         " is a peer port; --join needs a client URL, usually on port 2379");
+      } else if (absl::IsFailedPrecondition(status)) {
+        return status;
+      } else {
+        errors.push_back(
+            fmt::format("{}{}{}", Message(status), advice.empty() ? "" : "; ", advice));
+      }
     }
-    return errors.empty() ? FailedPrecondition("--join must name another member than this one")
-                          : Unavailable(Join(errors, "; "));
+    if (errors.empty()) {
+      return FailedPrecondition("--join must name another member than this one");
+    }
+    return peer_ports == errors.size() ? FailedPrecondition(Join(errors, "; "))
+                                       : Unavailable(Join(errors, "; "));
+  }
+
+  bool IsPeerPort(const std::string& url) const {
+    const auto got = tools_.call_peer(url, {.path = "/members"}, kJoinProbeTimeout);
+    return got.ok() && got->cluster != ClusterId(0);
   }
 
   // Returns the member that --replace names, or nullopt if there is nothing left to remove.
@@ -281,7 +300,9 @@ class Joiner {
     return compatible_ ? absl::OkStatus()
                        : Unavailable(
                              "no peer URL of the cluster responds with a compatible version; check "
-                             "the earlier warnings, the firewall and the peer certificate");
+                             "the earlier warnings and the firewall. With TLS, this member needs a "
+                             "peer certificate from the cluster's CA that lists the address from "
+                             "which it connects");
   }
 
   // Finds out whether `member` runs. This host may be unable to reach a member that is alive, so
@@ -465,6 +486,7 @@ JoinTools SystemJoinTools(UrlCaller call_client, UrlCaller call_peer) {
 }
 
 StatusOr<server::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools) {
+  MS_RETURN_IF_ERROR(CheckOwnCertificates(config));
   return Joiner(config, tools).Run();
 }
 

@@ -43,9 +43,8 @@ class JoinTest(FastTestCase):
         return cluster.members
 
     def ctl(self, member, *arguments):
-        return run('mainstayctl', '--endpoints', f'https://{member.address}', '--cacert', self.admin / 'ca.crt', '--cert',
-                   self.admin / 'client.crt', '--key', self.admin / 'client.key', '--command-timeout=60s', '--dial-timeout=60s',
-                   *arguments)
+        return run('mainstayctl', '--endpoints', f'https://{member.address}', '--certs-dir', self.admin,
+                   '--command-timeout=60s', '--dial-timeout=60s', *arguments)
 
     def voters(self, member):
         """Returns the IDs of all members by name, and checks that none of them is a learner."""
@@ -110,6 +109,22 @@ class JoinTest(FastTestCase):
         self.assertCountEqual(self.voters(m1), ['m1', 'm2'])
         self.assertNotIn('secret', m2.log())
 
+    def test_a_wrong_port_or_certificate_is_explained_and_changes_nothing(self):
+        m1, m2 = self.secure_cluster(2)
+        work = self.admin.parent.parent
+        cert(work, 'member', 'far', '10.9.9.9')
+        cert(work, 'member', 'foreign', '127.0.0.1', '--ca-dir=other')
+        self.assertIn('is a peer port', m2.startup_error('--join', m1.peer_url))
+        self.assertIn('is valid for 10.9.9.9, but', m2.startup_error('--certs-dir', work / 'certs/far'))
+        m2.launch('--certs-dir', work / 'certs/foreign')
+        m2.expect_log("does not trust the cluster's CA")
+        for scheme, advice in ('https', 'this member has no certificate'), ('http', 'write https:// in --join'):
+            plain, = self.cluster(1).members
+            plain.flags += ['--join', f'{scheme}://{m1.address}']
+            plain.launch()
+            plain.expect_log(advice)
+        self.assertEqual(list(self.voters(m1)), ['m1'])
+
     def test_member_commands_accept_names_that_look_like_ids(self):
         member, = self.cluster(1).members
         member.name = 'db1'
@@ -117,8 +132,8 @@ class JoinTest(FastTestCase):
         own = f'{int(member.call("maintenance/status", {})["leader"]):x}'
         self.assertRegex(member.ctl('member', 'update', 'db1', '--peer-urls', member.peer_url), f'^Member +{own} updated')
         self.assertEqual(member.ctl('move-leader', 'db1'), f'Leadership transferred from {own} to {own}\n')
-        for name, code, error in (('db1', 1, 'can only promote a learner'), ('db2', 1, 'member not found'),
-                                  ('m2', 128, 'no member is named "m2"')):
+        for name, code, error in (('db1', 1, 'can only promote a learner'), ('db2', 1, 'member not found\nHint: no member has this name'),
+                                  ('m2', 128, 'no member is named "m2"; the members are "db1"')):
             done = run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', 'member', 'promote', name)
             self.assertEqual(done.returncode, code)
             self.assertIn(error, done.stderr)
