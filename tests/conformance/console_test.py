@@ -144,6 +144,31 @@ class ConsolePageTest(FastTestCase):
         tab.wait_for_text(r'created.*127\.0\.0\.1:\d+.*100 kB', '#versions')
         self.assertEqual(tab.evaluate('document.getElementById("history-key").value'), '/registry/pods/web/b')
 
+    def test_the_activity_shows_reads_writes_and_latency_and_nodes_have_their_name(self):
+        member = self.member()
+        put(member, b'/registry/minions/a', 1000)
+        put(member, b'/registry/pods/web/a', 1000)
+        member.ctl('get', '--prefix', '/registry/minions/')
+        member.ctl('get', MARKUP + '/key')
+        tab = self.open_console(member)
+        tab.click('nav a', 'Activity')
+        tab.wait_for_text(rf'nodes\s+list.*{re.escape(MARKUP)}/\s+get', '#reads')
+        tab.wait_for_text('nodes', '#writes')
+        tab.wait_for_text(rf'{member.name}(\s+\S+ m?s / \S+ m?s){{3}}\s+off', '#latency')
+        tab.click('nav a', 'Key space')
+        for selector in '#treemap', '#prefixes', '#largest', '#hottest':
+            tab.wait_for_text('nodes', selector)
+
+    def test_the_connections_of_a_client_are_grouped(self):
+        member = self.member()
+        for _ in range(3):
+            member.connect('127.0.0.2').request('GET', '/version')
+        tab = self.open_console(member)
+        tab.click('nav a', 'Clients')
+        tab.wait_for_text(r'3 connections\s+127\.0\.0\.2\s', '#connections')
+        tab.click('a', 'List each')
+        tab.wait_for_text(r'(127\.0\.0\.2:\d+.*){3}', '#connections')
+
     def test_the_history_shows_exact_lease_ids_and_deletes_and_has_pages(self):
         member = self.member()
         lease = member.call('lease/grant', {'ID': str(2**63 - 3), 'TTL': 3600})['ID']

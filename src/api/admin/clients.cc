@@ -2,6 +2,7 @@
 #include "api/admin/clients.h"
 
 #include <algorithm>
+#include <array>
 #include <limits>
 #include <map>
 #include <memory>
@@ -57,6 +58,14 @@ void AddRows(const std::string& member,
   }
 }
 
+// Enters the Kubernetes resource of each row's keys.
+template <class Row>
+void NameResources(const CallPtr& call, google::protobuf::RepeatedPtrField<Row>& rows) {
+  for (Row& row : rows) {
+    row.set_resource(ServerOf(*call).options().key_schema->ResourceOf(row.keys()));
+  }
+}
+
 // Keeps a list that is being collected within twice its limit.
 template <class Row, class Before>
 void TrimIfLong(google::protobuf::RepeatedPtrField<Row>& rows, int limit, Before before) {
@@ -88,6 +97,7 @@ ClientConnection DescribeConnection(const net::Peer& peer,
   FillCounters(row.mutable_counters(), record.usage());
   row.set_certificate_name(PrintablePrefix(peer.common_name));
   row.set_certificate_expiry(peer.certificate_expiry);
+  row.set_certificate_issuer(PrintablePrefix(peer.certificate_issuer));
   const ClientRecord::Rates rates = record.RecentRates(now);
   row.set_requests_per_second(rates.requests);
   row.set_processor_share(rates.processor_seconds);
@@ -103,6 +113,71 @@ auto ConnectionOrder(ClientsRequest::Order order) {
   };
   return [rank](const ClientConnection& a, const ClientConnection& b) { return rank(a) > rank(b); };
 }
+
+// Adds a connection or a group to the group `sum`.
+void AddToGroup(const ClientConnection& row, ClientConnection& sum) {
+  ClientName& name = *sum.mutable_client();
+  name.clear_id();
+  // The rows of one member arrive together.
+  if (const std::string member = "," + row.client().member();
+      !("," + name.member()).ends_with(member)) {
+    name.mutable_member()->append(member);
+  }
+  if (sum.agent().empty()) {
+    sum.set_agent(row.agent());
+  }
+  sum.set_group_size(std::max<int64_t>(sum.group_size(), 1) +
+                     std::max<int64_t>(row.group_size(), 1));
+  sum.set_age_seconds(std::max(sum.age_seconds(), row.age_seconds()));
+  sum.set_idle_seconds(std::min(sum.idle_seconds(), row.idle_seconds()));
+  sum.set_certificate_expiry(std::min(sum.certificate_expiry(), row.certificate_expiry()));
+  sum.set_streams(sum.streams() + row.streams());
+  sum.set_requests_per_second(sum.requests_per_second() + row.requests_per_second());
+  sum.set_processor_share(sum.processor_share() + row.processor_share());
+  ClientCounters& counters = *sum.mutable_counters();
+  counters.set_requests(counters.requests() + row.counters().requests());
+  counters.set_received_bytes(counters.received_bytes() + row.counters().received_bytes());
+  counters.set_sent_bytes(counters.sent_bytes() + row.counters().sent_bytes());
+  counters.set_processor_micros(counters.processor_micros() + row.counters().processor_micros());
+}
+
+// Collects the rows of a ClientsResponse. It groups, sorts and limits them as a request asks.
+class ConnectionList {
+ public:
+  void Add(const ClientsRequest& asked, ClientConnection row) {
+    if (!asked.grouped()) {
+      rows_.Add(std::move(row));
+      return TrimIfLong(rows_, RowLimit(asked.limit()), ConnectionOrder(asked.order()));
+    }
+    const std::string& address = row.client().address();
+    const std::string host = row.group_size() > 0 ? address : address.substr(0, address.rfind(':'));
+    ClientConnection*& group =
+        groups_[{host, row.client().user(), row.certificate_name(), row.certificate_issuer()}];
+    if (group == nullptr) {
+      group = rows_.Add();
+      *group = std::move(row);
+    } else {
+      AddToGroup(row, *group);
+      group->mutable_client()->set_address(host);
+    }
+  }
+
+  // Moves the rows to `response`. No rows may be added afterwards.
+  void Finish(const ClientsRequest& asked, ClientsResponse& response) {
+    KeepFirst(rows_, RowLimit(asked.limit()), ConnectionOrder(asked.order()));
+    response.mutable_connections()->Swap(&rows_);
+  }
+
+ private:
+  google::protobuf::RepeatedPtrField<ClientConnection> rows_;
+  std::map<std::array<std::string, 4>, ClientConnection*> groups_;
+};
+
+// The connections of one member.
+struct OwnConnections {
+  ConnectionList selected;
+  std::map<std::string, int64_t> count_by_issuer;
+};
 
 // Returns the order of watchers as a value that is larger for a watcher that lags more. A response
 // waits for a moment even on a healthy stream, so only whole seconds of waiting count.
@@ -188,41 +263,58 @@ SlowRequest DescribeSlowCall(const SlowCall& call, MonoTime now) {
 }
 
 void ClientsPart(Service& admin, const ClientsRequest& asked, PartDone done) {
-  const int limit = RowLimit(asked.limit());
-  const auto order = ConnectionOrder(asked.order());
-  const auto part = std::make_shared<Gathered<ClientsResponse>>(
-      [limit, order, done = std::move(done)](ClientsResponse& all) mutable {
-        KeepFirst(*all.mutable_connections(), limit, order);
-        done(all.SerializeAsString());
+  const auto found = std::make_shared<Gathered<OwnConnections>>(
+      [asked, usage = admin.services().clients().Totals(),
+       done = std::move(done)](OwnConnections& all) mutable {
+        ClientsResponse part;
+        all.selected.Finish(asked, part);
+        ClientsResponse::MemberTotal& total = *part.add_totals();
+        FillCounters(total.mutable_counters(), usage);
+        total.set_reports_issuers(true);
+        for (const auto& [issuer, count] : all.count_by_issuer) {
+          total.set_connections(total.connections() + count);
+          if (!issuer.empty()) {
+            ClientsResponse::IssuerTotal& entry = *total.add_issuers();
+            entry.set_issuer(issuer);
+            entry.set_connections(count);
+          }
+        }
+        done(part.SerializeAsString());
       });
-  part->Update([&admin](ClientsResponse& all) {
-    FillCounters(all.add_totals()->mutable_counters(), admin.services().clients().Totals());
-  });
   admin.services().clients().VisitConnections(
-      [part, limit, order, &clock = admin.clock()](const net::Peer& peer,
-                                                   const ClientRecord& record) {
+      [found, asked, &clock = admin.clock()](const net::Peer& peer, const ClientRecord& record) {
         ClientConnection row = DescribeConnection(peer, record, clock.Now());
-        part->Update([&](ClientsResponse& all) {
-          all.mutable_totals(0)->set_connections(all.totals(0).connections() + 1);
-          all.mutable_connections()->Add(std::move(row));
-          TrimIfLong(*all.mutable_connections(), limit, order);
+        found->Update([&](OwnConnections& all) {
+          ++all.count_by_issuer[row.certificate_issuer()];
+          if (row.certificate_issuer().starts_with(asked.issuer())) {
+            all.selected.Add(asked, std::move(row));
+          }
         });
         return false;
       });
 }
 
 void Clients(const CallPtr& call, const ClientsRequest& asked) {
-  AskAllMembers<ClientsResponse>(call, asked, [call, asked](MemberParts<ClientsResponse> all) {
+  // A group that is among the first in the cluster need not be among the first on each member.
+  constexpr int kGroupsInPartMin = 1000;
+  ClientsRequest for_parts = asked;
+  if (asked.grouped()) {
+    for_parts.set_limit(std::max(asked.limit(), kGroupsInPartMin));
+  }
+  AskAllMembers<ClientsResponse>(call, for_parts, [call, asked](MemberParts<ClientsResponse> all) {
     ClientsResponse response;
+    ConnectionList list;
     for (auto& [member, part] : all.parts) {
-      AddRows(member, *part.mutable_connections(), response.mutable_connections());
+      for (ClientConnection& row : *part.mutable_connections()) {
+        row.mutable_client()->set_member(member);
+        list.Add(asked, std::move(row));
+      }
       for (ClientsResponse::MemberTotal& total : *part.mutable_totals()) {
         total.set_member(member);
         *response.add_totals() = total;
       }
     }
-    KeepFirst(*response.mutable_connections(), RowLimit(asked.limit()),
-              ConnectionOrder(asked.order()));
+    list.Finish(asked, response);
     response.mutable_missing()->Swap(&all.missing);
     ReplyWith(call, response);
   });
@@ -259,7 +351,8 @@ void KillClient(const CallPtr& call, const KillClientRequest& asked) {
     if (!response.killed().empty()) {
       return ReplyWith(call, response);
     }
-    std::string text = "mainstay: no connection has this ID; see `mainstayctl clients`";
+    std::string text =
+        "mainstay: no connection has this ID; see `mainstayctl clients --connections`";
     for (const MissingMember& member : all.missing) {
       text += fmt::format("; {} {}", member.name(), member.reason());
     }
@@ -302,6 +395,7 @@ void Watchers(const CallPtr& call, const WatchersRequest& asked) {
           response.set_total(response.total() + part.total());
         }
         KeepFirst(*response.mutable_watchers(), limit, LagsMore);
+        NameResources(call, *response.mutable_watchers());
         response.mutable_missing()->Swap(&all.missing);
         ReplyWith(call, response);
       });
@@ -324,6 +418,7 @@ void SlowRequests(const CallPtr& call, const SlowRequestsRequest& asked) {
         }
         KeepFirst(*response.mutable_requests(), limit,
                   [](const auto& a, const auto& b) { return a.age_millis() < b.age_millis(); });
+        NameResources(call, *response.mutable_requests());
         response.set_threshold_micros(call->loop().services().request_log().remembered_above() /
                                       microseconds(1));
         response.mutable_missing()->Swap(&all.missing);

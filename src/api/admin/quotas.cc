@@ -165,6 +165,9 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
       FillSpace(response.add_prefixes(), prefix, usage);
     }
   }
+  for (PrefixSpace& space : *response.mutable_prefixes()) {
+    space.set_resource(options.key_schema->ResourceOf(space.prefix()));
+  }
   const server::SpaceState& space = server.space();
   response.set_used_bytes(space.fill().bytes);
   response.set_limit_bytes(space.fill_within_quota().limit);

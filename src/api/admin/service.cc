@@ -24,6 +24,7 @@ Service::Service(Services& services, const StatusSource* source)
     status_.Collect(response, RespondTo(call, respond));
   });
   AddDiagnosticsMethods(*this);
+  AddTrafficMethods(*this);
   AddClientMethods(*this);
   AddBackupMethods(*this);
 }

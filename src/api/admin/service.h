@@ -73,6 +73,7 @@ void AddDiagnosticsMethods(Service& admin);
 void AddHistoryMethods(Service& admin);
 void AddLeaseMethods(Service& admin);
 void AddQuotaMethods(Service& admin);
+void AddTrafficMethods(Service& admin);
 void AddUsageMethods(Service& admin);
 
 }  // namespace mainstay::rpc::admin

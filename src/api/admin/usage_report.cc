@@ -256,7 +256,8 @@ class UsageTreeBuilder {
   size_t groups_left_ = kGroupsInResponseMax;
 };
 
-void AddLargestValues(const UsageRequest& request,
+void AddLargestValues(const KeySchema& schema,
+                      const UsageRequest& request,
                       const mvcc::ReadView& view,
                       UsageResponse& response) {
   const auto count =
@@ -265,6 +266,7 @@ void AddLargestValues(const UsageRequest& request,
     LargeValue& value = *response.add_largest_values();
     value.set_name(server::PrintablePrefix(key));
     value.set_key(std::string(key.substr(0, server::kGroupPrefixBytesMax)));
+    value.set_resource(server::PrintablePrefix(schema.ResourceOf(value.key())));
     value.set_live_bytes(view.UsageOf({key, {}}).live_bytes);
   }
 }
@@ -305,7 +307,7 @@ UsageResponse ReportUsage(const UsageRequest& request,
   UsageTreeBuilder(request, samples.schema(), view, earlier != nullptr ? &earlier->root : nullptr,
                    groups_examined_max)
       .Build(response);
-  AddLargestValues(request, view, response);
+  AddLargestValues(samples.schema(), request, view, response);
   if (request.samples()) {
     AddTotalSamples(view, samples, clock, response);
   }

@@ -275,7 +275,7 @@ void Txn(const CallPtr& call, Buffer request) {
   AddTxnKeys(txn->request, call->trace().subject);
   txn->bytes = std::move(request);
   if (mvcc::IsReadOnly(txn->request)) {
-    call->trace().SetReadOnly("read-only txn ");
+    call->trace().SetReadOnly(ReadMethod::kTxn, call->trace().subject.prefix.view());
     return StartReadTxn(call, std::move(txn));
   }
   // A transaction that names no key needs no permission, so even an anonymous client can send it.

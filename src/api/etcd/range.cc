@@ -62,7 +62,9 @@ struct RangeJob {
 using JobPtr = std::shared_ptr<RangeJob>;
 
 void TraceRange(CallTrace& trace, const mvcc::RangeRequest& range) {
-  trace.SetReadOnly("read-only range ");
+  const ReadMethod of_range = range.count_only ? ReadMethod::kCountOnly : ReadMethod::kList;
+  trace.SetReadOnly(range.range_end.empty() ? ReadMethod::kGet : of_range,
+                    SharedPrefixOf(range.key, range.range_end));
   trace.subject.AddKeys(range.key, range.range_end);
 }
 

@@ -78,6 +78,11 @@ Call::Work::~Work() {
   }
   if (call_.ended_ && !std::exchange(call_.logged_, true)) {
     services.request_log().OnCallEnded(call_.method_, trace, call_.client_->id());
+    if (trace.read_method) {
+      call_.loop_.traffic().CountRead(trace);
+    } else if (trace.subject.has_keys && call_.method_.type == MethodType::kUnary) {
+      call_.loop_.traffic().CountWrite(trace);
+    }
     trace.request = {};
   }
 }

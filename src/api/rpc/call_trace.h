@@ -1,7 +1,8 @@
 // CallTrace collects the facts that the server log may report about a call: which client sent it,
 // which keys it touched, and where its time went.
 //
-// Role        The service handlers fill in the trace. RequestLog and CostTable read it.
+// Role        The service handlers fill in the trace. RequestLog, CostTable and RecentTraffic
+//             read it.
 // Invariants  I1 The durations in `spent` add up to `counted_until - began`.
 // Threads     The trace is used on the call's event loop. A pool thread writes only the two atomic
 //             fields.
@@ -25,9 +26,10 @@
 namespace mainstay::rpc {
 
 // A string that is stored inline and truncated to kBytesMax bytes.
-class ShortText {
+template <uint8_t kCapacity>
+class InlineText {
  public:
-  static constexpr size_t kBytesMax = 64;
+  static constexpr size_t kBytesMax = kCapacity;
 
   void Set(std::string_view text) { size_ = static_cast<uint8_t>(text.copy(bytes_, kBytesMax)); }
   // Shortens the stored string to the prefix that it shares with `text`.
@@ -43,25 +45,31 @@ class ShortText {
   uint8_t size_ = 0;
   char bytes_[kBytesMax] = {};
 };
+using ShortText = InlineText<64>;
+
+// Returns the prefix that all keys in [key, range_end) share, or `key` if `range_end` is empty.
+inline std::string_view SharedPrefixOf(std::string_view key, std::string_view range_end) {
+  if (range_end.empty()) {
+    return key;
+  }
+  const auto [in_key, in_end] =
+      std::mismatch(key.begin(), key.end(), range_end.begin(), range_end.end());
+  // Normally this is the common prefix of `key` and `range_end`. A prefix query shares one more
+  // byte. For example, all keys in ["a/", "a0") start with "a/", because '0' follows '/' in ASCII.
+  const bool next_byte = in_key != key.end() && range_end.end() - in_end == 1 &&
+                         static_cast<uint8_t>(*in_key) + 1 == static_cast<uint8_t>(*in_end);
+  const bool open_ended = range_end == std::string_view("\0", 1);
+  return key.substr(
+      0, open_ended ? 0 : static_cast<size_t>(in_key - key.begin() + (next_byte ? 1 : 0)));
+}
 
 // Identifies the client of a call and the keys that the call touches.
 struct CallSubject {
   // Records that the call touches `key`, or the range [key, range_end). Updates `prefix`, the
   // common prefix of all keys that the call touches.
   void AddKeys(std::string_view key, std::string_view range_end) {
-    if (!range_end.empty()) {
-      ranges = true;
-      const auto [in_key, in_end] =
-          std::mismatch(key.begin(), key.end(), range_end.begin(), range_end.end());
-      // Shorten `key` to the prefix that all keys in the range share. Normally this is the common
-      // prefix of `key` and `range_end`. A prefix query shares one more byte. For example, all keys
-      // in ["a/", "a0") start with "a/", because '0' directly follows '/' in ASCII.
-      const bool next_byte = in_key != key.end() && range_end.end() - in_end == 1 &&
-                             static_cast<uint8_t>(*in_key) + 1 == static_cast<uint8_t>(*in_end);
-      const bool open_ended = range_end == std::string_view("\0", 1);
-      key = key.substr(
-          0, open_ended ? 0 : static_cast<size_t>(in_key - key.begin() + (next_byte ? 1 : 0)));
-    }
+    ranges = ranges || !range_end.empty();
+    key = SharedPrefixOf(key, range_end);
     if (has_keys) {
       prefix.KeepCommonPrefix(key);
     } else {
@@ -109,6 +117,10 @@ enum class CallPhase : uint8_t {
 inline constexpr std::array<std::string_view, static_cast<size_t>(CallPhase::kCount)> kPhaseNames =
     {"queue", "read-index", "log-sync", "apply", "read", "sending", "other"};
 
+// The ways to read, and their names. ReadCount in proto/mainstay/usage.proto explains them.
+enum class ReadMethod : uint8_t { kGet, kList, kCountOnly, kTxn };
+inline constexpr std::array<std::string_view, 4> kReadMethodNames = {"get", "list", "count", "txn"};
+
 struct CallTrace {
   explicit CallTrace(MonoTime start) : began(start), counted_until(start) {}
 
@@ -120,11 +132,16 @@ struct CallTrace {
       counted_until = until;
     }
   }
-  // Marks the call as a read: a Range or a read-only transaction. `kind` is the label that etcd
-  // logs for a slow read of this type, such as "read-only range ".
-  void SetReadOnly(std::string_view kind) {
-    read_kind = kind;
+  // Marks the call as a Range or a read-only transaction, whose keys all start with `prefix`.
+  void SetReadOnly(ReadMethod method, std::string_view prefix) {
+    read_method = method;
+    read_prefix.Set(prefix);
     works_on = CallPhase::kRead;
+  }
+
+  // Returns how long the call has taken, without the time for sending the response.
+  std::chrono::nanoseconds TimeWithoutSending() const {
+    return counted_until - began - spent[static_cast<size_t>(CallPhase::kSending)];
   }
 
   CallSubject subject;
@@ -148,7 +165,8 @@ struct CallTrace {
   // short text in `description`.
   Buffer request;
   std::string description;
-  std::string_view read_kind;
+  std::optional<ReadMethod> read_method;
+  InlineText<128> read_prefix;  // Some Kubernetes resources do not fit in `subject.prefix`.
   uint64_t request_bytes = 0, response_bytes = 0;
   int64_t request_count = 0;   // Number of operations that a put or a transaction executed.
   int64_t response_count = 0;  // Number of keys in the range, or number of keys deleted.

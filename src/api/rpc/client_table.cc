@@ -34,10 +34,11 @@ ClientRecord::ClientRecord(uint32_t id, const net::Peer& peer, std::shared_ptr<v
 
 void ClientRecord::Charge(std::string_view user, const CallUsage& usage, MonoTime now) {
   if (now - newer_.time >= kRateSamplePeriod) {
-    const Sample sample{now, usage_};
-    // After a long pause, the previous sample would make a busy connection look almost idle.
-    older_ = now - newer_.time >= 2 * kRateSamplePeriod ? sample : newer_;
-    newer_ = sample;
+    // Periods have fixed starts. If a request started one, rare requests would look frequent.
+    const MonoTime start = now - (now - newer_.time) % kRateSamplePeriod;
+    const MonoTime previous = start - kRateSamplePeriod;
+    older_ = newer_.time == previous ? newer_ : Sample{previous, usage_};
+    newer_ = {start, usage_};
   }
   usage_ += usage;
   last_active_ = now;
@@ -47,7 +48,7 @@ void ClientRecord::Charge(std::string_view user, const CallUsage& usage, MonoTim
 }
 
 ClientRecord::Rates ClientRecord::RecentRates(MonoTime now) const {
-  if (now - last_active_ >= 2 * kRateSamplePeriod) {
+  if (now - newer_.time >= 2 * kRateSamplePeriod) {
     return {};
   }
   using Seconds = std::chrono::duration<double>;
@@ -119,6 +120,26 @@ CallUsage ClientTable::Totals() const {
   CallUsage sum;
   for (const std::shared_ptr<LoopTotals>& totals : totals_) {
     sum += totals->Read();
+  }
+  return sum;
+}
+
+std::shared_ptr<RecentTraffic> ClientTable::NewLoopTraffic(
+    std::shared_ptr<const KeySchema> schema) {
+  MutexLock lock(mu_);
+  return traffic_.emplace_back(std::make_shared<RecentTraffic>(std::move(schema)));
+}
+
+TrafficCounts ClientTable::Traffic(std::chrono::seconds window) const {
+  std::vector<std::shared_ptr<RecentTraffic>> loops;
+  {
+    MutexLock lock(mu_);
+    loops = traffic_;
+  }
+  TrafficCounts sum;
+  sum.since = std::max(started_, RecentTraffic::StartOfPeriod(clock_.Now() - window));
+  for (const std::shared_ptr<RecentTraffic>& loop : loops) {
+    loop->AddTo(sum);
   }
   return sum;
 }

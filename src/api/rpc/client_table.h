@@ -22,6 +22,7 @@
 #include "absl/container/flat_hash_map.h"
 
 #include "api/rpc/call_trace.h"
+#include "api/rpc/recent_traffic.h"
 #include "base/common/metrics.h"
 #include "base/common/mutex.h"
 #include "base/common/types.h"
@@ -120,6 +121,11 @@ class ClientTable {
   std::shared_ptr<LoopTotals> NewLoopTotals();
   // Returns the usage of all calls since the member started.
   CallUsage Totals() const;
+  // Returns the counters for a new event loop, which Traffic() includes from now on.
+  std::shared_ptr<RecentTraffic> NewLoopTraffic(std::shared_ptr<const KeySchema> schema);
+  // Returns the reads and writes of all event loops, in the periods that overlap the last `window`.
+  // REQUIRES: window <= RecentTraffic::kWindowMax.
+  TrafficCounts Traffic(std::chrono::seconds window) const;
 
   // Records that the connection `client_id` has granted or renewed `lease`. From time to time, this also
   // forgets the leases that `lessor` no longer has. A new lease is not recorded while the table is full.
@@ -140,12 +146,14 @@ class ClientTable {
   std::shared_ptr<void> TrackCertificate(int64_t expiry);
 
   Clock& clock_;
+  const MonoTime started_ = clock_.Now();
   net::Server* server_ = nullptr;
   std::atomic<uint32_t> next_number_;
   // This is a shared_ptr because the metric and the records may outlive the table.
   const std::shared_ptr<Expiries> expiries_ = std::make_shared<Expiries>();
   mutable Mutex mu_;
   std::vector<std::shared_ptr<LoopTotals>> totals_ ABSL_GUARDED_BY(mu_);
+  std::vector<std::shared_ptr<RecentTraffic>> traffic_ ABSL_GUARDED_BY(mu_);
   absl::flat_hash_map<int64_t, LeaseUse> lease_uses_ ABSL_GUARDED_BY(mu_);
   // The number of new leases after which those that no longer exist are forgotten.
   size_t leases_until_sweep_ ABSL_GUARDED_BY(mu_) = 0;

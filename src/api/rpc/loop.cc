@@ -93,6 +93,7 @@ Loop::Loop(Services& services, LoopHost& host)
     : services_(services),
       host_(host),
       totals_(services.clients().NewLoopTotals()),
+      traffic_(services.clients().NewLoopTraffic(services.server().options().key_schema)),
       alive_(std::make_shared<bool>(true)) {}
 
 Loop::~Loop() {

@@ -142,6 +142,8 @@ class Loop : public server::ReplySink {
   // Adds the call's CPU time and traffic since the previous Charge() to this event loop's
   // per-client totals. The server log and Admin.Clients report these totals.
   void Charge(const Call& call);
+  // Returns the counts of this event loop's recent reads and writes.
+  RecentTraffic& traffic() { return *traffic_; }
 
   // Schedules `work` on the event loop. Several Post() calls in quick succession wake the event
   // loop only once.
@@ -191,6 +193,7 @@ class Loop : public server::ReplySink {
   Services& services_;
   LoopHost& host_;
   const std::shared_ptr<LoopTotals> totals_;
+  const std::shared_ptr<RecentTraffic> traffic_;
   BufferArena arena_;
   SlotTable<Awaited> replies_;
   std::map<ConnectionKey, Turn> turns_;  // Empty unless there is a burst of replies.

@@ -76,14 +76,14 @@ RequestLog::RequestLog(RequestLogOptions options, Clock& clock, MetricRegistry& 
       read_lines_(metrics) {}
 
 void RequestLog::OnCallEnded(const Method& method, const CallTrace& trace, uint32_t client_id) {
-  const bool reads = !trace.read_kind.empty();
+  const bool reads = trace.read_method.has_value();
   if (method.type != MethodType::kUnary && !reads) {
     // Do not log streams other than RangeStream. The client decides how long they stay open, so
     // their duration says nothing about the server.
     return;
   }
   const std::chrono::nanoseconds took = trace.counted_until - trace.began;
-  const auto without_sending = took - trace.spent[static_cast<size_t>(CallPhase::kSending)];
+  const auto without_sending = trace.TimeWithoutSending();
   if (reads && without_sending > options_.slow_read) {
     LogSlowRead(method, trace, without_sending);
   }
@@ -146,7 +146,7 @@ void RequestLog::LogSlowRead(const Method& method,
   LogLine line(LogLevel::kWarn, __FILE__, __LINE__, "apply request took too long");
   line.Duration("took", took)
       .Duration("expected-duration", options_.slow_read)
-      .Str("prefix", trace.read_kind)
+      .Str("prefix", trace.read_method == ReadMethod::kTxn ? "read-only txn " : "read-only range ")
       .Str("request", RequestText(method, trace))
       .Str("response", fmt::format("{}size:{}", count, trace.response_bytes))
       .Str("method", method.name)

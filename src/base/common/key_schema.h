@@ -45,4 +45,12 @@ class KeySchema {
   virtual bool MayBeDeletionStep(std::string_view /*value*/) const { return false; }
 };
 
+// Returns a printable key or prefix, followed by the name of its resource if the key does not show
+// it. An example is "/registry/minions/ (nodes)".
+inline std::string WithResource(const std::string& key, const std::string& resource) {
+  const std::string directory = resource.substr(0, resource.find('.')) + "/";
+  return resource.empty() || key.find(directory) != std::string::npos ? key
+                                                                      : key + " (" + resource + ")";
+}
+
 }  // namespace mainstay

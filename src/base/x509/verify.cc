@@ -146,6 +146,7 @@ struct ChainSearch {
     const Verdict issuer = Try({&anchor, 1}, {&anchor, 1});
     Verdict out = issuer.ok() ? Try(presented.first(1), presented.first(1)) : issuer;
     out.valid = Overlap(out.valid, issuer.valid);
+    out.authority = anchor;
     return out;
   }
 
@@ -165,6 +166,9 @@ struct ChainSearch {
       }
       out.valid = Overlap(out.valid, ValidityOf(*link));
     }
+    X509* const anchor = sk_X509_value(chain, sk_X509_num(chain) - 1);
+    X509_up_ref(anchor);
+    out.authority.reset(anchor, X509_free);
     return out;
   }
 

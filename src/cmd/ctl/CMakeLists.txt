@@ -9,6 +9,7 @@ mainstay_library(ctl
        health/status_command.cc health/tar_archive.cc
        inspect/client_commands.cc inspect/history_command.cc inspect/screen.cc inspect/usage_commands.cc
        inspect/field_changes.cc inspect/object_key.cc inspect/value_diff.cc inspect/value_lines.cc
+       inspect/top_view.cc
        kv/concurrency_commands.cc kv/distributed_lock.cc kv/kv_commands.cc kv/kv_requests.cc
        kv/lease_commands.cc kv/mirror_command.cc kv/txn_language.cc kv/watch_command.cc
        migrate/migrate_command.cc migrate/migrate_copy.cc migrate/migrate_source.cc
@@ -25,8 +26,8 @@ find_file(MAINSTAY_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js NO
 if(NOT MAINSTAY_CHART_JS)
   message(FATAL_ERROR "Chart.js is missing. docs/operations/build.md says how to install it.")
 endif()
-set(page_files api.js charts.js clients.js console.css dom.js format.js history.js icon.svg index.html
-  main.js overview.js space.js treemap.js)
+set(page_files activity.js api.js charts.js clients.js console.css dom.js format.js history.js
+  icon.svg index.html main.js overview.js space.js treemap.js)
 list(TRANSFORM page_files PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/console/page/)
 list(APPEND page_files ${MAINSTAY_CHART_JS})
 set(embedded ${CMAKE_BINARY_DIR}/generated/console_files.cc)

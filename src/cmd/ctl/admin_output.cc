@@ -12,16 +12,19 @@ namespace mainstay::cli {
 namespace {
 
 // Returns `rows` with the widest columns shortened, so that RenderColumns() fits in `columns`.
-TableRows FitRows(const std::vector<std::string>& head, TableRows rows, size_t columns) {
+TableRows FitRows(const std::vector<std::string>& head,
+                  TableRows rows,
+                  size_t columns,
+                  std::string_view intact) {
   constexpr size_t kShortenedWidthMin = 10;
-  std::vector<size_t> widths;
+  std::vector<size_t> widths;  // A width of 0 leaves the column as it is.
   size_t total = kColumnGap * (head.size() - 1);
   for (size_t column = 0; column < head.size(); ++column) {
     size_t width = head[column].size();
     for (const std::vector<std::string>& row : rows) {
       width = std::max(width, row[column].size());
     }
-    widths.push_back(width);
+    widths.push_back(!intact.empty() && head[column] == intact ? 0 : width);
     total += width;
   }
   for (; total > columns && std::ranges::max(widths) > kShortenedWidthMin; --total) {
@@ -29,7 +32,9 @@ TableRows FitRows(const std::vector<std::string>& head, TableRows rows, size_t c
   }
   for (std::vector<std::string>& row : rows) {
     for (size_t column = 0; column < row.size(); ++column) {
-      row[column] = Shortened(row[column], widths[column]);
+      if (widths[column] > 0) {
+        row[column] = Shortened(row[column], widths[column]);
+      }
     }
   }
   return rows;
@@ -47,6 +52,12 @@ std::string SpanText(int64_t seconds) {
       std::ranges::find_if(kUnits, [seconds](const auto& u) { return seconds >= 2 * u.first; });
   return unit == std::end(kUnits) ? fmt::format("{}s", seconds)
                                   : fmt::format("{}{}", seconds / unit->first, unit->second);
+}
+
+std::string LatencyText(double seconds) {
+  return seconds < 0.00995 ? fmt::format("{:.1f}ms", seconds * 1000)
+         : seconds < 1     ? fmt::format("{:.0f}ms", seconds * 1000)
+                           : fmt::format("{:.1f}s", seconds);
 }
 
 std::string RelativeTime(int64_t then, int64_t now) {
@@ -98,8 +109,9 @@ std::string RenderSummary(const SummaryLines& lines) {
 
 std::string RenderFittedColumns(const std::vector<std::string>& head,
                                 const TableRows& rows,
-                                size_t columns) {
-  return RenderColumns(head, FitRows(head, rows, columns));
+                                size_t columns,
+                                std::string_view intact) {
+  return RenderColumns(head, FitRows(head, rows, columns, intact));
 }
 
 std::string RenderRows(const Session& session,

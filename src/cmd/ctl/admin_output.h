@@ -24,6 +24,8 @@ using SummaryLines = std::vector<std::pair<std::string_view, std::string>>;
 std::string SizeText(int64_t bytes);
 // Formats a number of seconds in its largest sensible unit, such as "90s", "5m" or "12d".
 std::string SpanText(int64_t seconds);
+// Formats a short duration, such as "0.4ms", "12ms" or "1.5s".
+std::string LatencyText(double seconds);
 // Formats the time `then` relative to `now`, such as "5m ago" or "in 12d". Both are in seconds.
 std::string RelativeTime(int64_t then, int64_t now);
 // Returns `text` if it has at most `width` bytes, and otherwise its start and end around "..".
@@ -45,9 +47,11 @@ std::string RenderRows(const Session& session,
                        const std::vector<std::string>& head,
                        const TableRows& rows);
 // Like RenderRows(), but always returns plain columns, and fits them in a width of `columns`.
+// The column whose heading is `intact` is never shortened.
 std::string RenderFittedColumns(const std::vector<std::string>& head,
                                 const TableRows& rows,
-                                size_t columns);
+                                size_t columns,
+                                std::string_view intact = {});
 // Prints `response` in the format of -w, and returns the exit code. Both the simple format and the table
 // format print `text`.
 int PrintAdminResponse(const Session& session,

@@ -6,13 +6,9 @@
 // the last 30 to 60 seconds.
 //
 // Threads     All methods are thread-safe.
-// Limits      The memory is fixed. Percentiles are rounded up by at most 9%.
 #pragma once
 
-#include <array>
-#include <chrono>
-#include <cstdint>
-
+#include "base/common/latency_histogram.h"
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
 
@@ -21,13 +17,8 @@ namespace mainstay::server {
 class RecentSyncs {
  public:
   // All fields are zero before the first sync.
-  struct Summary {
-    uint64_t count = 0;
+  struct Summary : LatencyHistogram::Summary {
     MonoTime since{0};  // When the first of the counted syncs began.
-    double median_seconds = 0;
-    // The 99th percentile. It leaves out at least the slowest sync, unless that is the only one.
-    double p99_seconds = 0;
-    double slowest_seconds = 0;
   };
 
   // Records one sync.
@@ -36,12 +27,9 @@ class RecentSyncs {
   Summary Summarize() const;
 
  private:
-  static constexpr size_t kBuckets = 200;
   struct Period {
-    uint64_t count = 0;
     MonoTime began{0};
-    double slowest_seconds = 0;
-    std::array<uint32_t, kBuckets> buckets{};
+    LatencyHistogram syncs{};
   };
 
   mutable Mutex mu_;

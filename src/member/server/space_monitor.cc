@@ -92,7 +92,9 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
   std::vector<std::string> largest;
   for (const auto& [prefix, usage] :
        LargestPrefixes(*c_.options.key_schema, view, kPrefixesInWarning)) {
-    largest.push_back(fmt::format("{} ({} live, {} history)", PrintablePrefix(prefix),
+    const std::string resource = PrintablePrefix(c_.options.key_schema->ResourceOf(prefix));
+    largest.push_back(fmt::format("{} ({} live, {} history)",
+                                  WithResource(PrintablePrefix(prefix), resource),
                                   HumanBytes(static_cast<uint64_t>(usage.live_bytes)),
                                   HumanBytes(static_cast<uint64_t>(usage.history_bytes))));
   }

@@ -122,6 +122,11 @@ std::string TlsFailure(const ssl_st* ssl);
 // presented none.
 std::string ClientCommonName(const ssl_st* ssl);
 
+// Returns the trusted CA that the remote certificate led to in the handshake, or an empty string.
+// The text has the start of the CA's SHA-256 fingerprint, which tells CAs of the same name apart,
+// and up to 64 unescaped bytes of its common name. An example is "3F:A2:B1:C4 etcd-ca".
+std::string TrustedIssuer(const ssl_st* ssl);
+
 // Validates the value of --cipher-suites. Returns InvalidArgument if a name is not a cipher suite
 // of Go's crypto/tls package, or if the list contains only the insecure 3DES and RC4 suites.
 Status CheckCipherSuites(const std::vector<std::string>& names);

@@ -179,6 +179,7 @@ struct HandshakeState {
   std::string refusal = {};
   // The remote end's intermediate certificates, as concatenated DER.
   std::string intermediates = {};
+  std::string issuer = {};  // See TrustedIssuer().
 
   std::time_t Now() const { return UnixSeconds(*factory->options().clock); }
 
@@ -219,10 +220,20 @@ std::vector<x509::Certificate> PresentedChain(const SSL* ssl) {
   return out;
 }
 
+// Returns the text that TrustedIssuer() describes. Its length fits in one byte.
+std::string IssuerText(const X509& authority) {
+  constexpr size_t kNameBytesMax = 64;
+  unsigned char digest[EVP_MAX_MD_SIZE];
+  MS_CHECK(X509_digest(&authority, EVP_sha256(), digest, nullptr) == 1);
+  const StatusOr<x509::Names> names = x509::ReadNames(authority);
+  return fmt::format("{:02X}:{:02X}:{:02X}:{:02X} {}", digest[0], digest[1], digest[2], digest[3],
+                     names.ok() ? names->common_name.substr(0, kNameBytesMax) : "(unreadable)");
+}
+
 // The OpenSSL callback that verifies the remote end's certificate. It replaces OpenSSL's built-in
 // verification.
 //
-// The callback also saves the chain's validity period and intermediate certificates in the TLS
+// The callback also saves the chain's validity period, issuer and intermediates in the TLS
 // session ticket. A client that resumes the session sends no certificates, and OpenSSL itself saves
 // only the leaf. The server needs the saved data to notice that the chain has expired or is no
 // longer trusted.
@@ -246,6 +257,7 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   if (!verdict.ok()) {
     return 0;
   }
+  state.issuer = IssuerText(*verdict.authority);
   state.intermediates = EncodeDer(std::span(presented).subspan(1));
   if (state.intermediates.size() > kTicketChainBytesMax) {
     // Accept the certificate, but do not store its chain, which is too large for a session ticket.
@@ -254,7 +266,7 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   }
   const std::string data =
       std::string(reinterpret_cast<const char*>(&verdict.valid), sizeof verdict.valid) +
-      state.intermediates;
+      static_cast<char>(state.issuer.size()) + state.issuer + state.intermediates;
   return SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), data.data(), data.size());
 }
 
@@ -267,7 +279,7 @@ SSL_TICKET_RETURN CheckTicket(
   size_t size = 0;
   x509::Period valid;
   if ((status != SSL_TICKET_SUCCESS && status != SSL_TICKET_SUCCESS_RENEW) ||
-      SSL_SESSION_get0_ticket_appdata(session, &data, &size) != 1 || size < sizeof valid) {
+      SSL_SESSION_get0_ticket_appdata(session, &data, &size) != 1 || size <= sizeof valid) {
     return SSL_TICKET_RETURN_IGNORE_RENEW;
   }
   std::memcpy(&valid, data, sizeof valid);
@@ -275,7 +287,9 @@ SSL_TICKET_RETURN CheckTicket(
   if (!valid.Contains(state.Now())) {
     return SSL_TICKET_RETURN_IGNORE_RENEW;
   }
-  state.intermediates.assign(static_cast<const char*>(data) + sizeof valid, size - sizeof valid);
+  const std::string_view rest(static_cast<const char*>(data) + sizeof valid, size - sizeof valid);
+  state.issuer = rest.substr(1, static_cast<uint8_t>(rest[0]));
+  state.intermediates = rest.substr(1 + state.issuer.size());
   return SSL_TICKET_RETURN_USE_RENEW;
 }
 
@@ -493,6 +507,10 @@ std::string RecheckTls(const SSL* ssl, MonoTime tick) {
     ++state.factory->connections_closed();
   }
   return verdict.reason;
+}
+
+std::string TrustedIssuer(const SSL* ssl) {
+  return HandshakeState::Of(ssl).issuer;
 }
 
 std::string LastTlsError() {

@@ -236,9 +236,9 @@ class Scenario {
     } else if (rig_.peers.calls.empty()) {
       const rpc::Method& method = *client_->services().methods().Find(
           std::string("/mainstay.Admin/") +
-          in_.Pick({"ClusterStatus", "Clients", "Watchers", "SlowRequests", "Diagnostics",
-                    "KeyHistory", "RevisionAtTime", "LeaseHolders", "Locks", "BackupStatus",
-                    "BackupList"}));
+          in_.Pick({"ClusterStatus", "Clients", "Watchers", "SlowRequests", "Traffic",
+                    "Diagnostics", "KeyHistory", "RevisionAtTime", "LeaseHolders", "Locks",
+                    "BackupStatus", "BackupList"}));
       client_->Begin(method, BuildMessage(method.request_type, rig_.server(), in_), "");
       client_->Settle();
     }

@@ -209,7 +209,7 @@ transport::Call PeerTraffic::Call() {
     }
     default:
       const std::string name = in_.Pick({"Clients", "KillClient", "Watchers", "SlowRequests",
-                                         "Diagnostics", "KeyHistory", "RevisionAtTime",
+                                         "Traffic", "Diagnostics", "KeyHistory", "RevisionAtTime",
                                          "LeaseHolders", "Locks", "BackupList", "AuthState"});
       const std::string type =
           name == "AuthState" ? "QuotaList" : name;  // Both requests are empty.

@@ -4,6 +4,7 @@ import json
 import re
 import socket
 import ssl
+import subprocess
 
 from harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,
                      tls_context, wait_until)
@@ -69,7 +70,8 @@ class ClientsTest(FastTestCase):
             def is_first():
                 for _ in range(3):
                     post(heavy, 'kv/range', {'key': encode('/'), 'range_end': encode('0')})
-                return re.match(rf'ID.*\n\w{{8}} +{second.name} +{address_of(heavy.sock)} .* MB\n', third.ctl('clients'))
+                return re.match(rf'ID.*\n\w{{8}} +{second.name} +{address_of(heavy.sock)} .* MB\n',
+                                third.ctl('clients', '--connections'))
             wait_until(is_first, lambda: third.ctl('clients'))
 
         with self.subTest('a lease leak'):
@@ -129,7 +131,8 @@ class ClientsTest(FastTestCase):
         expiry = ssl.cert_time_to_seconds(idle.sock.getpeercert()['notAfter'])
 
         def listed():
-            connections = json.loads(member.ctl('--cacert', pem, '--cert', pem, '--key', pem, 'clients', '-w', 'json'))['connections']
+            connections = json.loads(member.ctl('--cacert', pem, '--cert', pem, '--key', pem,
+                                                'clients', '--connections', '-w', 'json'))['connections']
             return next((c for c in connections if c['client']['address'] == address_of(idle.sock)), None)
         connection = wait_until(listed)
         self.assertEqual((connection['client']['user'], connection['certificate_expiry']), ('api-server', expiry))
@@ -141,6 +144,49 @@ class ClientsTest(FastTestCase):
         idle.close()
         wait_until(lambda: metric() == float('inf'))
 
+    def test_clients_groups_connections_and_tells_two_cas_of_one_name_apart(self):
+        def openssl(*arguments):
+            return subprocess.run(['openssl', *arguments], check=True, capture_output=True, text=True).stdout
+
+        cluster = self.cluster(2)
+        own = self_signed_certificate(cluster.work, 'member')
+        bundle, contexts, issuers = own.read_text(), {}, {}
+        for name in 'old', 'new':
+            ca = self_signed_certificate(cluster.work, name, subject='/CN=etcd-ca\x1b')
+            leaf = cluster.work / f'{name}-client.pem'
+            leaf.write_text(openssl('req', '-x509', '-key', own, '-CA', ca, '-CAkey', ca, '-subj', '/CN=api-server'))
+            bundle += ca.read_text()
+            issuers[name] = openssl('x509', '-in', ca, '-noout', '-fingerprint', '-sha256').partition('=')[2][:11]
+            contexts[name] = tls_context(own)
+            contexts[name].load_cert_chain(leaf, own)
+        trusted = cluster.work / 'trusted.pem'
+        trusted.write_text(bundle)
+        first, second = cluster.members
+        for member in first, second:
+            member.tls = contexts['new']
+            member.launch('--cert-file', own, '--key-file', own, '--trusted-ca-file', trusted, '--client-cert-auth')
+        self.assertTrue(first.wait_ready() and second.wait_ready(), cluster.logs())
+
+        def connect(member, ca, session=None):
+            sock = socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S)
+            sock = self.enterContext(contexts[ca].wrap_socket(sock, server_hostname='127.0.0.1', session=session))
+            sock.sendall(b'GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n')
+            sock.recv(1 << 16)
+            return sock
+        for member in first, second, first, second, first:
+            connect(member, 'new')
+        resumed = connect(first, 'old', connect(first, 'old').session)
+        self.assertTrue(resumed.session_reused)
+
+        clients = '--cacert', own, '--cert', own, '--key', own, 'clients'
+        self.shown(second, rf'^\(5\) +\(2\) +127.0.0.1 +api-server .* {issuers["new"]}$', *clients)
+        self.shown(second, rf'^{issuers["old"]} +2 +etcd-ca\\x1b$', *clients, '--limit=1')
+        self.shown(second, rf'\AID.*\n\(2\) +{first.name} +127.0.0.1 +api-server .* {issuers["old"]}\n\(N\).*\n\n',
+                   *clients, '--issuer', issuers['old'].lower())
+        self.shown(second, rf'{address_of(resumed)} .* {issuers["old"]}$', *clients, '--connections')
+        self.shown(second, r'\ANo connections with this issuer', *clients, '--issuer=00:00:00:00')
+        self.assertIn('needs a fingerprint', ctl(second, *clients, '--issuer=etcd-ca').stderr)
+
     def test_the_commands_need_the_root_role(self):
         member = self.member()
         member.ctl('user', 'add', 'alice:secret')
@@ -149,7 +195,7 @@ class ClientsTest(FastTestCase):
             self.assertIn('permission denied', ctl(member, '--user=alice:secret', *command).stderr)
         connection = member.connect()
         post(connection, 'kv/range', {'key': encode('k')}, {'Authorization': member.log_in()})
-        self.shown(member, f'{address_of(connection.sock)} +root ', '--user=root:secret', 'clients')
+        self.shown(member, f'{address_of(connection.sock)} +root ', '--user=root:secret', 'clients', '--connections')
 
     def test_abbreviations_keep_the_meaning_that_they_have_in_etcdctl(self):
         for short, name in ('wat', 'watch'), ('le', 'lease'), ('loc', 'lock'), ('mo', 'move-leader'), ('cli', 'clients'):

@@ -7,7 +7,7 @@ import pty
 import signal
 import termios
 
-from harness import TIMEOUT_S, FastTestCase, main, run, wait_until
+from harness import TIMEOUT_S, FastTestCase, encode, main, run, wait_until
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
 HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})
@@ -26,10 +26,10 @@ def write_hot_key(member, times):
 class Terminal:
     """Runs `top` on a pseudo-terminal."""
 
-    def __init__(self, member, kind='xterm'):
+    def __init__(self, member, kind='xterm', columns=40):
         self.outer, self.inner = pty.openpty()
         os.set_blocking(self.outer, False)
-        termios.tcsetwinsize(self.inner, (24, 40))
+        termios.tcsetwinsize(self.inner, (24, columns))
         self.settings = termios.tcgetattr(self.inner)
         environment = {name: value for name, value in os.environ.items() if name not in ('LINES', 'COLUMNS')}
         self.process = member.spawn_ctl('top', '--interval=100ms', f'--command-timeout={TIMEOUT_S}s', stdin=self.inner, stdout=self.inner,
@@ -69,24 +69,57 @@ class UsageTest(FastTestCase):
         self.assertRegex(du, rf'Growth: +\+10 kB of live data in the last \w+, since {follower.name} started\n'
                              r'Grew most: /registry/events/, \+10 kB\n')
         self.assertRegex(du, r'GROWTH\n/registry/secrets/ +4 +120 kB +0 B +54% +0\n/registry/minions/ \(nodes\) ')
-        self.assertRegex(du, r'LARGEST VALUES +SIZE\n/registry/minions/node +50 kB\n/app/\\x1b\[2Jlong')
+        self.assertRegex(du, r'LARGEST VALUES +SIZE\n/registry/minions/node \(nodes\) +50 kB\n/app/\\x1b\[2Jlong')
         self.assertRegex(follower.ctl('du', '--sort-by=growth', '--limit=1'), r'GROWTH\n/registry/events/ .*\n\(other keys\) +7 ')
         self.assertRegex(follower.ctl('du', '--by-namespace', '-d2'), r'GROWTH\nteam-a .*\n  /registry/secrets/team-a/ ')
         self.assertRegex(follower.ctl('du', '/registry/events/'), r'GROWTH\n/registry/events/team-b/0 +1 ')
+        self.assertIn('/registry/minions/ (nodes)', follower.ctl('quota', 'status'))
         self.assertEqual(follower.ctl('du', '/none'), 'No key has this prefix.\n')
         self.assertEqual(json.loads(follower.ctl('du', '-w', 'json'))['root']['keys'], 9)
 
-        connection = leader.begin_call('maintenance/status', {})
+        connection = leader.connect('127.0.0.2')
+        connection.request('POST', '/v3/maintenance/status', '{}')
         connection.getresponse().read()
         third.kill()
         top = follower.ctl('top', '--since=10m', '--limit=100')
-        self.assertRegex(top, rf'WRITTEN BY\n5 .* {HOT_KEY} +widget-operator\n')
-        self.assertRegex(top, r'PREFIX\n5 .* /registry/example.com/widgets/\n2 .* /registry/events/\n')
+        self.assertRegex(top, r'WRITTEN BY\n5 .* widgets +team-b/hot +widget-operator\n')
+        self.assertRegex(top, r'PREFIX\n5 .* widgets.example.com\n2 .* events\n')
         self.assertRegex(top, r'NAMESPACE\n7 .* team-b\n')
-        self.assertRegex(top, rf' {leader.name} +127.0.0.1:{connection.sock.getsockname()[1]} ')
+        self.assertRegex(top, rf' {leader.name} +127.0.0.2:{connection.sock.getsockname()[1]} ')
         self.assertIn(f'Not included: {third.name} ', top)
         self.assertEqual(json.loads(follower.ctl('top', '--since=10m', '-w', 'json'))['writes']['total']['writes'], 7)
         self.assertLessEqual(max(map(len, (du + top).splitlines())), 100)
+
+    def test_top_sums_up_the_reads_of_all_members_and_shows_their_latency(self):
+        first, second = self.cluster(2, '--unsafe-no-fsync=false').start()
+        first.put({'/registry/minions/a': 'n' * 500_000})
+        nodes = {'key': encode('/registry/minions/'), 'range_end': encode('/registry/minions0')}
+        for member in first, second:
+            member.call('kv/range', nodes)
+            for i in range(5):
+                member.call('kv/range', {'key': encode(f'/registry/pods/shop/{i}')})
+        first.call('kv/range', nodes | {'count_only': True})
+        first.call('kv/txn', {'success': [{'request_range': {'key': encode('\x1b[2J/key')}}]})
+
+        top = second.ctl('top')
+        self.assertRegex(top, r'PREFIX\n2 .* [kM]B .* list +nodes\n10 .* get +pods\n')
+        self.assertRegex(top, r'\n1 .* count +nodes\n')
+        self.assertRegex(top, r'\n1 .* txn +\\x1b\[2J/\n')
+        self.assertNotIn('minions', top)
+        self.assertRegex(top, r'Latency: get \S+s, list \S+s, write \S+s, sync \S+s ')
+        self.assertRegex(top, rf'\n{first.name}( +\S+s/\S+s){{4}}\n')
+        self.assertRegex(top, rf'\n{second.name}( +\S+s/\S+s){{2}} +- +\S+s/\S+s\n')
+        self.assertRegex(second.ctl('top', '/registry/pods/shop/'), r'Reads: +10 in')
+        traffic = json.loads(second.ctl('top', '/registry/', '--limit=1', '-w', 'json'))['traffic']
+        self.assertEqual((traffic['total']['reads'], len(traffic['reads'])), (13, 1))
+
+    def test_a_narrow_terminal_keeps_the_resource_of_a_long_key(self):
+        member = self.member()
+        member.put({'/registry/validatingadmissionpolicybindings/' + 'name' * 30: HOT_VALUE})
+        terminal = Terminal(member, 'dumb', columns=80)
+        terminal.wait_for(b'TERM=xterm')
+        self.assertRegex(terminal.output, rb' validatingadmissionpolicybindings  name\w*\.\.')
+        self.assertLessEqual(max(map(len, terminal.output.splitlines())), 80)
 
     def test_the_live_view_refreshes_follows_a_resize_and_restores_the_terminal(self):
         member = self.member()
@@ -96,9 +129,9 @@ class UsageTest(FastTestCase):
         self.assertNotEqual(termios.tcgetattr(terminal.inner), terminal.settings)
         member.put({'~~~~': ''})
         terminal.wait_for(b'~~~~')
-        self.assertNotIn(HOT_KEY.encode(), terminal.output)
+        self.assertNotIn(b'widget-operator', terminal.output)
         termios.tcsetwinsize(terminal.inner, (30, 120))
-        terminal.wait_for(HOT_KEY.encode())
+        terminal.wait_for(b'widget-operator')
         os.write(terminal.outer, b'q')
         interrupted = Terminal(member)
         interrupted.wait_for(b'WRITES')
@@ -111,6 +144,7 @@ class UsageTest(FastTestCase):
         for kind in 'dumb', 'no-such-terminal':
             plain = Terminal(member, kind)
             plain.wait_for(b'REQ/S')
+            plain.wait_for(b'TERM=xterm')
             self.assertEqual(plain.process.wait(TIMEOUT_S), 0)
             self.assertNotIn(b'\x1b', plain.output)
 

@@ -6,6 +6,7 @@
 #include <cstdlib>
 #include <optional>
 
+#include "base/common/key_schema.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
@@ -182,8 +183,8 @@ int RunQuotaStatus(Invocation& in) {
   }
   TableRows rows;
   for (const PrefixSpace& used : response->prefixes()) {
-    rows.push_back({used.prefix(), std::to_string(used.keys()), SizeText(used.live_bytes()),
-                    SizeText(used.history_bytes())});
+    rows.push_back({WithResource(used.prefix(), used.resource()), std::to_string(used.keys()),
+                    SizeText(used.live_bytes()), SizeText(used.history_bytes())});
   }
   const std::string table =
       RenderRows(to.session, {"prefix", "keys", "live size", "history"}, rows);

@@ -104,6 +104,7 @@ constexpr ConsoleMethod kConsoleMethods[] = {
     {"Watchers", CallWithJson<WatchersRequest, WatchersResponse>},
     {"SlowRequests", CallWithJson<SlowRequestsRequest, SlowRequestsResponse>},
     {"Usage", CallWithJson<UsageRequest, UsageResponse>},
+    {"Traffic", CallWithJson<TrafficRequest, TrafficResponse>},
     {"HotKeys", CallWithJson<HotKeysRequest, HotKeysResponse>},
     {"KeyHistory", CallWithJson<KeyHistoryRequest, KeyHistoryResponse>},
 };

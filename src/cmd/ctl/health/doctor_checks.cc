@@ -76,12 +76,6 @@ Verdict VerdictOf(bool fails, bool warns) {
 }
 
 // Formats a short duration, such as "0.4ms", "25ms" or "1.5s".
-std::string LatencyText(double seconds) {
-  return seconds < 0.00995 ? fmt::format("{:.1f}ms", seconds * 1000)
-         : seconds < 1     ? fmt::format("{:.0f}ms", seconds * 1000)
-                           : fmt::format("{:.1f}s", seconds);
-}
-
 // The names of the members that have each value.
 using MembersByValue = std::map<std::string, std::vector<std::string>>;
 

@@ -2,13 +2,18 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <set>
 
+#include "absl/strings/ascii.h"
+
 #include "base/common/go_text.h"
+#include "base/common/key_schema.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/inspect/client_cells.h"
 #include "proto/mainstay/clients.pb.h"
 
 namespace mainstay::cli {
@@ -54,9 +59,8 @@ std::string ListFooter(size_t shown,
 
 // Runs a command that sends `request` with the row limit of --limit, and prints the text from `render`.
 // If the request has a prefix, the command accepts it as an argument.
-template <class Request, class Response>
-int RunListCommand(Invocation& in, std::string (*render)(const Session&, const Response&)) {
-  Request request;
+template <class Request, class Response, class Render>
+int RunListCommand(Invocation& in, Render render, Request request = {}) {
   constexpr bool kHasPrefix = requires { request.prefix(); };
   if (in.args.size() > (kHasPrefix ? 1 : 0)) {
     return Fail(kExitBadArguments,
@@ -80,37 +84,117 @@ int RunListCommand(Invocation& in, std::string (*render)(const Session&, const R
   return PrintAdminResponse(to.session, *response, render(to.session, *response));
 }
 
-std::string ClientsText(const Session& session, const ClientsResponse& response) {
-  TableRows rows;
-  for (const ClientConnection& row : response.connections()) {
-    const ClientName& client = row.client();
-    rows.push_back({client.id(), client.member(), client.address(), OrDash(client.user()),
-                    SpanText(row.age_seconds()), std::to_string(row.streams()),
-                    fmt::format("{:.1f}", row.requests_per_second()),
-                    fmt::format("{:.1f}%", 100 * row.processor_share()),
-                    HumanBytes(row.counters().sent_bytes())});
+// Returns the fingerprint in a ClientConnection.certificate_issuer.
+std::string FingerprintOf(const std::string& issuer) {
+  return issuer.substr(0, issuer.find(' '));
+}
+
+// Returns the table of all issuers, and names the members that do not report theirs.
+std::string IssuersText(const Session& session, const ClientsResponse& response) {
+  std::map<std::string, int64_t> counts;
+  std::string unknown;
+  for (const ClientsResponse::MemberTotal& member : response.totals()) {
+    for (const ClientsResponse::IssuerTotal& entry : member.issuers()) {
+      counts[entry.issuer()] += entry.connections();
+    }
+    if (!member.reports_issuers()) {
+      unknown += fmt::format("Issuers unknown: {} runs an older Mainstay.\n", member.member());
+    }
   }
+  TableRows rows;
+  for (const auto& [issuer, count] : counts) {
+    rows.push_back({FingerprintOf(issuer), std::to_string(count),
+                    OrDash(issuer.substr(issuer.find(' ') + 1))});
+  }
+  return (rows.empty() ? "" : "\n") + RenderRows(session, {"issuer", "connections", "name"}, rows) +
+         unknown;
+}
+
+// Returns the number of connections that ClientsRequest.issuer selects, whatever the limit is.
+int64_t SelectedConnections(const ClientsResponse& response, std::string_view issuer) {
   int64_t total = 0;
   for (const ClientsResponse::MemberTotal& member : response.totals()) {
-    total += member.connections();
+    if (issuer.empty() || !member.reports_issuers()) {
+      total += member.connections();
+      continue;
+    }
+    for (const ClientsResponse::IssuerTotal& entry : member.issuers()) {
+      total += entry.issuer().starts_with(issuer) ? entry.connections() : 0;
+    }
   }
-  return RenderRows(session,
-                    {"id", "member", "address", "user", "age", "streams", "req/s", "cpu", "sent"},
-                    rows) +
-         ListFooter(rows.size(), total, "connections", response.missing());
+  return total;
+}
+
+std::string ClientsText(const Session& session,
+                        const ClientsRequest& request,
+                        const ClientsResponse& response) {
+  const auto has_certificate = [](const ClientConnection& row) {
+    return row.certificate_expiry() != 0;
+  };
+  std::vector<std::string> head{"id",      "member", "address", "user", "age",
+                                "streams", "req/s",  "cpu",     "sent"};
+  const bool show_issuers = std::ranges::any_of(response.connections(), has_certificate);
+  if (show_issuers) {
+    head.emplace_back("issuer");
+  }
+  TableRows rows;
+  size_t shown = 0;
+  for (const ClientConnection& row : response.connections()) {
+    std::vector<std::string>& cells = rows.emplace_back(ClientCells(row));
+    cells.insert(cells.end(), {SpanText(row.age_seconds()), std::to_string(row.streams()),
+                               fmt::format("{:.1f}", row.requests_per_second()),
+                               fmt::format("{:.1f}%", 100 * row.processor_share()),
+                               HumanBytes(row.counters().sent_bytes())});
+    if (show_issuers) {
+      const std::string issuer = FingerprintOf(row.certificate_issuer());
+      cells.push_back(issuer.empty() && has_certificate(row) ? "unknown" : OrDash(issuer));
+    }
+    shown += static_cast<size_t>(std::max<int64_t>(row.group_size(), 1));
+  }
+  return RenderRows(session, head, rows) +
+         (shown > rows.size()
+              ? "(N) is a number of connections or members. --connections lists each connection.\n"
+              : "") +
+         ListFooter(shown, SelectedConnections(response, request.issuer()),
+                    request.issuer().empty() ? "connections" : "connections with this issuer", {}) +
+         IssuersText(session, response) + RenderMissing(response.missing());
+}
+
+int RunClients(Invocation& in) {
+  constexpr std::string_view kExample = "3F:A2:B1:C4";
+  // A whole fingerprint is accepted too. Any other text would look like a CA that nobody uses.
+  const std::string issuer =
+      absl::AsciiStrToUpper(in.flags.String("issuer").substr(0, kExample.size()));
+  const auto same_form = [](char given, char model) {
+    return model == ':' ? given == ':' : absl::ascii_isxdigit(static_cast<unsigned char>(given));
+  };
+  if (in.flags.Changed("issuer") && !std::ranges::equal(issuer, kExample, same_form)) {
+    return Fail(kExitBadArguments,
+                fmt::format("--issuer needs a fingerprint from `mainstayctl clients`, such as {}",
+                            kExample));
+  }
+  ClientsRequest request;
+  request.set_grouped(!in.flags.Bool("connections"));
+  request.set_issuer(issuer);
+  const auto render = [&request](const Session& session, const ClientsResponse& response) {
+    return ClientsText(session, request, response);
+  };
+  return RunListCommand<ClientsRequest, ClientsResponse>(in, render, request);
 }
 
 int RunKillClient(Invocation& in) {
   if (in.args.size() != 1) {
-    return Fail(kExitBadArguments, "clients kill needs one ID from `mainstayctl clients`");
+    return Fail(kExitBadArguments,
+                "clients kill needs one ID from `mainstayctl clients --connections`");
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   KillClientRequest request;
   request.set_id(in.args[0]);
   if (request.id().size() != 8 || !ToInteger<uint32_t>(request.id(), 16)) {
-    return Fail(kExitBadArguments,
-                "a client ID has eight hexadecimal digits; see `mainstayctl clients`");
+    return Fail(
+        kExitBadArguments,
+        "a client ID has eight hexadecimal digits; see `mainstayctl clients --connections`");
   }
   const auto response =
       client::AdminClient(*to.client)
@@ -135,9 +219,9 @@ std::string WatcherState(const WatcherReport& watcher) {
 std::string WatchersText(const Session& session, const WatchersResponse& response) {
   TableRows rows;
   for (const WatcherReport& watcher : response.watchers()) {
-    rows.push_back({watcher.keys(), watcher.client().id(), watcher.client().member(),
-                    UserOrAddress(watcher.client()), std::to_string(watcher.lag_revisions()),
-                    WatcherState(watcher)});
+    rows.push_back({WithResource(watcher.keys(), watcher.resource()), watcher.client().id(),
+                    watcher.client().member(), UserOrAddress(watcher.client()),
+                    std::to_string(watcher.lag_revisions()), WatcherState(watcher)});
   }
   return RenderRows(session, {"keys", "client", "member", "user or address", "lag", "state"},
                     rows) +
@@ -192,7 +276,8 @@ std::string SlowRequestsText(const Session& session, const SlowRequestsResponse&
     rows.push_back({SpanText(request.age_millis() / 1000), request.client().member(),
                     MillisText(request.micros()), cause,
                     request.method() + (request.code() == "OK" ? "" : " (failed)"),
-                    OrDash(request.keys()), UserOrAddress(request.client())});
+                    OrDash(WithResource(request.keys(), request.resource())),
+                    UserOrAddress(request.client())});
   }
   SummaryLines advice;
   for (const auto& [phase, text] : kPhaseAdvice) {
@@ -212,6 +297,15 @@ std::string SlowRequestsText(const Session& session, const SlowRequestsResponse&
 
 }  // namespace
 
+std::vector<std::string> ClientCells(const ClientConnection& row) {
+  const ClientName& client = row.client();
+  const bool group = row.group_size() > 0;
+  const auto members = std::ranges::count(client.member(), ',') + 1;
+  return {group ? fmt::format("({})", row.group_size()) : client.id(),
+          group && members > 1 ? fmt::format("({})", members) : client.member(), client.address(),
+          OrDash(client.user())};
+}
+
 Command ClientsCommand() {
   Command kill{
       .name = "kill",
@@ -225,11 +319,16 @@ Command ClientsCommand() {
       .name = "clients",
       .summary = "Lists who is connected, busiest first; `clients kill` disconnects one",
       .description =
-          "Lists the client connections of all members, busiest first. REQ/S and CPU are averages\n"
-          "over about the last ten seconds. CPU is the share of one of the member's cores.",
+          "Lists the clients of all members, busiest first. Connections with the same host, user\n"
+          "and issuer share a row. REQ/S and CPU are averages over about the last ten seconds.\n"
+          "CPU is the share of one of the member's cores. ISSUER is the start of the SHA-256\n"
+          "fingerprint of the trusted CA behind the client's certificate.",
       .group = kInspectionGroup,
-      .flags = {RowLimitFlag()},
-      .run = [](Invocation& in) { return RunListCommand<ClientsRequest>(in, ClientsText); },
+      .flags = {{"connections", 0, FlagType::kBool, "false", "List each connection with its ID"},
+                {"issuer", 0, FlagType::kString, "",
+                 "List only the clients of the CA with this fingerprint"},
+                RowLimitFlag()},
+      .run = RunClients,
       .subcommands = {std::move(kill)}};
 }
 
@@ -245,7 +344,9 @@ Command WatchersCommand() {
           "stream.",
       .group = kInspectionGroup,
       .flags = {RowLimitFlag()},
-      .run = [](Invocation& in) { return RunListCommand<WatchersRequest>(in, WatchersText); }};
+      .run = [](Invocation& in) {
+        return RunListCommand<WatchersRequest, WatchersResponse>(in, WatchersText);
+      }};
 }
 
 Command LeasesCommand() {
@@ -259,7 +360,7 @@ Command LeasesCommand() {
       .group = kInspectionGroup,
       .flags = {RowLimitFlag()},
       .run = [](Invocation& in) {
-        return RunListCommand<LeaseHoldersRequest>(in, LeaseHoldersText);
+        return RunListCommand<LeaseHoldersRequest, LeaseHoldersResponse>(in, LeaseHoldersText);
       }};
 }
 
@@ -274,7 +375,9 @@ Command LocksCommand() {
               "lease.",
           .group = kInspectionGroup,
           .flags = {RowLimitFlag()},
-          .run = [](Invocation& in) { return RunListCommand<LocksRequest>(in, LocksText); }};
+          .run = [](Invocation& in) {
+            return RunListCommand<LocksRequest, LocksResponse>(in, LocksText);
+          }};
 }
 
 Command SlowCommand() {
@@ -288,7 +391,7 @@ Command SlowCommand() {
       .group = kInspectionGroup,
       .flags = {RowLimitFlag()},
       .run = [](Invocation& in) {
-        return RunListCommand<SlowRequestsRequest>(in, SlowRequestsText);
+        return RunListCommand<SlowRequestsRequest, SlowRequestsResponse>(in, SlowRequestsText);
       }};
 }
 

@@ -3,6 +3,7 @@
 
 #define NCURSES_NOMACROS
 #include <curses.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -92,6 +93,14 @@ class CursesScreen : public Screen {
 };
 
 }  // namespace
+
+std::optional<size_t> TerminalColumns() {
+  winsize size{};
+  if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_col == 0) {
+    return std::nullopt;
+  }
+  return size.ws_col;
+}
 
 std::unique_ptr<Screen> Screen::Open() {
   if (isatty(STDIN_FILENO) == 0 || isatty(STDOUT_FILENO) == 0) {

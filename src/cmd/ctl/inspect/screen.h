@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstddef>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,9 @@ struct ScreenLine {
   std::string text;  // Printable ASCII.
   bool heading = false;
 };
+
+// Returns the width of the terminal on stdout, or nullopt if there is none.
+std::optional<size_t> TerminalColumns();
 
 class Screen {
  public:

@@ -6,20 +6,19 @@
 #include <future>
 #include <utility>
 
-#include "base/common/go_text.h"
+#include "base/common/key_schema.h"
 #include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/inspect/screen.h"
+#include "cmd/ctl/inspect/top_view.h"
 #include "proto/mainstay/usage.pb.h"
 
 namespace mainstay::cli {
 namespace {
 
 constexpr int64_t kDuRowsMax = 1000, kDuDepthMax = 8, kTopRowsMax = 100;
-// Longer names of writers are shortened, to leave space for the keys.
-constexpr size_t kTopWriterColumns = 30;
 // How often the live view checks whether a refresh is due or has arrived.
 constexpr std::chrono::milliseconds kTopPollInterval{50};
 
@@ -42,13 +41,6 @@ int CheckUsageArguments(const Invocation& in, int64_t limit_max, std::chrono::mi
                 fmt::format("--since must be between 1s and {}m", since_max.count()));
   }
   return CheckIntegerFlag(in.flags, "limit", 1, limit_max);
-}
-
-// Returns a prefix, followed by the name of its Kubernetes resource if the prefix does not show it.
-std::string PrefixLabel(const std::string& prefix, const std::string& resource) {
-  const bool obvious =
-      resource.empty() || prefix.find(Split(resource, '.')[0] + "/") != std::string::npos;
-  return obvious ? prefix : fmt::format("{} ({})", prefix, resource);
 }
 
 // ---- du
@@ -79,7 +71,7 @@ void AddUsageRows(const UsageGroup& parent, int64_t total, size_t level, TableRo
   rest.set_live_bytes(parent.live_bytes());
   rest.set_history_bytes(parent.history_bytes());
   for (const UsageGroup& child : parent.children()) {
-    add(PrefixLabel(child.name(), child.resource()), child, GrowthText(child));
+    add(WithResource(child.name(), child.resource()), child, GrowthText(child));
     if (!child.children().empty()) {
       AddUsageRows(child, total, level + 1, rows);
     }
@@ -124,8 +116,9 @@ SummaryLines UsageSummary(const UsageRequest& request, const UsageResponse& usag
   if (usage.has_grew_most()) {
     const UsageGroup& most = usage.grew_most();
     lines.emplace_back(
-        "Grew most", fmt::format("{}, {}", Shortened(PrefixLabel(most.name(), most.resource()), 75),
-                                 GrowthText(most)));
+        "Grew most",
+        fmt::format("{}, {}", Shortened(WithResource(most.name(), most.resource()), 75),
+                    GrowthText(most)));
   }
   return lines;
 }
@@ -146,7 +139,7 @@ std::string DuText(const Session& session,
   TableRows groups, values;
   AddUsageRows(*top, total, 0, groups);
   for (const LargeValue& value : usage.largest_values()) {
-    values.push_back({value.name(), SizeText(value.live_bytes())});
+    values.push_back({WithResource(value.name(), value.resource()), SizeText(value.live_bytes())});
   }
   std::string text = RenderSummary(UsageSummary(request, usage)) + "\n" +
                      RenderRows(session,
@@ -190,138 +183,27 @@ int RunDu(Invocation& in) {
 
 // ---- top
 
-// One of the tables that `top` shows.
-struct TopTable {
-  char key;  // In the live view, this key shows the table alone.
-  std::vector<std::string> head;
-  TableRows rows = {};
-};
-
 StatusOr<TopSample> FetchTopSample(const ConnectedSession& to, const HotKeysRequest& request) {
   client::AdminClient admin(*to.client);
   ClientsRequest clients;
   clients.set_limit(request.limit());
+  clients.set_grouped(true);
+  TrafficRequest reads;
+  reads.set_prefix(request.prefix());
+  reads.set_window_seconds(request.window_seconds());
+  reads.set_limit(request.limit());
   TopSample sample;
   MS_ASSIGN_OR_RETURN(*sample.mutable_writes(),
                       admin.Call<HotKeysResponse>(request, to.session.Timed()));
+  // The next two calls each wait for a member that hangs, so they run at the same time.
+  auto pending = std::async(std::launch::async,
+                            [&] { return admin.Call<TrafficResponse>(reads, to.session.Timed()); });
   MS_ASSIGN_OR_RETURN(*sample.mutable_clients(),
                       admin.Call<ClientsResponse>(clients, to.session.Timed()));
+  if (StatusOr<TrafficResponse> traffic = pending.get(); !absl::IsUnimplemented(traffic.status())) {
+    MS_ASSIGN_OR_RETURN(*sample.mutable_traffic(), std::move(traffic));
+  }
   return sample;
-}
-
-std::string TopRateText(double per_second) {
-  return fmt::format("{:.{}f}", per_second, per_second < 100 ? 1 : 0);
-}
-
-// Returns the number of writes, the writes per second and the bytes per second.
-std::vector<std::string> WriteCells(const WriteCount& count, const HotKeysResponse& writes) {
-  const double seconds = static_cast<double>(std::max<int64_t>(writes.window_millis(), 1)) / 1000;
-  return {std::to_string(count.writes()),
-          TopRateText(static_cast<double>(count.writes()) / seconds),
-          SizeText(static_cast<int64_t>(static_cast<double>(count.bytes()) / seconds))};
-}
-
-// Returns the tables that have rows.
-std::vector<TopTable> TopTables(const TopSample& sample) {
-  const HotKeysResponse& writes = sample.writes();
-  const auto add = [&writes](TopTable& table, const WriteCount& count, std::string name) -> auto& {
-    table.rows.push_back(WriteCells(count, writes));
-    table.rows.back().push_back(std::move(name));
-    return table.rows.back();
-  };
-  TopTable keys{'k', {"writes", "per sec", "bytes/s", "key", "written by"}};
-  for (const WriteCount& count : writes.keys()) {
-    add(keys, count, count.name())
-        .push_back(count.writer().empty() ? "-" : Shortened(count.writer(), kTopWriterColumns));
-  }
-  TopTable groups{'p', {"writes", "per sec", "bytes/s", "prefix"}};
-  for (const WriteCount& count : writes.groups()) {
-    add(groups, count, PrefixLabel(count.name(), count.resource()));
-  }
-  TopTable namespaces{'n', {"writes", "per sec", "bytes/s", "namespace"}};
-  for (const WriteCount& count : writes.namespaces()) {
-    add(namespaces, count, count.name());
-  }
-  TopTable clients{'c', {"req/s", "cpu", "client", "member", "address", "user"}};
-  for (const ClientConnection& connection : sample.clients().connections()) {
-    const ClientName& name = connection.client();
-    clients.rows.push_back({TopRateText(connection.requests_per_second()),
-                            fmt::format("{:.1f}%", connection.processor_share() * 100), name.id(),
-                            name.member(), name.address(),
-                            name.user().empty() ? "-" : name.user()});
-  }
-  std::vector<TopTable> tables{keys, groups, namespaces, clients};
-  std::erase_if(tables, [](const TopTable& table) { return table.rows.empty(); });
-  return tables;
-}
-
-std::string TopSummary(const TopSample& sample) {
-  const HotKeysResponse& writes = sample.writes();
-  const std::vector<std::string> total = WriteCells(writes.total(), writes);
-  const int64_t millis = writes.window_millis();
-  const std::string span =
-      millis < 1000 ? fmt::format("{}ms", millis) : SpanText((millis + 500) / 1000);
-  int64_t connections = 0;
-  for (const ClientsResponse::MemberTotal& member : sample.clients().totals()) {
-    connections += member.connections();
-  }
-  SummaryLines lines{
-      {"Writes", fmt::format("{} in the last {} ({}/s, {}/s){}", total[0], span, total[1], total[2],
-                             writes.partial() ? "; too many to look back further" : "")},
-      {"Clients", fmt::format("{} connected", connections)}};
-  return RenderSummary(lines) + RenderMissing(sample.clients().missing());
-}
-
-int PrintTopSample(const Session& session, const TopSample& sample) {
-  std::string text = TopSummary(sample);
-  for (const TopTable& table : TopTables(sample)) {
-    text += "\n" + RenderRows(session, table.head, table.rows);
-  }
-  return PrintAdminResponse(session, sample, std::move(text));
-}
-
-// Removes rows from the longest tables until all tables fit in `lines` lines, or have one row each.
-void FitTopTables(std::vector<TopTable>& tables, size_t lines) {
-  constexpr size_t kLinesAroundRows = 2;
-  size_t needed = 0;
-  for (const TopTable& table : tables) {
-    needed += kLinesAroundRows + table.rows.size();
-  }
-  for (; needed > lines; --needed) {
-    // Among equally long tables, the last one shrinks first.
-    TableRows& longest =
-        std::ranges::max_element(tables.rbegin(), tables.rend(), {}, [](const TopTable& t) {
-          return t.rows.size();
-        })->rows;
-    if (longest.size() == 1) {
-      return;
-    }
-    longest.pop_back();
-  }
-}
-
-// Draws the live view. `only` is the key of the table to show alone, or 0. `problem` is the error of the
-// last refresh.
-void DrawTop(Screen& screen, const TopSample& sample, int only, const Status& problem) {
-  std::vector<ScreenLine> lines;
-  const auto add = [&lines](std::string_view text, bool has_heading) {
-    for (std::string& line : Split(text.substr(0, text.size() - 1), '\n')) {
-      lines.push_back({std::move(line), std::exchange(has_heading, false)});
-    }
-  };
-  add("q quit   k keys   p prefixes   n namespaces   c clients   a all\n", false);
-  if (!problem.ok()) {
-    add("These figures are out of date: " + GoQuote(ErrorText(problem)) + "\n", true);
-  }
-  add(TopSummary(sample), false);
-  std::vector<TopTable> tables = TopTables(sample);
-  std::erase_if(tables, [only](const TopTable& table) { return only != 0 && table.key != only; });
-  FitTopTables(tables, screen.rows() - std::min(screen.rows(), lines.size()));
-  for (const TopTable& table : tables) {
-    lines.emplace_back();
-    add(RenderFittedColumns(table.head, table.rows, screen.columns()), true);
-  }
-  screen.Draw(lines);
 }
 
 // Shows `sample`, and a new sample after each `interval`, until the user quits.
@@ -339,7 +221,7 @@ void RunLiveTop(std::unique_ptr<Screen> screen,
   DrawTop(*screen, sample, only, problem);
   for (int key = 0; key != 'q' && key != Screen::kClosed;) {
     key = screen->ReadKey(kTopPollInterval);
-    if (key == 'a' || key == 'k' || key == 'p' || key == 'n' || key == 'c') {
+    if (key == 'a' || std::ranges::count(kTopTableKeys, key) > 0) {
       only = key == 'a' ? 0 : key;
     }
     const bool arrived =
@@ -381,7 +263,11 @@ int RunTop(Invocation& in) {
   const bool live = !in.flags.Bool("once") && to.session.printer().format() == Format::kSimple;
   std::unique_ptr<Screen> screen = live ? Screen::Open() : nullptr;
   if (screen == nullptr) {
-    return PrintTopSample(to.session, *sample);
+    const char* const hint =
+        live && TerminalColumns()
+            ? "\nA live view needs terminal input and a known TERM, such as TERM=xterm.\n"
+            : "";
+    return PrintAdminResponse(to.session, *sample, TopText(to.session, *sample) + hint);
   }
   if (!in.flags.Changed("limit")) {
     request.set_limit(kTopRowsMax);
@@ -416,13 +302,12 @@ Command TopCommand() {
   return {
       .name = "top",
       .arguments = "[prefix]",
-      .summary = "Shows live which keys are written most often, by whom, and the busiest clients",
+      .summary = "Shows live what is read and written, the latency, and the busiest clients",
       .description =
-          "Shows the keys, prefixes and Kubernetes namespaces with the most recent writes, and "
-          "the\n"
-          "busiest clients of all members. For a Kubernetes object that is not encrypted, it "
-          "names\n"
-          "the controller that wrote it last. A prefix selects the keys, but not the clients.\n"
+          "Shows the reads of all members by resource and method, the keys, resources and\n"
+          "namespaces with the most writes, each member's latency, and the busiest clients. For a\n"
+          "Kubernetes object that is not encrypted, it names the controller that wrote it last.\n"
+          "A prefix selects the written keys, and the resources or directories that are read.\n"
           "\n"
           "On a terminal the view is live, and q quits. Otherwise one sample is printed.",
       .group = kInspectionGroup,
@@ -431,7 +316,7 @@ Command TopCommand() {
                  "Rows in each table; a live view fills the terminal"},
                 {"once", 0, FlagType::kBool, "false", "Print one sample, even on a terminal"},
                 {"since", 0, FlagType::kDuration, "1m",
-                 "Period in which writes are counted, at most 10m"}},
+                 "Period to count: at most 10m of writes, 1m of reads"}},
       .run = RunTop};
 }
 

@@ -1,5 +1,6 @@
 // Builds and updates the page's elements. Keys and client names are hostile input, so text only
 // ever becomes a text node or an attribute value. Nothing is parsed as HTML.
+import {visible} from './format.js';
 
 /** Returns the element with this ID. */
 export const byId = (id) => document.getElementById(id);
@@ -79,6 +80,13 @@ export const badge = (tone, text) => element(`span.badge.${tone}`, text);
 /** Returns a box with a message. `tone` is "warn", "bad" or "neutral". */
 export const notice = (tone, title, text) =>
   element(`div.notice.${tone}`, element('strong', title), ' ', text);
+
+/** Returns a notice that the `things` of these MissingMembers are not shown, or false. */
+export function missingNotice(things, members) {
+  const reasons = new Set(members.map(({name, reason}) => visible(`${name} ${reason}.`)));
+  return reasons.size > 0 &&
+    notice('neutral', `The ${things} of some members are missing.`, [...reasons].join(' '));
+}
 
 /** Returns the text that stands in for a missing table or picture. */
 export const placeholder = (text) => element('p.placeholder', text);

@@ -35,6 +35,10 @@ export function duration(seconds) {
   return `${Math.floor(Math.max(0, seconds) / length)}${unit}`;
 }
 
+/** Formats a short time that is given in seconds, such as "1.5 ms". */
+export const latency = (seconds) =>
+  seconds < 0.00005 ? '<0.1 ms' : withUnit(seconds * 1000, [' ms', ' s']);
+
 /** Formats milliseconds since the Unix epoch as a local time, such as "14:05:09". */
 export const timeOfDay = (ms) => new Date(Number(ms)).toLocaleTimeString('en-GB');
 
@@ -70,6 +74,10 @@ export function keyText(base64) {
     atob(base64).replace(/[^ -~]|\\/g, escapeBytes) :
     visible(text.replace(/\\/g, escapeBytes));
 }
+
+/** Adds the Kubernetes resource to a key that does not show it: "/registry/minions/ (nodes)". */
+export const withResource = (text, resource) =>
+  !resource || text.includes(`${resource.split('.')[0]}/`) ? text : `${text} (${resource})`;
 
 /** Returns the base64 bytes of a key that is written as text, with \xNN for any byte. */
 export const keyBytes = (text) => btoa(utf8Of(text).replace(

@@ -4,6 +4,7 @@
 // and show(data, parameters) renders that data. The parameters come from the address, as in
 // "#history?key=a". A view can also export its own refreshMs. The overview is different: it is
 // refreshed even while it is hidden, so that its charts have no gaps.
+import * as activity from './activity.js';
 import {ApiError, SessionError, call, endpoints, openSession} from './api.js';
 import * as clients from './clients.js';
 import {badge, byId, notice, render} from './dom.js';
@@ -13,7 +14,8 @@ import * as overview from './overview.js';
 import * as space from './space.js';
 
 const REFRESH_MS = 2000;
-const VIEWS = new Map([['clients', clients], ['history', keyHistory], ['space', space]]);
+const VIEWS = new Map(
+  [['activity', activity], ['clients', clients], ['history', keyHistory], ['space', space]]);
 const TOKEN_PREFIX = '#token=';
 
 let paused = false;

@@ -2,7 +2,7 @@
 // the most written keys. The parameters are `prefix` and `measure`.
 import {call} from './api.js';
 import {byId, element, link, meter, placeholder, render, table, viewAddress} from './dom.js';
-import {count, duration, keyBytes, keyText, plural, size} from './format.js';
+import {count, duration, keyBytes, keyText, plural, size, withResource} from './format.js';
 import {layOutTreemap} from './treemap.js';
 
 // Measuring a large store takes a member up to a second, so this view is refreshed less often.
@@ -41,13 +41,14 @@ function addressOf(group, measure) {
     viewAddress('space', {prefix: keyText(group.prefix), measure: measure.name});
 }
 
-function keyLink(key, address) {
+function keyLink(key, resource, address) {
   return address ?
-    element('a.key', {href: address, title: keyText(key)}, keyText(key)) :
+    element('a.key', {href: address, title: keyText(key)}, withResource(keyText(key), resource)) :
     element('span.key', `${keyText(key)}…`);
 }
 
-const historyLink = ({key}) => keyLink(key, addressOf({prefix: key, is_key: true}));
+const historyLink = ({key, resource}) =>
+  keyLink(key, resource, addressOf({prefix: key, is_key: true}));
 
 // Returns the subgroups of `parent` that have an area, the largest first. The last entry stands for
 // the subgroups that the member has left out.
@@ -80,13 +81,15 @@ function tiles(parent, measure, area, color) {
     const nested = !color && group.children.length > 0 &&
       box.width >= NESTING_WIDTH_MIN && box.height >= NESTING_HEIGHT_MIN;
     const name = group.prefix ? keyText(group.prefix) : 'others';
+    const isResource = group.resource && !parent.resource;
+    const label = isResource ? `${group.resource.split('.')[0]}/` : lastComponent(name);
     const href = addressOf(group, measure);
     const tile = element(`${href ? 'a' : 'div'}.tile.${nested ? 'parent' : 'leaf'}`, {
       ...href && {href},
       title: `${name}\n${measure.format(weight)}`,
       style: {...positionOf(box, area.mapWidth), color: ownColor},
     }, element('div.label',
-      element('div.name', lastComponent(name)), element('div.amount', measure.format(weight))));
+      element('div.name', label), element('div.amount', measure.format(weight))));
     return [tile, nested && tiles(group, measure, {
       mapWidth: area.mapWidth,
       x: box.x + TILE_PADDING,
@@ -119,7 +122,8 @@ function prefixTable({root, growth_seconds: seconds}, measure) {
     `${exact ? '' : '≥ '}${bytes > 0 ? '+' : ''}${size(bytes)}`;
   const whole = totalBytes(root);
   return table([
-    ['Prefix or key', (group) => keyLink(group.prefix, addressOf(group, measure)), 'text'],
+    ['Prefix or key', (group) =>
+      keyLink(group.prefix, group.resource, addressOf(group, measure)), 'text'],
     ['Share', (group) =>
       meter(['live', group.live_bytes / whole], ['old', group.history_bytes / whole]), 'bar'],
     ['Keys', (group) => count(group.keys), 'number'],
@@ -141,7 +145,8 @@ export function show([usage, hot], parameters) {
   const prefix = keyText(keyBytes(parameters.get('prefix') ?? ''));
   const measure = MEASURES.find(({name}) => name === parameters.get('measure')) ?? MEASURES[0];
   const {root} = usage;
-  render('breadcrumbs', breadcrumbs(prefix, measure));
+  render('breadcrumbs', breadcrumbs(prefix, measure),
+    withResource(prefix, root.resource).slice(prefix.length));
   render('measures', MEASURES.map(({name}) => element(name === measure.name ? 'a.chosen' : 'a',
     {href: viewAddress('space', {prefix, measure: name})}, name)));
   render('treemap', treemap(root, measure));
