@@ -1,12 +1,23 @@
 # Prometheus alerts on the metrics that Mainstay exports in addition to etcd's. Use them together
 # with etcd's own rules. docs/operations/monitoring.md links each alert to its runbook.
+#
+# The label `check` names the check of `mainstayctl doctor` that reports the same condition. A
+# critical alert is a failure there. Alerts without that label describe load or past events.
 groups:
 - name: mainstay
   rules:
+  - alert: MainstayNoQuorum
+    expr: max by (job) (mainstay_failure_tolerance) < 0
+    for: 1m
+    labels: {severity: critical, check: quorum}
+    annotations:
+      summary: >-
+        No member is connected to a quorum of the voters.
+        See docs/operations/quorum-loss.md.
   - alert: MainstayFailureToleranceReduced
     expr: min by (job) (mainstay_failure_tolerance - mainstay_failure_tolerance_when_healthy) < 0
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: warning, check: quorum}
     annotations:
       summary: >-
         A voter is down or cut off, so the cluster survives fewer further failures. Run
@@ -15,7 +26,7 @@ groups:
   - alert: MainstayMemberStalled
     expr: max_over_time(mainstay_stalled_seconds[1m]) > 0
     for: 2m
-    labels: {severity: critical}
+    labels: {severity: critical, check: members}
     annotations:
       summary: >-
         The member's stage {{ $labels.stage }} makes no progress. Clients may not notice it yet.
@@ -23,7 +34,7 @@ groups:
   - alert: MainstayStoreFaulty
     expr: mainstay_store_faulty == 1
     for: 1m
-    labels: {severity: critical}
+    labels: {severity: critical, check: members}
     annotations:
       summary: >-
         The member's store is faulty. The member rejects clients until it has fetched a new store.
@@ -31,7 +42,7 @@ groups:
   - alert: MainstayLogIncomplete
     expr: mainstay_log_incomplete == 1
     for: 1m
-    labels: {severity: critical}
+    labels: {severity: critical, check: members}
     annotations:
       summary: >-
         The member's WAL lacks entries that it acknowledged. The member does not vote until it has
@@ -40,7 +51,7 @@ groups:
   - alert: MainstayMemberOfAnotherHistory
     expr: mainstay_history_refused_peers > 0
     for: 1m
-    labels: {severity: critical}
+    labels: {severity: critical, check: members}
     annotations:
       summary: >-
         The member refuses a peer from another lineage, such as a peer that was left out of a
@@ -49,7 +60,7 @@ groups:
   - alert: MainstayLinkBypassed
     expr: avg_over_time(mainstay_peer_links_bypassed[2m]) > 0.25
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: warning, check: network}
     annotations:
       summary: >-
         The member bypasses a broken link to a peer. `mainstayctl status` names the link.
@@ -107,12 +118,12 @@ groups:
         The member ended watch streams because their clients stopped reading.
         See docs/operations/client-limits.md.
   - alert: MainstayStoreAlmostFull
-    expr: mainstay_store_used_ratio > 0.8
+    expr: mainstay_store_used_ratio >= 0.8
     for: 10m
-    labels: {severity: warning}
+    labels: {severity: warning, check: quota}
     annotations:
       summary: >-
-        The store uses more than 80% of its quota, or of what the disks can hold.
+        The store uses at least 80% of its quota, or of what the disks can hold.
         See docs/operations/full-store.md.
   - alert: MainstayEmergencyCompaction
     expr: increase(mainstay_emergency_compactions_total[1h]) > 0
@@ -123,12 +134,12 @@ groups:
         largest prefixes.
         See docs/operations/space-details.md.
   - alert: MainstayPrefixQuotaNearlyUsed
-    expr: max by (job, quota, prefix) (mainstay_prefix_quota_used_ratio) > 0.8
+    expr: max by (job, quota, prefix) (mainstay_prefix_quota_used_ratio) >= 0.8
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: warning, check: prefix-quotas}
     annotations:
       summary: >-
-        A key prefix uses more than 80% of its quota. Delete keys or raise the quota.
+        A key prefix uses at least 80% of its quota. Delete keys or raise the quota.
         See docs/operations/prefix-quotas.md.
   - alert: MainstayWritesRefusedForOverload
     expr: increase(mainstay_writes_refused_for_overload_total[10m]) > 0
@@ -148,7 +159,7 @@ groups:
   - alert: MainstayTlsReloadFailed
     expr: mainstay_tls_reload_failed == 1
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: warning, check: member-certs}
     annotations:
       summary: >-
         A TLS file is unusable. The member still uses the last good version, but would fail to
@@ -157,31 +168,46 @@ groups:
   - alert: MainstayCertificateInvalid
     expr: mainstay_tls_certificate_invalid == 1
     for: 1m
-    labels: {severity: critical}
+    labels: {severity: critical, check: member-certs}
     annotations:
       summary: >-
         The member's certificate is expired, revoked or no longer trusted. Renew it.
         See docs/operations/renew-certificates.md.
   - alert: MainstayCertificateExpiresSoon
-    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: warning, check: member-certs}
     annotations:
       summary: >-
-        The member's certificate or one of its issuers expires within 14 days. Renew it.
+        The member's certificate or one of its issuers expires within 30 days. Renew it.
         See docs/operations/renew-certificates.md.
-  # A client may be connected only briefly, so this rule looks at the last hour.
-  - alert: MainstayClientCertificateExpiresSoon
-    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 14 * 86400
-    labels: {severity: warning}
+  - alert: MainstayCertificateAboutToExpire
+    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+    for: 5m
+    labels: {severity: critical, check: member-certs}
     annotations:
       summary: >-
-        The certificate of a client expires within 14 days. `mainstayctl doctor` names the client.
+        The member's certificate or one of its issuers expires within 3 days. Renew it now.
+        See docs/operations/renew-certificates.md.
+  # A client may be connected only briefly, so the next two rules look at the last hour.
+  - alert: MainstayClientCertificateExpiresSoon
+    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 30 * 86400
+    labels: {severity: warning, check: client-certs}
+    annotations:
+      summary: >-
+        The certificate of a client expires within 30 days. `mainstayctl doctor` names the client.
+        See docs/operations/doctor.md.
+  - alert: MainstayClientCertificateAboutToExpire
+    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 3 * 86400
+    labels: {severity: critical, check: client-certs}
+    annotations:
+      summary: >-
+        The certificate of a client expires within 3 days. `mainstayctl doctor` names the client.
         See docs/operations/doctor.md.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
     for: 1h
-    labels: {severity: info}
+    labels: {severity: warning, check: versions}
     annotations:
       summary: >-
         The members have run different builds for more than an hour. Finish the upgrade.
@@ -191,30 +217,62 @@ groups:
   - alert: MainstayBackupTooOld
     expr: min by (job) (mainstay_backup_age_seconds) > 2 * max by (job) (mainstay_backup_interval_seconds > 0)
     for: 30m
-    labels: {severity: critical}
+    labels: {severity: critical, check: backups}
     annotations:
       summary: >-
-        The newest verified backup is older than two backup intervals.
+        The newest verified backup is older than two backup intervals and 30 minutes.
         See docs/backups/verify.md.
   - alert: MainstayBackupLogBehind
-    expr: min by (job) (mainstay_backup_log_age_seconds) > 60 + 2 * max by (job) (mainstay_backup_log_interval_seconds > 0)
+    expr: min by (job) (mainstay_backup_log_age_seconds) > 30 + 2 * max by (job) (mainstay_backup_log_interval_seconds > 0)
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: critical, check: backups}
     annotations:
       summary: >-
         WAL archiving is behind, so recent writes are not on the backup target.
         See docs/backups/verify.md.
   - alert: MainstayBackupFailing
-    expr: increase(mainstay_backup_failures_total[3h]) > 2
-    labels: {severity: warning}
+    expr: mainstay_backup_failing == 1
+    for: 1m
+    labels: {severity: warning, check: backup-setup}
     annotations:
       summary: >-
-        A backup step has failed repeatedly. The server log has the cause and advice.
+        A backup step fails on this member. `mainstayctl backup status` shows the cause.
         See docs/backups/verify.md.
+  - alert: MainstayBackupsStopped
+    expr: >-
+      max by (job) (mainstay_backup_failing{step!="prune"}) == 1 unless on (job)
+      (mainstay_backup_on_duty == 1 unless ignoring (step) mainstay_backup_failing{step!="prune"} == 1)
+    for: 1m
+    labels: {severity: critical, check: backups}
+    annotations:
+      summary: >-
+        No member can write backups. `mainstayctl backup status` shows the cause.
+        See docs/backups/verify.md.
+  - alert: MainstayBackupTargetsDiffer
+    expr: >-
+      count by (job)
+      (mainstay_backup_on_duty == 1 unless ignoring (step) mainstay_backup_failing{step="log"} == 1) > 1
+    for: 5m
+    labels: {severity: critical, check: backup-setup}
+    annotations:
+      summary: >-
+        Several members hold a backup lease, so they do not share one target.
+        See docs/backups/targets.md.
+  - alert: MainstayBackupKeysDiffer
+    expr: >-
+      count by (job, key_id) (mainstay_backup_key_in_use)
+      < on (job) group_left count by (job) (mainstay_backup_key_in_use == 1)
+      and on (job, key_id) mainstay_backup_key_in_use == 1
+    for: 1m
+    labels: {severity: critical, check: backup-setup}
+    annotations:
+      summary: >-
+        A member lacks the backup key {{ $labels.key_id }}, with which another member writes.
+        See docs/backups/targets.md.
   # A directory on the backup target can hold 2,000,000 objects.
   - alert: MainstayBackupsPilingUp
     expr: mainstay_backup_undeleted_objects > 1000000
-    labels: {severity: warning}
+    labels: {severity: warning, check: backups}
     annotations:
       summary: >-
         The backup target has not allowed the deletion of a million expired objects.

@@ -14,6 +14,7 @@ import unittest
 from harness import FastTestCase, encode, main, wait_until
 from harness.console import Browser, Console, Tab
 
+VERDICT = 'Warning'  # The members of these tests make no backups.
 MARKUP = '<img src=x onerror=alert(1)>"\'&amp;'
 # Keys, and how the page must show them.
 HOSTILE_KEYS = {
@@ -51,7 +52,7 @@ class ConsolePageTest(FastTestCase):
     def open_console(self, member, *flags):
         """Starts a console, and returns a tab that has opened its link."""
         tab = self.open(Console(member, *flags).link)
-        tab.wait_for_text('Healthy', '#health')
+        tab.wait_for_text(VERDICT, '#health')
         return tab
 
     def check_page(self, tab, origin):
@@ -67,7 +68,7 @@ class ConsolePageTest(FastTestCase):
     def test_a_link_works_in_one_tab_and_the_session_survives_a_reload(self):
         console = Console(self.member())
         first = self.open(console.link)
-        first.wait_for_text('Healthy', '#health')
+        first.wait_for_text(VERDICT, '#health')
         self.assertEqual(first.evaluate('[location.hash, document.cookie, localStorage.length]'), ['#overview', '', 0])
         with self.assertRaisesRegex(AssertionError, 'TrustedHTML'):
             first.evaluate('document.body.innerHTML = "<b>"')
@@ -77,10 +78,10 @@ class ConsolePageTest(FastTestCase):
         second.wait_for_text('This link has been used')
         self.assertNotIn('Members', second.text())
         second.command('Page.navigate', url=console.new_link())
-        second.wait_for_text('Healthy', '#health')
+        second.wait_for_text(VERDICT, '#health')
         first.evaluate('document.body.id = "old"')
         first.command('Page.reload')
-        first.wait_for_text('Healthy', 'body:not(#old) #health')
+        first.wait_for_text(VERDICT, 'body:not(#old) #health')
 
         console.process.kill()
         first.wait_for_text('The console does not respond')
@@ -95,15 +96,16 @@ class ConsolePageTest(FastTestCase):
         self.assertTrue(tab.evaluate('Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'))
 
         first.kill()
-        tab.wait_for_text(f'The cluster is degraded. {first.name} does not respond.*2 of 3\nCannot survive another failure')
+        tab.wait_for_text(f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond')
         tab.wait_for_text(f'({second.name}|{third.name}) in term', '#elections li:first-child')
         second.kill()
-        tab.wait_for_text('The cluster has no quorum.*No leader')
+        tab.wait_for_text('failure\nquorum\n[^\n]*no quorum.*No leader')
+        self.assertEqual(tab.text('#health'), 'Failure')
         third.kill()
         tab.wait_for_text(f'The cluster does not respond. {third.address}')
         self.assertEqual(tab.text('#health'), 'No data')
         third.cluster.start()
-        wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == ('Healthy', ''), tab.text)
+        wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == (VERDICT, ''), tab.text)
 
     def test_members_that_run_etcd_are_named(self):
         cluster = self.cluster(2)

@@ -4,7 +4,7 @@ rule_files: [../../deploy/monitoring/rules.yaml]
 tests:
 - interval: 1m
   input_series:
-  - {series: 'mainstay_failure_tolerance', values: 1x70 0x70}
+  - {series: 'mainstay_failure_tolerance', values: 1x70 -1x70}
   - {series: 'mainstay_failure_tolerance_when_healthy', values: 1x140}
   - {series: 'mainstay_stalled_seconds{stage="wal"}', values: 0x70 30+60x70}
   - {series: 'mainstay_store_faulty', values: 0x70 1x70}
@@ -24,8 +24,8 @@ tests:
   - {series: 'mainstay_leader_slow_disk_handovers_total', values: 3x70 3+1x70}
   - {series: 'mainstay_tls_reload_failed', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_invalid', values: 0x70 1x70}
-  - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds', values: 1300000x70 1200000x70}
-  - {series: 'mainstay_client_certificate_expiry_timestamp_seconds', values: Inf 1300000x99 1200000 1300000x40}
+  - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds', values: 2700000x70 200000x70}
+  - {series: 'mainstay_client_certificate_expiry_timestamp_seconds', values: Inf 2700000x99 200000 2700000x40}
   - {series: 'mainstay_network_memory_bytes', values: 70x70 90x70}
   - {series: 'mainstay_network_memory_limit_bytes', values: 100x140}
   - {series: 'mainstay_build_info{commit="a"}', values: 1x140}
@@ -35,10 +35,17 @@ tests:
   - {series: 'mainstay_backup_age_seconds{instance="other"}', values: 99999x140}
   - {series: 'mainstay_backup_log_interval_seconds', values: 5x140}
   - {series: 'mainstay_backup_log_age_seconds', values: 4x70 100x70}
-  - {series: 'mainstay_backup_failures_total', values: 3x70 3+1x70}
+  - {series: 'mainstay_backup_failing{step="log"}', values: 0x70 1x70}
+  - {series: 'mainstay_backup_on_duty', values: 1x140}
+  - {series: 'mainstay_backup_on_duty{job="two",instance="a"}', values: 1x140}
+  - {series: 'mainstay_backup_on_duty{job="two",instance="b"}', values: 0x70 1x70}
+  - {series: 'mainstay_backup_key_in_use{instance="a",key_id="old"}', values: 1x140}
+  - {series: 'mainstay_backup_key_in_use{instance="a",key_id="new"}', values: 0x70}
+  - {series: 'mainstay_backup_key_in_use{instance="b",key_id="old"}', values: 0x140}
+  - {series: 'mainstay_backup_key_in_use{instance="b",key_id="new"}', values: 1x140}
   - {series: 'mainstay_backup_undeleted_objects', values: 400000x70 1100000x70}
   - {series: 'mainstay_backup_interval_seconds{job="no backups"}', values: 0x140}
   - {series: 'mainstay_backup_age_seconds{job="no backups"}', values: 99999x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 27}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 33}]}

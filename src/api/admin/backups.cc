@@ -11,7 +11,7 @@ namespace mainstay::rpc::admin {
 namespace {
 
 void AskAboutBackups(const CallPtr& call, const BackupPartRequest& request) {
-  AskAllMembers<MemberBackups>(call, request, [call](MemberParts<MemberBackups> all) {
+  const auto respond = [call](MemberParts<MemberBackups> all) {
     BackupResponse response;
     for (auto& [name, part] : all.parts) {
       part.set_name(name);
@@ -19,7 +19,9 @@ void AskAboutBackups(const CallPtr& call, const BackupPartRequest& request) {
     }
     *response.mutable_missing() = std::move(all.missing);
     ReplyWith(call, response);
-  });
+  };
+  // A listing needs only one member, so a member that hangs does not delay it.
+  AskAllMembers<MemberBackups>(call, request, respond, MemberId(request.list().member_id()));
 }
 
 // Handles a method whose request has a request ID. `field` selects the field of BackupPartRequest

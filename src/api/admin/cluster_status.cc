@@ -276,7 +276,10 @@ MemberReport StatusCollector::OwnReport() const {
   report.set_id(c_.self.value());
   report.set_detailed(true);
   report.set_version("Mainstay " + server_.options().release_version);
-  report.set_problem(ProblemOf(server_.GetHealth()));
+  const server::HealthInfo health = server_.GetHealth();
+  report.set_problem(ProblemOf(health));
+  report.set_faulty(!health.stopping && (health.store_faulty || health.log_incomplete ||
+                                         (health.ready && !health.serving)));
   const std::shared_ptr<const membership::View> cluster = server_.Members();
   for (const MemberId id : cluster->Voters()) {
     report.add_voter_ids(id.value());

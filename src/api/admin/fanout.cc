@@ -78,7 +78,8 @@ struct PartCollection {
 
 void CollectParts(const CallPtr& call,
                   std::string_view request,
-                  absl::AnyInvocable<void(std::vector<EncodedPart>)> then) {
+                  absl::AnyInvocable<void(std::vector<EncodedPart>)> then,
+                  MemberId only) {
   if (request.size() > kPartRequestBytesMax) {
     return call->Finish({Code::kInvalidArgument,
                          fmt::format("mainstay: the request is larger than {} bytes; use a shorter "
@@ -109,8 +110,10 @@ void CollectParts(const CallPtr& call,
   const std::shared_ptr<const membership::View> cluster = server.Members();
   transport::Call question = CallOf(kPartRoute, std::string(request));
   question.path += call->method().name;
-  server::FanOut(server.context().peers, cluster->Others(server.context().self), question,
-                 kPartTimeout, [mailbox, cluster](server::MemberResponses responses) {
+  std::vector<MemberId> peers = cluster->Others(server.context().self);
+  std::erase_if(peers, [only](MemberId id) { return only != MemberId() && id != only; });
+  server::FanOut(server.context().peers, peers, question, kPartTimeout,
+                 [mailbox, cluster](server::MemberResponses responses) {
                    MutexLock lock(mailbox->mu);
                    for (server::MemberResponse& response : responses) {
                      mailbox->parts.push_back(PartFrom(*cluster, std::move(response)));

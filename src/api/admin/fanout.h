@@ -45,13 +45,18 @@ struct EncodedPart {
 // Like AskAllMembers(), but leaves the parts encoded.
 void CollectParts(const CallPtr& call,
                   std::string_view request,
-                  absl::AnyInvocable<void(std::vector<EncodedPart>)> then);
+                  absl::AnyInvocable<void(std::vector<EncodedPart>)> then,
+                  MemberId only = {});
 
 // Runs the part of the call's method with `request` on every member, including this one. Then invokes
 // `then(MemberParts<Part>)`, unless the call has ended. Ends the call with InvalidArgument if the
-// request is too large. It uses the call's timer (Call::After()).
+// request is too large. It uses the call's timer (Call::After()). If `only` is set, no other peer
+// is asked.
 template <class Part, class Then>
-void AskAllMembers(const CallPtr& call, const google::protobuf::Message& request, Then then) {
+void AskAllMembers(const CallPtr& call,
+                   const google::protobuf::Message& request,
+                   Then then,
+                   MemberId only = {}) {
   CollectParts(
       call, request.SerializeAsString(),
       [then = std::move(then)](const std::vector<EncodedPart>& encoded) mutable {
@@ -66,7 +71,8 @@ void AskAllMembers(const CallPtr& call, const google::protobuf::Message& request
           missing.set_reason(from.problem.empty() ? "sent an unreadable response" : from.problem);
         }
         then(std::move(all));
-      });
+      },
+      only);
 }
 
 // Runs `work` on the pool for long responses, and passes its result to `done`. The result is the encoded

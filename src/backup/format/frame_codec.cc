@@ -63,6 +63,15 @@ StatusOr<FrameCodec> FrameCodec::Load(const std::string& key_file, FileSystem& f
   return out;
 }
 
+std::vector<std::string> FrameCodec::KeyIds() const {
+  std::vector<std::string> ids;
+  ids.reserve(keys_.size());
+  for (const std::string& key : keys_) {
+    ids.push_back(Hex(KeyId(key)));
+  }
+  return ids;
+}
+
 StatusOr<std::string> FrameCodec::FindKey(std::string_view name, std::string_view id) const {
   if (id.empty() && !encrypts()) {
     return std::string();

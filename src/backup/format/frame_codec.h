@@ -37,6 +37,8 @@ class FrameCodec {
                                    FileSystem& files = PosixFileSystem());
 
   bool encrypts() const { return !keys_.empty(); }
+  // Returns the ID of each key in hex, as signed documents state it. An ID is not a secret.
+  std::vector<std::string> KeyIds() const;
 
   // Compresses and optionally encrypts the plaintext `plain`, and returns it as one frame. `name`
   // is the object that will contain the frame, and `number` is the frame's position in that object.

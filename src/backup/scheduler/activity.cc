@@ -38,6 +38,9 @@ void Activity::Describe(MemberBackups* out) const {
   out->set_holds_lease(tenure_.has_value());
   out->set_lease_holder_id(holder_.value());
   out->set_obstacle(LegibleText(Message(obstacle_)));
+  out->set_obstacle_since_ms(wall_ms(obstacle_since_));
+  out->set_started_ms(wall_ms(started_));
+  out->set_lease_read_ms(wall_ms(lease_read_));
   for (size_t step = 0; step < failures_.size(); ++step) {
     if (const Failure& failure = failures_[step]; !failure.status.ok()) {
       BackupError& error = *out->add_errors();
@@ -45,7 +48,7 @@ void Activity::Describe(MemberBackups* out) const {
       error.set_time_ms(wall_ms(failure.at));
       error.set_message(LegibleText(Message(failure.status)));
       error.set_advice(FurtherAdvice(failure.status));
-      error.set_resolved(failure.resolved || (!tenure_ && step != static_cast<size_t>(Step::kLog)));
+      error.set_resolved(!IsFailingLocked(static_cast<Step>(step)));
     }
   }
   if (!tenure_) {
@@ -58,6 +61,18 @@ void Activity::Describe(MemberBackups* out) const {
   out->set_next_backup_ms(wall_ms(next_backup_));
   out->set_archived_ms(wall_ms(tenure_->archived_at));
   out->set_archived_revision(tenure_->archived_revision);
+  out->set_lease_taken_ms(wall_ms(tenure_->since));
+  out->set_undeleted_objects(tenure_->undeleted);
+}
+
+bool Activity::IsFailing(Step step) const {
+  MutexLock lock(mu_);
+  return IsFailingLocked(step);
+}
+
+bool Activity::IsFailingLocked(Step step) const {
+  const Failure& failure = failures_[static_cast<size_t>(step)];
+  return !failure.status.ok() && !failure.resolved && (tenure_ || step == Step::kLog);
 }
 
 std::optional<LineageDir> Activity::directory() const {
@@ -88,15 +103,24 @@ void Activity::SetWake(std::function<void()> wake) {
   wake_ = std::move(wake);
 }
 
-void Activity::RecordLease(const LineageDir& directory, MemberId holder) {
+void Activity::RecordLease(const LineageDir& directory, MemberId holder, MonoTime read_at) {
   MutexLock lock(mu_);
   directory_ = directory;
   holder_ = holder;
+  lease_read_ = read_at;
+}
+
+void Activity::RecordUndeleted(uint64_t objects) {
+  MutexLock lock(mu_);
+  if (tenure_) {
+    tenure_->undeleted = objects;
+  }
 }
 
 void Activity::RecordObstacle(const Status& obstacle) {
   MutexLock lock(mu_);
   obstacle_ = obstacle;
+  obstacle_since_ = obstacle.ok() ? kNever : std::min(obstacle_since_, clock_.Now());
 }
 
 void Activity::RecordStep(Step step, const Status& result) {
@@ -115,7 +139,7 @@ void Activity::RecordLeaseTaken(const std::optional<Manifest>& newest) {
     // The failures of an earlier tenure say nothing about the backups that others have made since.
     failures_[static_cast<size_t>(Step::kBackup)].resolved = true;
     failures_[static_cast<size_t>(Step::kPrune)].resolved = true;
-    tenure_ = Tenure{};
+    tenure_ = Tenure{.since = clock_.Now()};
   }
   tenure_->newest = newest;
 }

@@ -56,7 +56,10 @@ class Activity {
   // not call this object. The previous function is not running when this method returns.
   void SetWake(std::function<void()> wake);
   // Records the directory of the cluster's backups, and the member that its backup lease names.
-  void RecordLease(const LineageDir& directory, MemberId holder);
+  // The read of the lease began at `read_at`.
+  void RecordLease(const LineageDir& directory, MemberId holder, MonoTime read_at);
+  // Records how many expired objects the target did not let this member delete.
+  void RecordUndeleted(uint64_t objects);
   // Records why the member cannot make a backup, or OK if it can.
   void RecordObstacle(const Status& obstacle);
   // Records the result of a step. A canceled step is ignored.
@@ -70,6 +73,8 @@ class Activity {
   // Records that the archived WAL had all writes, up to `revision`, at the time `at`.
   void RecordArchived(int64_t revision, MonoTime at);
 
+  // Returns true if the last failure of `step` still applies.
+  bool IsFailing(Step step) const;
   // Returns true if a request waits for a backup to begin.
   bool HasWaitingRequest();
   // Records that a backup begins. Returns true if it answers any requests.
@@ -93,14 +98,21 @@ class Activity {
     std::optional<Manifest> newest{};
     MonoTime archived_at = kNever;
     int64_t archived_revision = 0;
+    MonoTime since = kNever;
+    uint64_t undeleted = 0;
   };
 
+  bool IsFailingLocked(Step step) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+
   const Clock& clock_;
+  const MonoTime started_ = clock_.Now();
   mutable Mutex mu_;
   std::function<void()> wake_ ABSL_GUARDED_BY(mu_);
   std::optional<LineageDir> directory_ ABSL_GUARDED_BY(mu_);
   MemberId holder_ ABSL_GUARDED_BY(mu_){};
   Status obstacle_ ABSL_GUARDED_BY(mu_);
+  MonoTime obstacle_since_ ABSL_GUARDED_BY(mu_) = kNever;
+  MonoTime lease_read_ ABSL_GUARDED_BY(mu_) = kNever;
   std::array<Failure, 3> failures_ ABSL_GUARDED_BY(mu_);  // Indexed by Step.
   std::optional<Tenure> tenure_ ABSL_GUARDED_BY(mu_);
   MonoTime running_since_ ABSL_GUARDED_BY(mu_) = kNever;

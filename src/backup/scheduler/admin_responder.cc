@@ -46,6 +46,9 @@ void AdminResponder::Respond(const BackupPartRequest& request, MemberBackups& ou
   out.set_target(LegibleText(PrintableUrl(settings_)));
   const StatusOr<FrameCodec> codec = CurrentCodec();
   out.set_encrypted(!codec.ok() || codec->encrypts());
+  for (const std::string& id : codec.value_or(FrameCodec()).KeyIds()) {
+    out.add_key_ids(id);
+  }
   out.set_interval_ms(WholeMilliseconds(settings_.every));
   out.set_log_interval_ms(WholeMilliseconds(settings_.log_every));
   out.set_archives_wal(archives_wal_);
@@ -68,6 +71,7 @@ BackupJob AdminResponder::Poll(uint64_t id, const BackupPartRequest& request) {
         oldest == BackupJob::WAITING || oldest == BackupJob::RUNNING) {
       BackupJob refused;
       refused.set_state(BackupJob::FAILED);
+      refused.set_refused(true);
       refused.set_error(
           fmt::format("{} other commands are waiting for the target; try again later", kJobsMax));
       return refused;

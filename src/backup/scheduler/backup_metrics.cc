@@ -1,6 +1,8 @@
 #include "backup/scheduler/backup_metrics.h"
 
 #include <limits>
+#include <string>
+#include <vector>
 
 namespace mainstay::backup {
 namespace {
@@ -10,6 +12,13 @@ Counter& FailureCounter(MetricRegistry& registry, const char* step) {
       "mainstay_backup_failures_total",
       "The total number of failures, by step: backup (a full backup), log (the backup lease and "
       "WAL archiving) or prune (deleting old backups).",
+      {{"step", step}});
+}
+
+Gauge& FailingGauge(MetricRegistry& registry, const char* step) {
+  return registry.AddGauge(
+      "mainstay_backup_failing",
+      "1 from a failure of this step until it succeeds or another member takes it over.",
       {{"step", step}});
 }
 
@@ -37,6 +46,19 @@ std::string_view AdviceFor(const Status& status) {
     default:
       return "check that the target of --backup-to exists, can be reached and written, and has "
              "free space";
+  }
+}
+
+void ExportKeyIds(MetricRegistry& registry, const FrameCodec& codec) {
+  const std::vector<std::string> ids =
+      codec.encrypts() ? codec.KeyIds() : std::vector<std::string>{"none"};
+  for (const std::string& id : ids) {
+    registry
+        .AddGauge("mainstay_backup_key_in_use",
+                  "1 for the backup key with which this member writes, and 0 for its other keys. "
+                  "The ID is none without encryption.",
+                  {{"key_id", id}})
+        .Set(id == ids.front() ? 1 : 0);
   }
 }
 
@@ -79,6 +101,9 @@ BackupMetrics::BackupMetrics(MetricRegistry& registry, const Clock& clock)
       backup_failures(FailureCounter(registry, "backup")),
       log_failures(FailureCounter(registry, "log")),
       prune_failures(FailureCounter(registry, "prune")),
+      backup_failing(FailingGauge(registry, "backup")),
+      log_failing(FailingGauge(registry, "log")),
+      prune_failing(FailingGauge(registry, "prune")),
       age(registry,
           clock,
           "mainstay_backup_age_seconds",

@@ -17,6 +17,9 @@ namespace mainstay::backup {
 // Returns the operator's next step for a failure, for the "advice" field of the log line.
 std::string_view AdviceFor(const Status& status);
 
+// Exports the IDs of the keys of `codec` as mainstay_backup_key_in_use.
+void ExportKeyIds(MetricRegistry& registry, const FrameCodec& codec);
+
 // A gauge that reports the seconds since an event, or infinity if the event has not happened yet.
 class AgeGauge {
  public:
@@ -42,6 +45,7 @@ struct BackupMetrics {
   Gauge &interval, &log_interval, &holds_lease, &size, &revision, &log_revision, &duration;
   Gauge& undeleted;
   Counter &successes, &backup_failures, &log_failures, &prune_failures;
+  Gauge &backup_failing, &log_failing, &prune_failing;
   AgeGauge age, log_age;
 };
 

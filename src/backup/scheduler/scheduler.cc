@@ -103,6 +103,7 @@ class RunningScheduler : public Scheduler {
     MS_ASSIGN_OR_RETURN(log_target_, p_.env.open_target(s.url, s.credentials_file, log_control_));
     MS_ASSIGN_OR_RETURN(backup_target_,
                         p_.env.open_target(s.url, s.credentials_file, backup_control_));
+    ExportKeyIds(p_.metrics, codec_);
     placement_.emplace(*log_target_, codec_, *p_.member, p_.cluster, p_.env, s.log_every);
     return absl::OkStatus();
   }
@@ -165,6 +166,9 @@ class RunningScheduler : public Scheduler {
   void RecordRoundResult(const Status& status, MonoTime began) {
     round_succeeded_ = status.ok();
     activity_.RecordStep(Activity::Step::kLog, status);
+    metrics_.backup_failing.Set(activity_.IsFailing(Activity::Step::kBackup) ? 1 : 0);
+    metrics_.log_failing.Set(activity_.IsFailing(Activity::Step::kLog) ? 1 : 0);
+    metrics_.prune_failing.Set(activity_.IsFailing(Activity::Step::kPrune) ? 1 : 0);
     if (status.ok() || absl::IsCancelled(status)) {
       return;
     }
@@ -216,13 +220,14 @@ class RunningScheduler : public Scheduler {
   // Reads the backup lease and returns the member's health and role. Stops writing backups if this
   // member no longer holds the backup lease, or if its store or WAL is damaged.
   StatusOr<MemberSource::Condition> CheckLeaseAndHealth() {
+    const MonoTime began = Now();
     MS_RETURN_IF_ERROR(session_->backup_lease.Read());
-    const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
-    activity_.RecordLease(session_->archive.dir(), lease ? lease->member : MemberId());
     const MemberSource::Condition condition = p_.member->condition();
     if (!session_->backup_lease.held() || !condition.healthy) {
       StopBeingLeaseHolder();
     }
+    const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
+    activity_.RecordLease(session_->archive.dir(), lease ? lease->member : MemberId(), began);
     return condition;
   }
 
@@ -625,6 +630,7 @@ class RunningScheduler : public Scheduler {
     MS_RETURN_IF_ERROR(Prune(archive, retention_, verified, &undeleted));
     activity_.RecordStep(Activity::Step::kPrune, absl::OkStatus());
     metrics_.undeleted.Set(static_cast<double>(undeleted.count));
+    activity_.RecordUndeleted(undeleted.count);
     if (undeleted.count > 0 && !std::exchange(logged_undeleted_, true)) {
       MS_LOG(kInfo, "expired backups are still immutable; they are deleted when the target allows")
           .Unsigned("objects", undeleted.count)

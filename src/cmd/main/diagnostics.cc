@@ -8,6 +8,7 @@
 #include "absl/strings/str_replace.h"
 
 #include "api/admin/cluster_status.h"
+#include "backup/restore/inventory.h"
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"
 #include "base/common/secrets.h"
@@ -93,6 +94,9 @@ CompactionFacts Compactions(const server::Server& server, MonoTime started, Mono
   facts.set_count(activity.compactions);
   facts.set_emergencies(activity.emergency_compactions);
   facts.set_emergency_objection(server.space().compaction_policy().objection);
+  if (const Lineage lineage = server.lineage(); lineage.start == LineageStart::kRestored) {
+    facts.set_restored_revision(lineage.first_revision);
+  }
   return facts;
 }
 
@@ -168,7 +172,18 @@ void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
     peer.set_round_trip_seconds(Seconds(probe.round_trip));
     peer.set_clock_ahead_seconds(Seconds(probe.clock_ahead));
     peer.set_clock_error_seconds(Seconds(probe.clock_error));
+    peer.set_probes(probe.probes);
   }
+  for (const char* role : {"client", "peer", "peer-dial"}) {
+    const std::string problem = backup::LegibleText(p_.tls.CertificateProblem(role));
+    if (!problem.empty() && std::ranges::count(out.invalid_certificates(), problem) == 0) {
+      out.add_invalid_certificates(problem);
+    }
+  }
+  out.set_tls_reload_failed(p_.tls.ReloadFailed());
+  const server::Fill fill = p_.server.space().fill_within_quota();
+  out.set_store_used_ratio(static_cast<double>(fill.bytes) /
+                           std::max(static_cast<double>(fill.limit), 1.0));
   *out.mutable_compaction() = Compactions(p_.server, started_, p_.clock.Now());
   *out.mutable_host() = DescribeHost(options.data_dir, options.wal_dir);
   for (Setting& setting : EffectiveSettings(p_.config)) {

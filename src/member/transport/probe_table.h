@@ -12,11 +12,14 @@
 namespace mainstay::transport {
 
 struct ProbeResult {
-  std::chrono::nanoseconds round_trip{};  // The smoothed round-trip time.
+  // The shortest round-trip time among the recent probes. A single probe can include the time to
+  // connect, or to wait for a peer that is starting.
+  std::chrono::nanoseconds round_trip{};
   // How far the peer's wall clock is ahead of this member's. It is negative if that clock is behind.
   std::chrono::nanoseconds clock_ahead{};
   // The largest possible error of `clock_ahead`, which is half of the last probe's round-trip time.
   std::chrono::nanoseconds clock_error{};
+  int probes = 0;  // The number of probes behind `round_trip`.
 };
 
 class ProbeTable {

@@ -19,6 +19,7 @@ namespace {
 constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
 constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
 constexpr size_t kProbeResponseBytesMax = 1024;
+constexpr size_t kRecentProbes = 4;
 
 }  // namespace
 
@@ -101,7 +102,12 @@ void Prober::OnEnd(const net::Ended& ended) {
     // The peer read its clock at some point during this round trip. Assume the middle.
     const std::chrono::nanoseconds error = round_trip / 2;
     const std::chrono::nanoseconds drift = context_.loop.clock().WallNow() - error - *theirs;
-    context_.probes.Set(remote_, {smoothed_, -drift, error});
+    recent_.push_back(round_trip);
+    if (recent_.size() > kRecentProbes) {
+      recent_.pop_front();
+    }
+    context_.probes.Set(
+        remote_, {std::ranges::min(recent_), -drift, error, static_cast<int>(recent_.size())});
     if (std::chrono::abs(drift) - error > kClockDifferenceMax) {
       MS_LOG(kWarn, "prober found high clock drift")
           .Hex("remote-peer-id", remote_.value())

@@ -5,6 +5,7 @@
 // Threads     All methods run on the "peer" event loop.
 #pragma once
 
+#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
@@ -41,6 +42,7 @@ class Prober : public net::ResponseSink {
   MonoTime sent_at_{};
   // Smoothed round-trip time, or 0 before the first response.
   std::chrono::nanoseconds smoothed_{};
+  std::deque<std::chrono::nanoseconds> recent_;  // The last round-trip times, oldest first.
   // False if the last probe failed. Only the first of several consecutive failures is logged.
   bool healthy_ = true;
   net::LoopTimer timer_;

@@ -2,6 +2,7 @@
 
 #include <openssl/x509.h>
 
+#include <algorithm>
 #include <atomic>
 #include <utility>
 
@@ -44,6 +45,7 @@ class TlsMonitor::Watched {
   }
 
   const TlsWatch& watch() const { return files_->options().watch; }
+  bool reload_failed() const { return files_->reload_failed(); }
 
   // Returns when the own certificate expires, or 0 if it is not checked.
   int64_t expires_at() const { return expires_at_.load(); }
@@ -159,6 +161,10 @@ int64_t TlsMonitor::FirstExpiry() const {
     }
   }
   return first;
+}
+
+bool TlsMonitor::ReloadFailed() const {
+  return std::ranges::any_of(watched_, &Watched::reload_failed);
 }
 
 bool TlsMonitor::RunOnce() {

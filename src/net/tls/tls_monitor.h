@@ -6,7 +6,7 @@
 //             does so only after two consecutive reads have returned the same contents, so a
 //             half-written CA file does not close any connections.
 // Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
-//             CertificateProblem() and FirstExpiry() are thread-safe.
+//             The other methods are thread-safe.
 // Ownership   The clock and the metric registry must outlive the monitor.
 #pragma once
 
@@ -48,6 +48,8 @@ class TlsMonitor : public Task {
   // Returns the Unix time at which the first of this process's own certificates or their issuers
   // expires, or 0 if no certificate is checked.
   int64_t FirstExpiry() const;
+  // Returns true while a TLS file is unusable and its last good version stays in use.
+  bool ReloadFailed() const;
 
   bool RunOnce() override;
   MonoTime NextWake() const override { return next_poll_; }

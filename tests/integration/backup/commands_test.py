@@ -48,7 +48,7 @@ class CommandsTest(TestCase):
         """Waits until `backup status` succeeds and names a follower, if there is one. Returns the lease holder."""
         def holder():
             code, status = report(member, 'status')
-            found = code == 0 and next(m for m in self.c.members if m.name == status['lease_holder'])
+            found = code == 0 and status['verdict'] != 'unknown' and next(m for m in self.c.members if m.name == status['lease_holder'])
             return found and (len(self.c.members) == 1 or not found.is_leader()) and found
         return wait_until(holder, lambda: backup(member, 'status').stdout, interval=0.1)
 
@@ -335,7 +335,7 @@ class BucketTest(CommandsTest):
         member, = self.c.members
         member.start('--backup-every=100ms', '--backup-keep=1s')
         wait_until(uploading.is_set, member.log)
-        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'Warning: .*s3:DeleteObject')
+        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'WARNING backups .*s3:DeleteObject')
 
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)

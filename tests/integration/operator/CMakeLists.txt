@@ -20,6 +20,7 @@ foreach(name
     tools
     tracing
     usage
+    verdict
     waits)
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()

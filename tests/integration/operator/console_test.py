@@ -9,7 +9,7 @@ import socket
 from harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run
 from harness.console import Console
 
-READ_ONLY_METHODS = {'ClusterStatus', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'Traffic', 'KeyHistory'}
+READ_ONLY_METHODS = {'ClusterStatus', 'Findings', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'Traffic', 'KeyHistory'}
 
 
 def request(console, method, path, secret=None, body=None, **headers):

@@ -51,7 +51,7 @@ class DoctorTest(TestCase):
         m2.flags += ['--unsafe-no-fsync', '--wal-dir', cluster.work / 'wal']
         m3.flags += ['--max-txn-ops=256', '--quota-backend-bytes=1000000']
         cluster.start()
-        m1.put({f'key{i}': 'v' * 30000 for i in range(28)})
+        m1.put({f'key{i}': 'v' * 4000 for i in range(205)})
         lines = self.expect_findings(m1, [
             'ok quorum 3 of 3 voters healthy; can survive 1 more failure',
             r'(ok|warning|failure) disk-speed m1: \d+ WAL syncs in .* p99 \d',

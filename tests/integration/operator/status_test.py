@@ -49,7 +49,7 @@ class StatusTest(FastTestCase):
         (cluster.work / 'backups').mkdir()
         member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem,
                      f'--backup-to=file://{cluster.work}/backups')
-        self.wait_for(member, rf'Last backup: +verified, \w+ ago\nCertificates: the earliest, on {member.name}, expires in ')
+        self.wait_for(member, rf'Last backup: +\w+ ago\nCertificates: the earliest, on {member.name}, expires in ')
         own_id = member.call('maintenance/status', {})['header']['member_id']
         member.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': own_id})
         learner = member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{cluster.reserve_port()}'], 'isLearner': True})

@@ -63,17 +63,10 @@ ConsoleResponse KeyChangeResponse(const ConnectedSession& cluster,
                      : ClusterFailure(change.status());
 }
 
-// Parses `json` as a Request, calls the method that takes it, and returns the result as JSON.
-template <class Request, class Response>
-ConsoleResponse CallWithJson(client::AdminClient& admin,
-                             const client::CallOptions& call,
-                             const std::string& json) {
+// Returns the result of a call to the cluster as JSON.
+template <class Response>
+ConsoleResponse JsonResponseOf(const StatusOr<Response>& response) {
   namespace util = google::protobuf::util;
-  Request request;
-  if (const auto parsed = util::JsonStringToMessage(json, &request); !parsed.ok()) {
-    return {kHttpBadRequest, "The request is invalid: " + parsed.ToString()};
-  }
-  const StatusOr<Response> response = admin.Call<Response>(request, call);
   if (!response.ok()) {
     return ClusterFailure(response.status());
   }
@@ -89,6 +82,24 @@ ConsoleResponse CallWithJson(client::AdminClient& admin,
     return {kHttpInternalError, "The response has no JSON form: " + printed.ToString()};
   }
   return {kHttpOk, std::move(body), kConsoleJsonType};
+}
+
+// Parses `json` as a Request, calls the method that takes it, and returns the result as JSON.
+template <class Request, class Response>
+ConsoleResponse CallWithJson(client::AdminClient& admin,
+                             const client::CallOptions& call,
+                             const std::string& json) {
+  namespace util = google::protobuf::util;
+  Request request;
+  if (const auto parsed = util::JsonStringToMessage(json, &request); !parsed.ok()) {
+    return {kHttpBadRequest, "The request is invalid: " + parsed.ToString()};
+  }
+  return JsonResponseOf(admin.Call<Response>(request, call));
+}
+
+StatusOr<DoctorReport> CollectFindings(FactCollector& collector) {
+  MS_ASSIGN_OR_RETURN(const ClusterFacts facts, collector.Collect());
+  return Examine(facts);
 }
 
 struct ConsoleMethod {
@@ -215,6 +226,8 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
       RespondFromPool([&handler, method, json = std::move(body_)] {
         return method->call(handler.admin_, handler.cluster_.session.Timed(), json);
       });
+    } else if (name == "Findings") {
+      RespondFromPool([&handler] { return JsonResponseOf(CollectFindings(handler.collector_)); });
     } else if (name == "KeyChange") {
       RespondFromPool([&handler, json = std::move(body_)] {
         return KeyChangeResponse(handler.cluster_, handler.diffs_, json);
@@ -247,6 +260,7 @@ ConsoleHandler::ConsoleHandler(const ConnectedSession& cluster,
       diffs_(diffs),
       access_(access),
       admin_(*cluster.client),
+      collector_(cluster),
       calls_(NewThreadPool("console", kConsoleCallThreads, kConsoleCallsWaitingMax)) {}
 
 std::unique_ptr<net::StreamSink> ConsoleHandler::OnRequest(net::Stream& stream) {

@@ -4,8 +4,9 @@
 //   POST /session      Exchanges the one-time token for a session secret.
 //   POST /api/METHOD   Calls a read-only method of mainstay.Admin. It needs a session secret.
 //                      The method KeyChange is the console's own. See key_change.h.
+//   POST /api/Findings Returns the DoctorReport of `doctor`. It needs a session secret too.
 //
-// Both POST requests carry their secret in the header "Authorization: Bearer SECRET". The bodies of
+// The POST requests carry their secret in the header "Authorization: Bearer SECRET". The bodies of
 // /api/ use protobuf's standard JSON mapping. That mapping writes 64-bit integers as strings, so
 // JavaScript does not round them. If the cluster fails a call, the response has the status 503 and
 // the body {"code": gRPC status code, "message": text}.
@@ -22,6 +23,7 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/console/access.h"
 #include "cmd/ctl/console/key_change.h"
+#include "cmd/ctl/health/collector.h"
 #include "cmd/session/session.h"
 #include "net/http/http.h"
 
@@ -38,6 +40,7 @@ class ConsoleHandler : public net::Handler {
   const ConsoleDiffs diffs_;
   ConsoleAccess& access_;
   client::AdminClient admin_;
+  FactCollector collector_;
   std::unique_ptr<WorkPool> calls_;
 };
 

@@ -9,14 +9,10 @@
 #include <span>
 #include <vector>
 
-#include "absl/strings/ascii.h"
-
 #include "base/common/go_text.h"
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/health/endpoint_identity.h"
-#include "cmd/ctl/health/status_command.h"
-#include "cmd/ctl/recovery/backup_output.h"
 
 namespace mainstay::cli {
 namespace {
@@ -27,6 +23,11 @@ constexpr int64_t kDaySeconds = 24 * kHourSeconds;
 // etcd's documentation recommends this limit for the 99th percentile of the WAL syncs.
 constexpr double kSyncP99SecondsMax = 0.010;
 constexpr int64_t kJudgedSyncsMin = 20;
+// Among fewer syncs, a single slow one decides the 99th percentile.
+constexpr int64_t kPercentileSyncsMin = 200;
+constexpr int kSlowProbesMin = 3;
+// Mainstay 0.2.0 reports a moving average, which takes this long to forget a slow first probe.
+constexpr int64_t kSettledAverageSeconds = 180;
 // etcd's documentation recommends an election timeout of at least ten round trips.
 constexpr double kRoundTripsPerElectionMin = 10;
 constexpr double kClockSkewSecondsMax = 1;
@@ -37,58 +38,13 @@ constexpr int64_t kQuotaWarningSeconds = 14 * kDaySeconds;
 constexpr int64_t kQuotaFailureSeconds = kHourSeconds;
 // A forecast from a shorter period would mistake a client's first writes for lasting growth.
 constexpr int64_t kForecastBasisSecondsMin = 600;
+constexpr int64_t kUrgentForecastBasisSecondsMin = 120;
 constexpr int64_t kForecastSecondsMax = 365 * kDaySeconds;
 // A member needs this much free space for its WAL (docs/operations/capacity.md).
 constexpr int64_t kFreeDiskBytesMin = 500'000'000;
 constexpr int64_t kCertificateWarningSeconds = 30 * kDaySeconds;
 constexpr int64_t kCertificateFailureSeconds = 3 * kDaySeconds;
 constexpr size_t kCertificatesShown = 10;
-
-// The verdicts, from the best to the worst.
-enum class Verdict : uint8_t { kOk, kUnknown, kWarning, kFailure };
-constexpr const char* kVerdictNames[] = {"ok", "unknown", "warning", "failure"};
-
-// Collects the findings of all checks.
-class Findings {
- public:
-  // Makes the following findings belong to the check `name`.
-  void Begin(const char* name) { check_ = name; }
-  // Adds a finding. `advice` is dropped if the verdict is kOk.
-  void Add(Verdict verdict, const std::string& summary, const std::string& advice = "") {
-    Finding& finding = *report_.add_findings();
-    finding.set_check(check_);
-    finding.set_verdict(kVerdictNames[static_cast<size_t>(verdict)]);
-    finding.set_summary(summary);
-    finding.set_advice(verdict == Verdict::kOk ? "" : advice);
-    worst_ = std::max(worst_, verdict);
-    report_.set_verdict(kVerdictNames[static_cast<size_t>(worst_)]);
-  }
-  const DoctorReport& report() const { return report_; }
-
- private:
-  const char* check_ = "";
-  Verdict worst_ = Verdict::kOk;
-  DoctorReport report_;
-};
-
-Verdict VerdictOf(bool fails, bool warns) {
-  return fails ? Verdict::kFailure : warns ? Verdict::kWarning : Verdict::kOk;
-}
-
-// Formats a short duration, such as "0.4ms", "25ms" or "1.5s".
-// The names of the members that have each value.
-using MembersByValue = std::map<std::string, std::vector<std::string>>;
-
-// Returns a text such as "100 on m1, m2; 250 on m3".
-std::string DescribeValues(const MembersByValue& values) {
-  std::vector<std::string> parts;
-  for (const auto& [value, members] : values) {
-    // The value may contain control characters.
-    const std::string quoted = GoQuote(value);
-    parts.push_back(quoted.substr(1, quoted.size() - 2) + " on " + Join(members, ", "));
-  }
-  return Join(parts, "; ");
-}
 
 void AddFailedCall(const Status& status, Findings& out) {
   const std::string quoted = GoQuote(Message(status));
@@ -116,13 +72,12 @@ void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
 }
 
 void CheckMembers(const ClusterFacts& facts, Findings& out) {
-  const int earlier_findings = out.report().findings_size();
   std::set<std::string> silent;
   if (!facts.split.ok()) {
     out.Add(Verdict::kFailure, std::string(Message(facts.split)), kSplitAdvice);
   }
   for (const MemberReport& member : facts.status.members()) {
-    if (IsForeign(member)) {
+    if (member.problem().starts_with("belongs to another ")) {
       silent.insert(member.name());
       out.Add(Verdict::kFailure, member.name() + " " + member.problem(), kSplitAdvice);
     } else if (member.version().empty()) {
@@ -132,7 +87,7 @@ void CheckMembers(const ClusterFacts& facts, Findings& out) {
           fmt::format("{} {}, so it was not examined", member.name(), member.problem()),
           "Start or reconnect the member, or replace it. See docs/operations/replace-member.md.");
     } else if (!member.problem().empty()) {
-      out.Add(Verdict::kWarning, member.name() + " " + member.problem(),
+      out.Add(VerdictOf(member.faulty(), true), member.name() + " " + member.problem(),
               "Read the member's server log. See docs/operations/troubleshooting.md.");
     }
   }
@@ -144,9 +99,7 @@ void CheckMembers(const ClusterFacts& facts, Findings& out) {
               "runs one, run doctor again.");
     }
   }
-  if (out.report().findings_size() == earlier_findings) {
-    out.Add(Verdict::kOk, Counted(facts.status.members_size(), "member") + " examined");
-  }
+  out.AddOkIfNone(Counted(facts.status.members_size(), "member") + " examined");
 }
 
 void CheckAlarms(const ClusterFacts& facts, Findings& out) {
@@ -169,6 +122,14 @@ void CheckVersions(const ClusterFacts& facts, Findings& out) {
       versions[member.version()].push_back(member.name());
     }
   }
+  MembersByValue builds;
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    builds[fmt::format("Mainstay {} ({})", member.version(), member.commit())].push_back(
+        member.name());
+  }
+  if (versions.size() == 1 && builds.size() > 1) {
+    versions = builds;
+  }
   out.Add(VerdictOf(false, versions.size() > 1), DescribeValues(versions),
           "Finish the upgrade. See docs/operations/rolling-restart.md.");
 }
@@ -182,17 +143,19 @@ void CheckSyncLatency(const ClusterFacts& facts, Findings& out) {
                     LatencyText(syncs.median_seconds()), LatencyText(syncs.p99_seconds()),
                     LatencyText(syncs.slowest_seconds()));
     const double stall_seconds = member.election_timeout_seconds() / 2;
+    const double judged =
+        syncs.count() < kPercentileSyncsMin ? syncs.median_seconds() : syncs.p99_seconds();
+    const bool outlier = judged <= kSyncP99SecondsMax && syncs.p99_seconds() > kSyncP99SecondsMax;
+    const int64_t needed = outlier ? kPercentileSyncsMin : kJudgedSyncsMin;
     if (syncs.disabled()) {
       out.Add(Verdict::kWarning, member.name() + " does not sync its WAL",
               "Remove --unsafe-no-fsync. With it, a crash of the host loses acknowledged writes.");
-    } else if (syncs.count() < kJudgedSyncsMin && syncs.slowest_seconds() < stall_seconds) {
+    } else if (syncs.count() < needed && syncs.slowest_seconds() < stall_seconds) {
       out.Add(Verdict::kUnknown, figures,
-              fmt::format("A verdict needs {} syncs. Run doctor again after some writes.",
-                          kJudgedSyncsMin));
+              fmt::format("A verdict needs {} syncs. Run doctor again after some writes.", needed));
     } else {
-      out.Add(VerdictOf(syncs.p99_seconds() >= stall_seconds,
-                        syncs.p99_seconds() > kSyncP99SecondsMax ||
-                            syncs.slowest_seconds() >= stall_seconds),
+      out.Add(VerdictOf(judged >= stall_seconds, syncs.p99_seconds() > kSyncP99SecondsMax ||
+                                                     syncs.slowest_seconds() >= stall_seconds),
               figures,
               fmt::format("Every write waits for a sync. The p99 should be at most {}, and no sync "
                           "should take half of --election-timeout. Put --wal-dir on an SSD that no "
@@ -209,16 +172,27 @@ struct PairJudgment {
   std::string summary;
   std::string advice;
 };
-using PairJudge = PairJudgment (*)(const MemberDiagnostics& from, const PeerMeasurement& to);
+// `settled` is true if the measurement no longer depends on one probe. The verdict kUnknown discards it.
+using PairJudge = PairJudgment (*)(const MemberDiagnostics& from,
+                                   const PeerMeasurement& to,
+                                   bool settled);
 
 // Adds a finding for each pair of members that has a problem. If there is none, adds one for the worst
 // pair. Both members of a pair measure it, and the worse result counts.
 void CheckPairs(const ClusterFacts& facts, PairJudge judge, Findings& out) {
   const auto rank = [](const PairJudgment& j) { return std::pair(j.verdict, j.figure); };
+  const bool none_restarted =
+      std::ranges::all_of(facts.diagnostics.members(), [](const MemberDiagnostics& member) {
+        return member.uptime_seconds() >= kSettledAverageSeconds;
+      });
   std::map<std::set<std::string>, PairJudgment> pairs;
   for (const MemberDiagnostics& from : facts.diagnostics.members()) {
     for (const PeerMeasurement& to : from.peers()) {
-      const PairJudgment judgment = judge(from, to);
+      const PairJudgment judgment =
+          judge(from, to, to.probes() == 0 ? none_restarted : to.probes() >= kSlowProbesMin);
+      if (judgment.verdict == Verdict::kUnknown) {
+        continue;
+      }
       PairJudgment& kept = pairs.try_emplace({from.name(), to.member()}, judgment).first->second;
       if (rank(judgment) > rank(kept)) {
         kept = judgment;
@@ -257,13 +231,17 @@ void CheckPairs(const ClusterFacts& facts, PairJudge judge, Findings& out) {
   }
 }
 
-PairJudgment JudgeRoundTrip(const MemberDiagnostics& from, const PeerMeasurement& to) {
+PairJudgment JudgeRoundTrip(const MemberDiagnostics& from,
+                            const PeerMeasurement& to,
+                            bool settled) {
   const double seconds = to.round_trip_seconds();
   const double election = from.election_timeout_seconds();
   const auto milliseconds = static_cast<int64_t>(std::ceil(seconds * 1000));
-  return {VerdictOf(seconds >= election / 2, seconds > from.heartbeat_seconds() ||
-                                                 seconds * kRoundTripsPerElectionMin > election),
-          seconds,
+  const Verdict verdict =
+      VerdictOf(seconds >= election / 2, seconds > from.heartbeat_seconds() ||
+                                             seconds * kRoundTripsPerElectionMin > election);
+  // One fast probe proves that the link is fast, but one slow probe proves nothing.
+  return {settled || verdict == Verdict::kOk ? verdict : Verdict::kUnknown, seconds,
           fmt::format("{} to {} and back takes {} (heartbeat {}, election {})", from.name(),
                       to.member(), LatencyText(seconds), LatencyText(from.heartbeat_seconds()),
                       LatencyText(election)),
@@ -281,10 +259,16 @@ void CheckNetwork(const ClusterFacts& facts, Findings& out) {
   CheckPairs(facts, JudgeRoundTrip, out);
 }
 
-PairJudgment JudgeClocks(const MemberDiagnostics& from, const PeerMeasurement& to) {
+PairJudgment JudgeClocks(const MemberDiagnostics& from, const PeerMeasurement& to, bool settled) {
   const double skew = std::abs(to.clock_ahead_seconds());
   const bool ahead = to.clock_ahead_seconds() >= 0;
-  return {VerdictOf(false, skew - to.clock_error_seconds() > kClockSkewSecondsMax), skew,
+  const double error = to.clock_error_seconds();
+  const bool vague =
+      skew + error > kClockSkewSecondsMax || (!settled && error > from.heartbeat_seconds());
+  return {skew - error > kClockSkewSecondsMax ? Verdict::kWarning
+          : vague                             ? Verdict::kUnknown
+                                              : Verdict::kOk,
+          skew,
           fmt::format("the clock of {} is {} ahead of {}", ahead ? to.member() : from.name(),
                       LatencyText(skew), ahead ? from.name() : to.member()),
           "Synchronize the hosts with NTP. Raft does not depend on clocks, but certificates, JSON "
@@ -300,23 +284,31 @@ void CheckSettings(const ClusterFacts& facts, Findings& out) {
                          "Repair or upgrade the members first.");
   }
   std::map<std::string, MembersByValue> flags;
+  std::map<std::pair<std::string, std::string>, std::string> by_build;
+  std::set<std::string> differ_within_build;
   for (const MemberDiagnostics& member : facts.diagnostics.members()) {
     for (const Setting& setting : member.settings()) {
       if (!setting.comparable().empty()) {
         flags[setting.name()][setting.comparable()].push_back(member.name());
+        const auto first =
+            by_build.try_emplace({setting.name(), member.commit()}, setting.comparable()).first;
+        if (first->second != setting.comparable()) {
+          differ_within_build.insert(setting.name());
+        }
       }
     }
   }
-  bool differ = false;
   for (const auto& [name, values] : flags) {
-    if (values.size() > 1) {
-      differ = true;
+    if (values.size() > 1 && !differ_within_build.contains(name)) {
+      out.Add(Verdict::kUnknown, fmt::format("--{} is {}", name, DescribeValues(values)),
+              "These members run different builds, whose defaults may differ. Finish the upgrade.");
+    } else if (values.size() > 1) {
       out.Add(Verdict::kWarning, fmt::format("--{} is {}", name, DescribeValues(values)),
               "Give all members the same settings, or the cluster behaves differently depending on "
               "who leads and who serves a client. See docs/operations/rolling-restart.md.");
     }
   }
-  if (!differ) {
+  if (!out.has_finding()) {
     out.Add(Verdict::kOk,
             fmt::format("{} members agree on {}", members, Counted(std::ssize(flags), "setting")));
   }
@@ -339,14 +331,17 @@ struct CompactionState {
       }
       merged.set_revision(std::max(merged.revision(), own.revision()));
       merged.set_compact_revision(std::max(merged.compact_revision(), own.compact_revision()));
+      merged.set_restored_revision(std::max(merged.restored_revision(), own.restored_revision()));
       merged.set_emergencies(merged.emergencies() + own.emergencies());
     }
   }
   bool is_automatic() const { return !automatic.empty() && manual.empty(); }
+  // A restore marks the store as compacted, which says nothing about who compacts it afterward.
+  bool was_compacted() const { return merged.compact_revision() > merged.restored_revision(); }
   bool mostly_emergencies() const { return 2 * merged.emergencies() > merged.count(); }
   // Returns true if the members or a client compact regularly, so that the history stays bounded.
   bool is_regular() const {
-    return is_automatic() || (merged.compact_revision() > 0 && !mostly_emergencies() &&
+    return is_automatic() || (was_compacted() && !mostly_emergencies() &&
                               (merged.idle_seconds() <= kUncompactedSecondsMax ||
                                merged.compact_revision() == merged.revision()));
   }
@@ -372,6 +367,7 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
   const CompactionState state(facts.diagnostics);
   const CompactionFacts& all = state.merged;
   const std::string last = all.compact_revision() <= 0 ? "never compacted"
+                           : !state.was_compacted()    ? "not compacted since the restore"
                            : all.count() > 0
                                ? fmt::format("compacted {} ago", SpanText(all.idle_seconds()))
                                : fmt::format("not compacted for {}", SpanText(all.idle_seconds()));
@@ -387,42 +383,22 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
                         Counted(all.emergencies(), "emergency compaction")),
             "Set a shorter --auto-compaction-retention, or raise --quota-backend-bytes. See "
             "docs/operations/space-rules.md.");
-  } else if (state.automatic.empty() && all.compact_revision() <= 0 &&
+  } else if (state.automatic.empty() && !state.was_compacted() &&
              all.idle_seconds() < kFirstCompactionSeconds) {
     out.Add(
         Verdict::kUnknown, summary,
         "A Kubernetes API server first compacts ten minutes after it starts, so run doctor again "
         "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
+  } else if (!state.is_automatic() && state.is_regular() && all.count() == 0) {
+    out.Add(Verdict::kUnknown, summary,
+            "No member has seen a compaction since it started. Run doctor again after the next one "
+            "is due.");
   } else {
     out.Add(VerdictOf(false, !state.is_regular()), summary,
             "Give all members --auto-compaction-retention=1h. Under Kubernetes, check instead that "
             "the API server compacts every five minutes. See docs/operations/compaction.md.");
   }
   ExplainEmergencyCompaction(facts, out);
-}
-
-void CheckBackups(const ClusterFacts& facts, Findings& out) {
-  int64_t newest = 0, interval = 0, uptime = 0;
-  for (const MemberReport& member : facts.status.members()) {
-    newest = std::max(newest, member.last_backup());
-  }
-  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
-    interval = std::max(interval, member.backup_interval_seconds());
-    uptime = std::max(uptime, member.backup_interval_seconds() > 0 ? member.uptime_seconds() : 0);
-  }
-  if (interval == 0) {
-    return out.Add(Verdict::kWarning, "no examined member has --backup-to",
-                   "Give all members --backup-to, unless you save snapshots in another way. See "
-                   "docs/backups/index.md.");
-  }
-  const int64_t age = newest > 0 ? std::max<int64_t>(facts.status.time() - newest, 0) : uptime;
-  out.Add(age > BackupOverdueSeconds(interval) ? Verdict::kFailure : VerdictOf(false, newest == 0),
-          fmt::format("{}; one is due every {}",
-                      newest > 0 ? "the newest verified backup is " + SpanText(age) + " old"
-                                 : "no verified backup after " + SpanText(age),
-                      SpanText(interval)),
-          "`mainstayctl backup status` shows the cause, and `mainstayctl backup check` tests the "
-          "target. See docs/backups/commands.md.");
 }
 
 // How fast the store grows, and how much of it counts as used.
@@ -479,6 +455,16 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   }
   const UsageSample& now = *facts.usage->samples().rbegin();
   const int64_t used = now.live_bytes() + now.history_bytes();
+  const MemberDiagnostics& fullest = *std::ranges::max_element(
+      facts.diagnostics.members(), {}, &MemberDiagnostics::store_used_ratio);
+  if (const double percent = 100 * fullest.store_used_ratio();
+      percent >= kQuotaPercentMax && (quota == 0 || used * 100 / quota < kQuotaPercentMax)) {
+    return out.Add(
+        Verdict::kWarning,
+        fmt::format("the store of {} has reached {:.0f}% of its limit", fullest.name(), percent),
+        "Leases and users count too, and a small disk lowers the limit. Run `mainstayctl quota "
+        "status`. See docs/operations/full-store.md.");
+  }
   if (quota == 0) {
     return out.Add(Verdict::kOk, SizeText(used) + " used; there is no quota");
   }
@@ -499,7 +485,8 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   const Verdict verdict =
       VerdictOf(used >= quota || (reliable && left < kQuotaFailureSeconds),
                 used * 100 / quota >= kQuotaPercentMax ||
-                    left < (reliable ? kQuotaWarningSeconds : kQuotaFailureSeconds));
+                    (growth.basis_seconds >= kUrgentForecastBasisSecondsMin &&
+                     left < (reliable ? kQuotaWarningSeconds : kQuotaFailureSeconds)));
   if (verdict == Verdict::kOk && !reliable) {
     return out.Add(Verdict::kUnknown, summary,
                    fmt::format("A reliable forecast needs a member that has run for {}.",
@@ -508,6 +495,33 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   out.Add(verdict, summary,
           "Find what takes the space with `mainstayctl du`. Delete keys, compact, or raise "
           "--quota-backend-bytes. See docs/operations/full-store.md.");
+}
+
+void CheckPrefixQuotas(const ClusterFacts& facts, Findings& out) {
+  if (!facts.quotas.ok()) {
+    return AddFailedCall(facts.quotas.status(), out);
+  }
+  const auto percent_of = [](int64_t used, int64_t limit) {
+    return limit > 0 ? used * 100 / limit : 0;
+  };
+  for (const QuotaListResponse::Entry& entry : facts.quotas->quotas()) {
+    std::pair<int64_t, std::string> fullest;
+    for (const PrefixSpace& space : entry.prefixes()) {
+      const int64_t percent = std::max(percent_of(space.live_bytes(), entry.quota().bytes()),
+                                       percent_of(space.keys(), entry.quota().keys()));
+      fullest = std::max(fullest, std::pair(percent, space.prefix()));
+    }
+    if (fullest.first >= kQuotaPercentMax) {
+      out.Add(Verdict::kWarning,
+              fmt::format("{} uses {}% of its quota", fullest.second, fullest.first),
+              "Delete keys or raise the quota. `mainstayctl quota list` shows all prefixes. See "
+              "docs/operations/prefix-quotas.md.");
+    } else if (entry.incomplete()) {
+      out.Add(Verdict::kUnknown, entry.quota().pattern() + " matches too many prefixes to measure",
+              "Check single prefixes with `mainstayctl quota status PREFIX`.");
+    }
+  }
+  out.AddOkIfNone(facts.quotas->quotas().empty() ? "none is set" : "none is nearly used up");
 }
 
 void CheckDiskSpace(const ClusterFacts& facts, Findings& out) {
@@ -570,6 +584,16 @@ void AddExpiries(const Expiries& expiries, int64_t now, const std::string& advic
 }
 
 void CheckMemberCertificates(const ClusterFacts& facts, Findings& out) {
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    for (const std::string& problem : member.invalid_certificates()) {
+      out.Add(Verdict::kFailure, member.name() + " has an invalid certificate: " + problem,
+              "Renew it, or restore its CA. See docs/operations/renew-certificates.md.");
+    }
+    if (member.tls_reload_failed()) {
+      out.Add(Verdict::kWarning, member.name() + " cannot load a TLS file, so it could not restart",
+              "Its server log names the file. See docs/operations/renew-certificates.md.");
+    }
+  }
   Expiries expiries;
   for (const MemberReport& member : facts.status.members()) {
     if (member.certificate_expiry() > 0) {
@@ -613,6 +637,15 @@ void CheckClientCertificates(const ClusterFacts& facts, Findings& out) {
 
 }  // namespace
 
+std::string HealthLine(const ClusterStatusResponse& status) {
+  const int tolerance = status.failure_tolerance();
+  return fmt::format("{} of {} voters healthy; {}", status.healthy_voters(), status.voters(),
+                     tolerance < 0    ? "no quorum"
+                     : tolerance == 0 ? "cannot survive another failure"
+                                      : fmt::format("can survive {} more failure{}", tolerance,
+                                                    tolerance == 1 ? "" : "s"));
+}
+
 DoctorReport Examine(const ClusterFacts& facts) {
   struct Check {
     const char* name;
@@ -632,7 +665,7 @@ DoctorReport Examine(const ClusterFacts& facts) {
       {"settings", CheckSettings, true},
       {"compaction", CheckCompaction, true},
       {"quota", CheckQuota, true},
-      {"backups", CheckBackups, true},
+      {"prefix-quotas", CheckPrefixQuotas},
       {"member-certs", CheckMemberCertificates},
       {"client-certs", CheckClientCertificates}};
   Findings findings;
@@ -644,37 +677,8 @@ DoctorReport Examine(const ClusterFacts& facts) {
       check.run(facts, findings);
     }
   }
+  CheckBackups(facts.backups, findings);
   return findings.report();
-}
-
-std::string RenderFindings(const DoctorReport& report) {
-  constexpr size_t kIndent = 23;
-  std::string text;
-  for (int i = 0; i < report.findings_size(); ++i) {
-    const Finding& finding = report.findings(i);
-    // Capital letters make the problems stand out.
-    text += fmt::format("{:<9}{:<14}",
-                        finding.verdict() == "ok" ? "ok" : absl::AsciiStrToUpper(finding.verdict()),
-                        finding.check());
-    AppendWrapped(finding.summary(), kIndent, text);
-    // Consecutive findings with the same advice share it.
-    if (!finding.advice().empty() &&
-        (i + 1 == report.findings_size() || report.findings(i + 1).advice() != finding.advice())) {
-      text += std::string(kIndent, ' ') + "-> ";
-      AppendWrapped(finding.advice(), kIndent + 3, text);
-    }
-  }
-  return text;
-}
-
-std::string RenderDoctorReport(const DoctorReport& report) {
-  std::map<std::string, int64_t> counts;
-  for (const Finding& finding : report.findings()) {
-    ++counts[finding.verdict()];
-  }
-  return RenderFindings(report) +
-         fmt::format("\n{}, {}, {} unknown, {} ok\n", Counted(counts["failure"], "failure"),
-                     Counted(counts["warning"], "warning"), counts["unknown"], counts["ok"]);
 }
 
 }  // namespace mainstay::cli

@@ -1,4 +1,5 @@
-// The checks of `mainstayctl doctor`. They judge the responses of several Admin methods.
+// The checks whose findings `status`, `doctor` and the console show. They judge the responses of
+// several Admin methods. A test keeps their thresholds equal to those of the alert rules.
 //
 // Threads     The functions are pure: they perform no I/O and read no clock.
 // Sources     docs/operations/doctor.md lists the thresholds.
@@ -7,8 +8,11 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "cmd/ctl/health/backup_checks.h"
+#include "cmd/ctl/health/findings.h"
 #include "proto/mainstay/clients.pb.h"
 #include "proto/mainstay/diagnostics.pb.h"
+#include "proto/mainstay/quota.pb.h"
 #include "proto/mainstay/status.pb.h"
 #include "proto/mainstay/usage.pb.h"
 
@@ -22,15 +26,15 @@ struct ClusterFacts {
   StatusOr<ClientsResponse>
       clients;                    // The connections, ordered by the expiry of their certificates.
   StatusOr<UsageResponse> usage;  // It includes the samples of the store's size.
-  Status split{};                 // The result of CheckOneCluster() for --endpoints.
+  StatusOr<QuotaListResponse> quotas;
+  BackupFacts backups;
+  Status split{};  // The result of CheckOneCluster() for --endpoints.
 };
 
 // Runs all checks, and returns their findings in the order in which they are shown.
 DoctorReport Examine(const ClusterFacts& facts);
 
-// Returns the findings as text whose lines fit in kOutputColumns.
-std::string RenderFindings(const DoctorReport& report);
-// Like RenderFindings(), but adds a line that counts the findings.
-std::string RenderDoctorReport(const DoctorReport& report);
+// Returns a text such as "3 of 3 voters healthy; can survive 1 more failure".
+std::string HealthLine(const ClusterStatusResponse& status);
 
 }  // namespace mainstay::cli

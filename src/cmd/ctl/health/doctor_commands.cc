@@ -15,8 +15,8 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/health/collector.h"
 #include "cmd/ctl/health/doctor_checks.h"
-#include "cmd/ctl/health/endpoint_identity.h"
 #include "cmd/ctl/health/tar_archive.h"
 #include "cmd/session/json.h"
 #include "net/http/http_text.h"
@@ -28,34 +28,10 @@ namespace {
 constexpr int kExitDoctorWarning = 8;
 constexpr int kExitDoctorFailure = 9;
 
-// The number of rows to request from each method that returns a list.
-constexpr int kDiagnosedRowsMax = 1000;
-
 constexpr char kBundleNotice[] =
     "The bundle contains no values, passwords, tokens or private keys.\n"
     "It does contain key names, user names, addresses and file paths. Review it before you share "
     "it.\n";
-
-// Calls the Admin methods that the checks need. Fails if the endpoint cannot describe the cluster.
-StatusOr<ClusterFacts> CollectFacts(const ConnectedSession& to, bool metrics_and_log) {
-  client::AdminClient admin(*to.client);
-  ClusterFacts facts;
-  facts.split = CheckOneCluster(to.session);
-  MS_ASSIGN_OR_RETURN(
-      facts.status, admin.Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed()));
-  DiagnosticsRequest diagnostics;
-  diagnostics.set_metrics_and_log(metrics_and_log);
-  MS_ASSIGN_OR_RETURN(facts.diagnostics,
-                      admin.Call<DiagnosticsResponse>(diagnostics, to.session.Timed()));
-  ClientsRequest clients;
-  clients.set_order(ClientsRequest::CERTIFICATE_EXPIRY);
-  clients.set_limit(kDiagnosedRowsMax);
-  facts.clients = admin.Call<ClientsResponse>(clients, to.session.Timed());
-  UsageRequest usage;
-  usage.set_samples(true);
-  facts.usage = admin.Call<UsageResponse>(usage, to.session.Timed());
-  return facts;
-}
 
 int RunDoctor(Invocation& in) {
   if (!in.args.empty()) {
@@ -63,7 +39,7 @@ int RunDoctor(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const StatusOr<ClusterFacts> facts = CollectFacts(to, /*metrics_and_log=*/false);
+  const StatusOr<ClusterFacts> facts = FactCollector(to).Collect();
   if (!facts.ok()) {
     return FailAdminCall(facts.status());
   }
@@ -185,7 +161,9 @@ int RunSupportBundle(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const StatusOr<ClusterFacts> facts = CollectFacts(to, /*metrics_and_log=*/true);
+  DiagnosticsRequest everything;
+  everything.set_metrics_and_log(true);
+  const StatusOr<ClusterFacts> facts = FactCollector(to).Collect(everything);
   if (!facts.ok()) {
     return FailAdminCall(facts.status());
   }

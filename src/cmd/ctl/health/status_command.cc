@@ -1,6 +1,4 @@
 // Implements `status`, which etcdctl does not have.
-#include "cmd/ctl/health/status_command.h"
-
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -10,6 +8,7 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/health/collector.h"
 #include "cmd/ctl/health/endpoint_identity.h"
 #include "proto/mainstay/status.pb.h"
 
@@ -25,7 +24,7 @@ std::string BackupLine(const ClusterStatusResponse& status) {
     enabled = enabled || member.makes_backups();
     newest = std::max(newest, member.last_backup());
   }
-  return newest > 0 ? "verified, " + RelativeTime(std::min(newest, status.time()), status.time())
+  return newest > 0 ? RelativeTime(std::min(newest, status.time()), status.time())
          : enabled  ? "no responding member knows of one"
                     : "no responding member has --backup-to";
 }
@@ -67,12 +66,8 @@ std::vector<std::string> MemberRow(const MemberReport& member) {
 
 std::string StatusText(const Session& session, const ClusterStatusResponse& status) {
   TableRows members;
-  std::string details;
   for (const MemberReport& member : status.members()) {
     members.push_back(MemberRow(member));
-    if (!IsForeign(member) && member.problem().find(':') != std::string::npos) {
-      details += fmt::format("\n{} {}\n", member.name(), member.problem());
-    }
   }
   TableRows changes;
   for (const LeaderChange& change : status.leader_changes()) {
@@ -85,19 +80,32 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
            change.reason()});
     }
   }
-  const std::vector<std::string> alarms(status.alarms().begin(), status.alarms().end());
-  SummaryLines summary{{"Cluster", HealthLine(status)},
-                       {"Alarms", alarms.empty() ? "none" : Join(alarms, ", ")},
-                       {"Last backup", BackupLine(status)},
-                       {"Certificates", CertificateLine(status)}};
-  for (const std::string& link : status.broken_links()) {
-    summary.emplace_back("Broken link", link);
+  DoctorReport problems;
+  std::vector<std::string> unknown;
+  for (const Finding& finding : status.report().findings()) {
+    if (finding.verdict() == "warning" || finding.verdict() == "failure") {
+      *problems.add_findings() = finding;
+    } else if (finding.verdict() == "unknown" &&
+               std::ranges::count(unknown, finding.check()) == 0) {
+      unknown.push_back(finding.check());
+    }
   }
-  return RenderSummary(summary) + "\n" +
+  const bool fine = problems.findings().empty();
+  std::string summary = RenderSummary(
+      {{"Cluster", HealthLine(status)},
+       {"Last backup", BackupLine(status)},
+       {"Certificates", CertificateLine(status)},
+       {"Verdict",
+        fine && !unknown.empty() ? "no problem found" : VerdictText(status.report().verdict())}});
+  if (!unknown.empty()) {
+    constexpr std::string_view kLabel = "Unknown:      ";
+    summary += kLabel;
+    AppendWrapped(Join(unknown, ", ") + " (`doctor` says why)", kLabel.size(), summary);
+  }
+  return summary + "\n" + (fine ? "" : RenderFindings(problems) + "\n") +
          RenderRows(session,
                     {"member", "role", "version", "lag", "live", "history", "quota", "state"},
                     members) +
-         details +
          (changes.empty()
               ? ""
               : "\n" + RenderRows(session, {"elected", "term", "new leader", "reason"}, changes));
@@ -127,47 +135,44 @@ int RunClusterStatus(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.session.Open(in));
-  MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(to.session)));
-  MS_RETURN_IF_FAILED(to.session.Connect(to.client));
-  const auto status = client::AdminClient(*to.client)
-                          .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
-  if (!status.ok()) {
-    return FailAdminCall(status.status());
-  }
   if (in.flags.Changed("can-stop")) {
-    return PrintCanStop(to.session, *status, in.flags.String("can-stop"));
+    MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(to.session)));
+    MS_RETURN_IF_FAILED(to.session.Connect(to.client));
+    const auto status =
+        client::AdminClient(*to.client)
+            .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
+    return status.ok() ? PrintCanStop(to.session, *status, in.flags.String("can-stop"))
+                       : FailAdminCall(status.status());
   }
-  MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, *status, StatusText(to.session, *status)));
-  if (const auto foreign = std::ranges::find_if(status->members(), IsForeign);
-      foreign != status->members().end()) {
-    return FailIfSplit(FailedPrecondition(foreign->name() + " " + foreign->problem()));
+  const int connected = to.session.Connect(to.client);
+  const StatusOr<ClusterFacts> facts =
+      connected == kExitOk ? FactCollector(to).Collect() : Unavailable("not connected");
+  if (!facts.ok()) {
+    const int code = connected == kExitOk ? FailAdminCall(facts.status()) : connected;
+    // A split can be the cause, because one side rejects the logins of the other.
+    return std::max(code, FailIfSplit(CheckOneCluster(to.session)));
   }
-  return status->failure_tolerance() >= 0 ? kExitOk : kExitError;
+  ClusterStatusResponse status = facts->status;
+  *status.mutable_report() = Examine(*facts);
+  MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, status, StatusText(to.session, status)));
+  return status.report().verdict() == "failure" ? kExitError : kExitOk;
 }
 
 }  // namespace
 
-std::string HealthLine(const ClusterStatusResponse& status) {
-  const int tolerance = status.failure_tolerance();
-  return fmt::format("{} of {} voters healthy; {}", status.healthy_voters(), status.voters(),
-                     tolerance < 0    ? "no quorum"
-                     : tolerance == 0 ? "cannot survive another failure"
-                                      : fmt::format("can survive {} more failure{}", tolerance,
-                                                    tolerance == 1 ? "" : "s"));
-}
-
 Command ClusterStatusCommand() {
-  return {.name = "status",
-          .summary = "Shows the cluster's health, lag, space, failure tolerance and elections",
-          .description =
-              "Shows every member's role, version, lag and space, how many more failures the\n"
-              "cluster can survive, the last backup, the certificates' expiry, and why the\n"
-              "leader changed. One endpoint is enough, and no quorum is needed. The exit code is\n"
-              "1 if the cluster has no quorum, or if members belong to different lineages.",
-          .group = kInspectionGroup,
-          .flags = {{"can-stop", 0, FlagType::kString, "",
-                     "Exit with 0 only if the cluster keeps its quorum without this member"}},
-          .run = RunClusterStatus};
+  return {
+      .name = "status",
+      .summary = "Shows the cluster's health, lag, space, failure tolerance and elections",
+      .description =
+          "Shows every member's role, version, lag and space, how many more failures the\n"
+          "cluster can survive, the last backup, the certificates' expiry, and why the\n"
+          "leader changed. It also shows the warnings and failures that `doctor` finds. One\n"
+          "endpoint is enough, and no quorum is needed. The exit code is 1 if there is a failure.",
+      .group = kInspectionGroup,
+      .flags = {{"can-stop", 0, FlagType::kString, "",
+                 "Exit with 0 only if the cluster keeps its quorum without this member"}},
+      .run = RunClusterStatus};
 }
 
 }  // namespace mainstay::cli

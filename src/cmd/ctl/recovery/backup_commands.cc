@@ -18,6 +18,7 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/health/collector.h"
 #include "cmd/ctl/recovery/backup_output.h"
 #include "cmd/utl/snapshot_source.h"
 
@@ -30,10 +31,8 @@ constexpr std::chrono::milliseconds kBackupPollPauseMax{1000};
 constexpr std::chrono::seconds kBackupQuietTime{2};
 // How long a command waits for an endpoint or a member that has stopped responding.
 constexpr std::chrono::seconds kBackupSilenceMax{30};
-// `backup now` waits for kBackupSilenceMax plus this many --backup-log-every intervals for a member
-// to take the backup lease. A handover to a member that must accept a gap takes about 15 intervals.
-constexpr int kHandoverRoundsMax = 18;
-// `backup status` waits this many intervals, which is enough if the holder has offered the lease.
+// `backup status` waits this many --backup-log-every intervals for a member to take the backup
+// lease. That is enough if the holder has offered it.
 constexpr int kOrderlyHandoverRounds = 2;
 
 uint64_t NewBackupRequestId() {
@@ -230,19 +229,12 @@ int RunBackupNow(BackupPoller& poller) {
 // Has the best informed member list the target.
 StatusOr<BackupListing> ListThroughCluster(BackupPoller& poller, bool current_only) {
   const MemberBackups& reader = *BestInformedMember(poller.cluster());
-  BackupListRequest request;
-  request.set_request_id(NewBackupRequestId());
-  request.set_member_id(reader.id());
-  request.set_current_only(current_only);
+  const BackupListRequest request = NewListRequest(reader, current_only);
   BackupListing listing;
   MonoTime seen = poller.elapsed();
   const auto judge = [&](const BackupResponse& response) -> StatusOr<BackupPoller::Progress> {
-    if (const MemberBackups* const failed = FindJob(response, BackupJob::FAILED)) {
-      return Unavailable(
-          fmt::format("{} cannot list the target: {}", reader.name(), failed->job().error()));
-    }
-    if (const MemberBackups* const done = FindJob(response, BackupJob::DONE)) {
-      listing = done->job().listing();
+    if (auto result = ListingIn(response)) {
+      MS_ASSIGN_OR_RETURN(listing, *std::move(result));
       return BackupPoller::Progress{.done = true};
     }
     if (std::ranges::count(response.members(), reader.id(), &MemberBackups::id) > 0) {
@@ -260,10 +252,11 @@ StatusOr<BackupListing> ListThroughCluster(BackupPoller& poller, bool current_on
 int RunBackupStatus(BackupPoller& poller) {
   MS_RETURN_IF_FAILED(ExitWith(poller.AwaitHandover()));
   const BackupStatusReport report =
-      JudgeBackups(poller.cluster(), ListThroughCluster(poller, /*current_only=*/true));
-  MS_RETURN_IF_FAILED(
-      PrintAdminResponse(poller.session(), report, RenderBackupStatus(poller.session(), report)));
-  return report.verdict() == "failure" ? kExitError : kExitOk;
+      ReportBackups({poller.cluster(), *BestInformedMember(poller.cluster()),
+                     ListThroughCluster(poller, /*current_only=*/true)});
+  MS_RETURN_IF_FAILED(PrintAdminResponse(
+      poller.session(), report, RenderBackupStatus(poller.session(), poller.cluster(), report)));
+  return report.problems().empty() ? kExitOk : kExitError;
 }
 
 int PrintBackupListing(const Session& session, const StatusOr<BackupListing>& listing) {
@@ -284,9 +277,10 @@ int RunBackupList(BackupPoller& poller) {
 
 int PrintBackupCheck(const Session& session, BackupCheckReport report) {
   for (const char* const verdict : {"ok", "unknown", "warning", "failure"}) {
-    if (std::ranges::count(report.results(), verdict, [](const BackupCheckResult& one) {
-          return one.report().verdict();
-        }) > 0) {
+    if (std::ranges::count(report.results(), verdict,
+                           [](const BackupCheckResult& one) { return one.report().verdict(); }) >
+            0 ||
+        report.comparison().verdict() == verdict) {
       report.set_verdict(verdict);
     }
   }
@@ -345,6 +339,10 @@ int RunBackupCheck(BackupPoller& poller) {
         results.try_emplace(member->id(), UnfinishedCheck(*member, Message(waited))).first->second;
     result.set_member(member->name());
   }
+  // Each member can pass its own tests on a target that the others do not see.
+  Findings compared;
+  CompareBackupSetups(poller.cluster(), compared);
+  *report.mutable_comparison() = compared.report();
   return PrintBackupCheck(poller.session(), std::move(report));
 }
 
@@ -473,7 +471,7 @@ Command BackupCommand() {
           "Shows the target, the member that writes the backups, the last and the next\n"
           "backup, the lag of the archived WAL, the last error, and what can be restored. A\n"
           "member reads the target, so this machine needs no credentials for it. The exit\n"
-          "code is 0 if the backups work and are current, and 1 if they have a problem."};
+          "code is 0 if the backups work and are current, and 1 if they fail or that is unknown."};
   const Command list{
       .name = "list",
       .summary = "Lists the full backups on the target",

@@ -4,28 +4,19 @@
 
 #include <algorithm>
 #include <chrono>
-#include <tuple>
 
 #include "backup/format/retention.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/admin_output.h"
-#include "cmd/ctl/health/doctor_checks.h"
+#include "cmd/ctl/health/findings.h"
 
 namespace mainstay::cli {
 namespace {
 
-using BackupMembers = google::protobuf::RepeatedPtrField<MemberBackups>;
 using RestorableSpans = google::protobuf::RepeatedPtrField<RestorableSpan>;
-
-// The archived WAL may lag by this much plus two intervals, as in the alert MainstayBackupLogBehind.
-constexpr int64_t kArchiveGraceMs = 60'000;
 
 std::string InstantText(int64_t time_ms) {
   return TimeText(std::chrono::milliseconds(time_ms));
-}
-
-std::string AgoText(int64_t then_ms, int64_t now_ms) {
-  return SpanText(std::max<int64_t>(now_ms - then_ms, 0) / 1000) + " ago";
 }
 
 // Returns "LABEL: TEXT" for each line, with the texts aligned and wrapped.
@@ -40,116 +31,6 @@ std::string RenderWrappedSummary(const SummaryLines& lines) {
     AppendWrapped(text, indent, out);
   }
   return out;
-}
-
-std::string BackupErrorText(const MemberBackups& member, const BackupError& error) {
-  return fmt::format("{} failed to {} {}: {}", member.name(),
-                     error.step() == "backup" ? "make a backup"
-                     : error.step() == "log"  ? "update the target"
-                                              : "delete old backups",
-                     AgoText(error.time_ms(), member.time_ms()), error.message());
-}
-
-std::string AdvisedErrorText(const MemberBackups& member, const BackupError& error) {
-  return BackupErrorText(member, error) + (error.advice().empty() ? "" : "; " + error.advice());
-}
-
-const MemberBackups* BestInformedOf(const BackupMembers& members) {
-  const auto rank = [](const MemberBackups& member) {
-    return std::tuple(!member.target().empty(), FindBackupError(member, "log") == nullptr,
-                      member.holds_lease(), member.obstacle().empty());
-  };
-  const auto best = std::ranges::max_element(members, {}, rank);
-  return best == members.end() || best->target().empty() ? nullptr : &*best;
-}
-
-// Returns the holder of the backup lease, or null. A member that cannot reach the target does not
-// notice that it has lost the lease, so a holder that reaches the target takes precedence.
-const MemberBackups* LeaseHolderOf(const BackupMembers& members) {
-  const auto best = std::ranges::max_element(members, {}, [](const MemberBackups& member) {
-    return std::pair(member.holds_lease(), FindBackupError(member, "log") == nullptr);
-  });
-  return best == members.end() || !best->holds_lease() ? nullptr : &*best;
-}
-
-void JudgeMember(const MemberBackups& member,
-                 const MemberBackups& holder,
-                 BackupStatusReport& report) {
-  const bool writes = &member == &holder;
-  for (const BackupError& error : member.errors()) {
-    if (!error.resolved()) {
-      *(writes && error.step() != "prune" ? report.add_problems() : report.add_warnings()) =
-          AdvisedErrorText(member, error);
-    }
-  }
-  if (!member.obstacle().empty()) {
-    *(writes ? report.add_problems() : report.add_warnings()) =
-        fmt::format("{} cannot make a backup: {}", member.name(), member.obstacle());
-  }
-  if (member.target().empty()) {
-    report.add_warnings(member.name() + " has no --backup-to, so it cannot take over the backups");
-  } else if (member.target() != holder.target()) {
-    report.add_warnings(fmt::format("{} has another target, {}", member.name(), member.target()));
-  }
-}
-
-void JudgeArchiveLag(const MemberBackups& holder, BackupStatusReport& report) {
-  if (!holder.archives_wal()) {
-    return;
-  }
-  if (holder.archived_ms() == 0) {
-    report.add_problems(holder.name() + " has not yet archived the WAL up to the newest write");
-  } else if (holder.time_ms() - holder.archived_ms() >
-             kArchiveGraceMs + 2 * holder.log_interval_ms()) {
-    report.add_problems("the archived WAL was last complete " +
-                        AgoText(holder.archived_ms(), holder.time_ms()));
-  }
-}
-
-// Judges what is on the target. `reader` is the member that has read it.
-void JudgeListing(const BackupListing& listing,
-                  const MemberBackups& reader,
-                  BackupStatusReport& report) {
-  const auto current = std::ranges::find(listing.histories(), true, &BackupLineage::current);
-  const BackupLineage& lineage =
-      current == listing.histories().end() ? BackupLineage::default_instance() : *current;
-  if (!lineage.problem().empty()) {
-    if (lineage.backups().empty()) {
-      return report.add_problems("the backups cannot be listed: " + lineage.problem());
-    }
-    report.add_problems(lineage.problem());
-  }
-  *report.mutable_spans() = lineage.spans();
-  report.clear_last_backup();
-  for (const BackupInfo& backup : lineage.backups()) {
-    if (backup.problem().empty()) {
-      *report.mutable_last_backup() = backup;
-    }
-  }
-  if (lineage.backups().empty()) {
-    return report.add_problems("the target has no backup of this cluster");
-  }
-  const BackupInfo& newest = *lineage.backups().rbegin();
-  if (!newest.problem().empty()) {
-    return report.add_problems("the newest backup is unreadable: " + newest.problem());
-  }
-  if (const auto unreadable = std::ranges::count_if(
-          lineage.backups(), [](const BackupInfo& one) { return !one.problem().empty(); })) {
-    report.add_warnings(fmt::format("older backups are unreadable ({} of {}); see `backup list`",
-                                    unreadable, lineage.backups_size()));
-  }
-  if ((listing.time_ms() - newest.time_ms()) / 1000 >
-      BackupOverdueSeconds(reader.interval_ms() / 1000)) {
-    report.add_problems(fmt::format("the newest backup was made {}, but one is due every {}",
-                                    AgoText(newest.time_ms(), listing.time_ms()),
-                                    SpanText(reader.interval_ms() / 1000)));
-  }
-  // The member reported its position before the target was listed, so the target must have it.
-  if (newest.log_revision() < reader.archived_revision()) {
-    report.add_problems(fmt::format(
-        "the archived WAL has a gap: a restore reaches only revision {} of {}; run `backup now`",
-        newest.log_revision(), reader.archived_revision()));
-  }
 }
 
 std::string RevisionRange(int64_t from, int64_t to) {
@@ -176,10 +57,10 @@ TableRows SpanRows(const RestorableSpans& spans) {
   return rows;
 }
 
-std::string LastErrorText(const BackupMembers& members) {
+std::string LastErrorText(const BackupResponse& cluster) {
   std::string text = "none since the members started";
   int64_t newest = 0;
-  for (const MemberBackups& member : members) {
+  for (const MemberBackups& member : cluster.members()) {
     for (const BackupError& error : member.errors()) {
       if (error.time_ms() > newest) {
         newest = error.time_ms();
@@ -212,6 +93,21 @@ std::string ArchiveText(const MemberBackups& holder) {
                                                  holder.archived_revision());
 }
 
+// Describes the other lineages that were written last.
+std::string OtherLineagesText(const BackupStatusReport& report) {
+  constexpr int kLineagesShown = 3;
+  const int count = report.other_lineages_size();
+  SummaryLines lines;
+  for (int i = count - 1; i >= std::max(count - kLineagesShown, 0); --i) {
+    lines.emplace_back("Other lineage", report.other_lineages(i).description());
+  }
+  if (count > 0) {
+    lines.emplace_back("",
+                       "`backup list` shows every lineage. To restore from one, add --lineage ID.");
+  }
+  return RenderWrappedSummary(lines);
+}
+
 // Returns the heading for what `member`, or mainstayctl if it is empty, has found on `target`.
 std::string TargetHeading(std::string_view verb, const std::string& member, std::string target) {
   const std::string by = fmt::format("{} by", verb);
@@ -222,20 +118,12 @@ std::string TargetHeading(std::string_view verb, const std::string& member, std:
 
 }  // namespace
 
-const BackupError* FindBackupError(const MemberBackups& member, std::string_view step) {
-  const auto found = std::ranges::find(member.errors(), step, &BackupError::step);
-  return found == member.errors().end() || found->resolved() ? nullptr : &*found;
-}
-
-const MemberBackups* BestInformedMember(const BackupResponse& cluster) {
-  return BestInformedOf(cluster.members());
-}
-
 std::vector<std::string> ExplainMissingWriter(const BackupResponse& cluster) {
   std::vector<std::string> reasons;
   for (const MemberBackups& member : cluster.members()) {
     if (const BackupError* const error = FindBackupError(member, "log")) {
-      reasons.push_back(AdvisedErrorText(member, *error));
+      reasons.push_back(BackupErrorText(member, *error) +
+                        (error->advice().empty() ? "" : "; " + error->advice()));
     } else if (!member.obstacle().empty()) {
       reasons.push_back(
           fmt::format("{} cannot make a backup: {}", member.name(), member.obstacle()));
@@ -252,44 +140,51 @@ std::vector<std::string> ExplainMissingWriter(const BackupResponse& cluster) {
   return reasons;
 }
 
-BackupStatusReport JudgeBackups(const BackupResponse& cluster,
-                                const StatusOr<BackupListing>& listing) {
+BackupStatusReport ReportBackups(const BackupFacts& facts) {
   BackupStatusReport report;
-  *report.mutable_members() = cluster.members();
-  *report.mutable_missing() = cluster.missing();
-  if (const MemberBackups* const holder = LeaseHolderOf(cluster.members())) {
-    report.set_lease_holder(holder->name());
-    if (holder->has_last_backup()) {
-      *report.mutable_last_backup() = holder->last_backup();
+  *report.mutable_members() = facts.cluster->members();
+  *report.mutable_missing() = facts.cluster->missing();
+  const MemberBackups* const holder = LeaseHolderOf(*facts.cluster);
+  report.set_lease_holder(holder != nullptr ? holder->name() : "");
+  if (facts.listing.ok()) {
+    const BackupLineage& current = CurrentLineage(*facts.listing);
+    *report.mutable_spans() = current.spans();
+    for (const BackupInfo& backup : current.backups()) {
+      if (backup.problem().empty()) {
+        *report.mutable_last_backup() = backup;
+      }
     }
-    for (const MemberBackups& member : cluster.members()) {
-      JudgeMember(member, *holder, report);
+    for (const BackupLineage& lineage : facts.listing->histories()) {
+      if (!lineage.current()) {
+        *report.add_other_lineages() = lineage;
+      }
     }
-    JudgeArchiveLag(*holder, report);
-  } else {
-    report.add_problems("no responding member holds the backup lease");
-    for (const std::string& reason : ExplainMissingWriter(cluster)) {
-      report.add_problems(reason);
+  } else if (holder != nullptr && holder->has_last_backup()) {
+    *report.mutable_last_backup() = holder->last_backup();
+  }
+  Findings findings;
+  CheckBackups(facts, findings);
+  report.set_verdict(findings.report().verdict());
+  *report.mutable_findings() = findings.report().findings();
+  for (const Finding& finding : report.findings()) {
+    if (finding.verdict() == "failure" ||
+        (finding.verdict() == "unknown" && finding.check() == "backups")) {
+      report.add_problems(finding.summary());
+    } else if (finding.verdict() == "warning") {
+      report.add_warnings(finding.summary());
     }
   }
-  if (listing.ok()) {
-    JudgeListing(*listing, *BestInformedMember(cluster), report);
-  } else {
-    report.add_problems(
-        fmt::format("what can be restored is unknown: {}", Message(listing.status())));
-  }
-  report.set_verdict(!report.problems().empty()   ? "failure"
-                     : !report.warnings().empty() ? "warning"
-                                                  : "ok");
   return report;
 }
 
-std::string RenderBackupStatus(const Session& session, const BackupStatusReport& report) {
-  const MemberBackups* const holder = LeaseHolderOf(report.members());
-  const MemberBackups& informed = holder != nullptr ? *holder : *BestInformedOf(report.members());
+std::string RenderBackupStatus(const Session& session,
+                               const BackupResponse& cluster,
+                               const BackupStatusReport& report) {
+  const MemberBackups* const holder = LeaseHolderOf(cluster);
+  const MemberBackups& informed = holder != nullptr ? *holder : *BestInformedMember(cluster);
   const BackupInfo& last = report.last_backup();
   SummaryLines lines = {
-      {"Backups", report.verdict() == "failure" ? "FAILURE" : report.verdict()},
+      {"Backups", VerdictText(report.verdict())},
       {"Target", informed.target() + (informed.encrypted() ? " (encrypted)" : " (not encrypted)")},
       {"Lease holder", holder != nullptr ? holder->name() : "none"},
       {"Last backup", report.has_last_backup() ? last.name() : "none known"}};
@@ -302,18 +197,17 @@ std::string RenderBackupStatus(const Session& session, const BackupStatusReport&
     lines.emplace_back("Next backup", NextBackupText(*holder));
     lines.emplace_back("Archived WAL", ArchiveText(*holder));
   }
-  lines.emplace_back("Last error", LastErrorText(report.members()));
-  SummaryLines findings;
-  for (const std::string& problem : report.problems()) {
-    findings.emplace_back("Problem", problem);
-  }
-  for (const std::string& warning : report.warnings()) {
-    findings.emplace_back("Warning", warning);
+  lines.emplace_back("Last error", LastErrorText(cluster));
+  DoctorReport remarks;
+  for (const Finding& finding : report.findings()) {
+    if (finding.verdict() != "ok") {
+      *remarks.add_findings() = finding;
+    }
   }
   std::string text = RenderWrappedSummary(lines);
   for (const std::string& part :
        {RenderRows(session, {"restorable", "from", "to", "revisions"}, SpanRows(report.spans())),
-        RenderWrappedSummary(findings), RenderMissing(report.missing())}) {
+        OtherLineagesText(report), RenderFindings(remarks), RenderMissing(report.missing())}) {
     text += part.empty() ? "" : "\n" + part;
   }
   return text;
@@ -369,7 +263,7 @@ std::string RenderBackupCheck(const BackupCheckReport& report) {
     text += TargetHeading("Tested", result.member(), result.target()) +
             RenderFindings(result.report()) + "\n";
   }
-  return text + RenderMissing(report.missing()) +
+  return text + RenderFindings(report.comparison()) + RenderMissing(report.missing()) +
          (report.verdict() == "failure" ? "The check has failed.\n"
           : report.verdict() == "ok"    ? "All tests have passed.\n"
                                         : "No test has failed, but see the remarks above.\n");

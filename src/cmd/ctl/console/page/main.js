@@ -7,13 +7,15 @@
 import * as activity from './activity.js';
 import {ApiError, SessionError, call, endpoints, openSession} from './api.js';
 import * as clients from './clients.js';
-import {badge, byId, notice, render} from './dom.js';
+import {byId, notice, render} from './dom.js';
+import * as findings from './findings.js';
 import {visible} from './format.js';
 import * as keyHistory from './history.js';
 import * as overview from './overview.js';
 import * as space from './space.js';
 
 const REFRESH_MS = 2000;
+const FINDINGS_REFRESH_MS = 5000;
 const VIEWS = new Map(
   [['activity', activity], ['clients', clients], ['history', keyHistory], ['space', space]]);
 const TOKEN_PREFIX = '#token=';
@@ -70,14 +72,25 @@ function refresh({load, show, fail, refreshMs = REFRESH_MS, onlyIfVisible = fals
 
 function refreshOverview() {
   refresh({
+    refreshMs: FINDINGS_REFRESH_MS,
+    onlyIfVisible: true, // A forgotten tab should not keep a member listing the backup target.
+    load: () => call('Findings'),
+    show(report) {
+      findings.show(report);
+      overview.showFigures();
+    },
+    fail: findings.clear,
+  });
+  refresh({
     load: () => call('ClusterStatus'),
     show(status) {
       document.body.classList.remove('unreachable');
+      render('cluster-notices');
       overview.showStatus(status);
     },
     fail(error) {
       document.body.classList.add('unreachable');
-      render('health', badge('bad', 'No data'));
+      findings.clear();
       render('cluster-notices', errorNotice(error));
       overview.showStatusGap();
     },

@@ -1,10 +1,10 @@
 // Shows the overview: the cluster's health, its members, its leader changes and the live charts.
 import {LiveChart} from './charts.js';
-import {badge, element, meter, notice, placeholder, render} from './dom.js';
+import {badge, element, meter, placeholder, render} from './dom.js';
+import {toneOf} from './findings.js';
 import {brief, count, duration, hexId, plural, size, visible} from './format.js';
 
 const LEADER_CHANGES_SHOWN = 4;
-const CERTIFICATE_WARNING_SECONDS = 30 * 86400;
 
 const charts = {
   requests: new LiveChart('requests', brief),
@@ -14,6 +14,7 @@ const charts = {
 };
 
 let memberNames = [];
+let figuresOf = () => [];
 // The previous counters of each member, from which showTraffic() computes rates.
 let previous = {time: 0, counters: new Map()};
 
@@ -26,38 +27,15 @@ function byMember(pairs) {
   return new Map(memberNames.map((name) => [visible(name), values.get(name) ?? null]));
 }
 
-// Returns the tone and the label of the cluster's health.
-function healthOf(status) {
-  if (status.failure_tolerance < 0) {
-    return ['bad', 'No quorum'];
-  }
-  if (status.alarms.length > 0) {
-    return ['bad', 'Alarm'];
-  }
-  const degraded = status.members.some((member) => member.problem);
-  return degraded ? ['warn', 'Degraded'] : ['good', 'Healthy'];
-}
-
-function clusterNotices(status) {
-  const problems = visible(status.members.filter((member) => member.problem)
-    .map((member) => `${member.name} ${member.problem}.`).join(' '));
-  return [
-    status.failure_tolerance < 0 ?
-      notice('bad', 'The cluster has no quorum.', problems) :
-      problems !== '' && notice('warn', 'The cluster is degraded.', problems),
-    status.alarms.length > 0 && notice('bad', 'Active alarms:', visible(status.alarms.join(', '))),
-  ];
-}
-
 const figure = (title, tone, value, detail) => element('section.figure',
   element('h2', title), element(`div.value.${tone}`, value), element('div.muted', detail));
 
 function votersFigure({voters, healthy_voters: healthy, failure_tolerance: tolerance}) {
   const value = `${healthy} of ${voters}`;
   if (tolerance < 0) {
-    return figure('Healthy voters', 'bad', value, 'Too few for a quorum');
+    return figure('Healthy voters', toneOf('quorum'), value, 'Too few for a quorum');
   }
-  return figure('Healthy voters', healthy < voters ? 'warn' : 'good', value, tolerance === 0 ?
+  return figure('Healthy voters', toneOf('quorum'), value, tolerance === 0 ?
     'Cannot survive another failure' :
     `Can survive ${plural(tolerance, 'more failure')}`);
 }
@@ -68,18 +46,20 @@ function storeFigure(member) {
   }
   const quota = Number(member.quota_bytes);
   const percent = Math.floor(usedBytes(member) / quota * 100);
-  return figure('Store', quota > 0 && percent >= 80 ? 'warn' : 'neutral', size(usedBytes(member)),
+  return figure('Store', toneOf('quota'), size(usedBytes(member)),
     quota > 0 ? `${percent}% of the quota of ${size(quota)}` : 'There is no quota');
 }
 
 function backupFigure({members, time}) {
+  const tone = toneOf('backups', 'backup-setup');
   const newest = Math.max(...members.map((member) => Number(member.last_backup)));
   if (newest > 0) {
-    return figure('Last backup', 'neutral', `${duration(time - newest)} ago`, 'Verified');
+    return figure('Last backup', tone, `${duration(time - newest)} ago`,
+      tone === 'neutral' ? 'Verified' : 'See the findings');
   }
   return members.some((member) => member.makes_backups) ?
-    figure('Last backup', 'warn', 'Unknown', 'No responding member knows one') :
-    figure('Last backup', 'neutral', 'None', 'No responding member has --backup-to');
+    figure('Last backup', tone, 'Unknown', 'No responding member knows one') :
+    figure('Last backup', tone, 'None', 'No responding member has --backup-to');
 }
 
 function certificateFigure({members, time}) {
@@ -88,11 +68,12 @@ function certificateFigure({members, time}) {
   if (!first) {
     return figure('Certificates', 'neutral', 'None', 'No responding member has one');
   }
+  const tone = toneOf('member-certs');
   const left = first.certificate_expiry - time;
   return left > 0 ?
-    figure('Certificates', left < CERTIFICATE_WARNING_SECONDS ? 'warn' : 'neutral',
+    figure('Certificates', tone,
       `${duration(left)} left`, `The first expires on ${visible(first.name)}`) :
-    figure('Certificates', 'bad', 'Expired', `${duration(-left)} ago on ${visible(first.name)}`);
+    figure('Certificates', tone, 'Expired', `${duration(-left)} ago on ${visible(first.name)}`);
 }
 
 function memberDetails(member) {
@@ -110,7 +91,8 @@ function memberDetails(member) {
 }
 
 function memberCard(member) {
-  const tone = member.problem === '' ? 'good' : member.version === '' ? 'bad' : 'warn';
+  const tone =
+    member.problem === '' ? 'good' : member.version === '' || member.faulty ? 'bad' : 'warn';
   return element(`div.member.${tone}`,
     element('div.spread',
       element('span', element('strong', visible(member.name)), ' ',
@@ -141,15 +123,16 @@ function leaderChanges({leader_changes: changes, members, time}) {
     element('div.muted', visible(change.reason)))));
 }
 
-/** Shows a ClusterStatusResponse, in the overview and above every view. */
+/** Shows the figures of the last status, in the tones of the current findings. */
+export const showFigures = () => render('summary', figuresOf());
+
+/** Shows a ClusterStatusResponse. */
 export function showStatus(status) {
-  const [tone, label] = healthOf(status);
   const detailed = status.members.filter((member) => member.detailed);
   const [fullest] = [...detailed].sort((a, b) => usedBytes(b) - usedBytes(a));
-  render('health', badge(tone, label));
-  render('cluster-notices', clusterNotices(status));
-  render('summary',
-    votersFigure(status), storeFigure(fullest), backupFigure(status), certificateFigure(status));
+  figuresOf = () =>
+    [votersFigure(status), storeFigure(fullest), backupFigure(status), certificateFigure(status)];
+  showFigures();
   render('topology', topology(status.members));
   render('elections', leaderChanges(status));
   memberNames = status.members.map((member) => member.name);

@@ -5,9 +5,11 @@
 #include <gtest/gtest.h>
 
 #include <functional>
+#include <map>
 #include <string>
 
 #include "base/common/text.h"
+#include "base/env/file_system.h"
 #include "cmd/ctl/admin_output.h"
 
 namespace mainstay::cli {
@@ -19,15 +21,51 @@ class DoctorTest : public ::testing::Test {
   static constexpr int64_t kMegabyte = 1'000'000;
 
   DoctorTest() {
+    facts_.backups.cluster = BackupResponse();
     facts_.status.set_time(kNow);
     facts_.status.set_voters(3);
     facts_.status.set_healthy_voters(3);
     facts_.status.set_failure_tolerance(1);
     for (uint64_t id = 1; id <= 3; ++id) {
       AddHealthyMember(id);
+      AddBackupMember(id);
     }
     facts_.clients = ClientsResponse();
+    facts_.quotas = QuotaListResponse();
+    TakeLease(2, kHour);
+    facts_.backups.reader = saver(2);
+    facts_.backups.listing = BackupListing();
+    facts_.backups.listing->add_histories()->set_current(true);
+    lineage().add_backups()->set_time_ms(AgoMs(10 * kMinute));
+    lineage().add_spans()->set_to_ms(AgoMs(0));
     SetSizes(kDay, [](int64_t) { return std::pair(100 * kMegabyte, kMegabyte); });
+  }
+
+  static int64_t AgoMs(int64_t seconds) { return (kNow - seconds) * 1000; }
+  MemberBackups& saver(int number) { return *facts_.backups.cluster->mutable_members(number - 1); }
+  BackupLineage& lineage() { return *facts_.backups.listing->mutable_histories(0); }
+
+  void AddBackupMember(uint64_t id) {
+    MemberBackups& own = *facts_.backups.cluster->add_members();
+    own.set_id(id);
+    own.set_name("m" + std::to_string(id));
+    own.set_target("file:///backups");
+    own.set_encrypted(true);
+    own.add_key_ids("aa");
+    own.set_time_ms(AgoMs(0));
+    own.set_started_ms(AgoMs(kDay));
+    own.set_lease_read_ms(AgoMs(0));
+    own.set_interval_ms(kHour * 1000);
+    own.set_log_interval_ms(5000);
+    own.set_archives_wal(true);
+    own.set_lease_holder_id(2);
+  }
+
+  void TakeLease(int number, int64_t seconds_ago) {
+    saver(number).set_holds_lease(true);
+    saver(number).set_lease_holder_id(saver(number).id());
+    saver(number).set_lease_taken_ms(AgoMs(seconds_ago));
+    saver(number).set_archived_ms(AgoMs(0));
   }
 
   void AddHealthyMember(uint64_t id) {
@@ -163,19 +201,23 @@ TEST_F(DoctorTest, NamesEachMemberThatWasNotExaminedOnce) {
             "unknown: m2 runs etcd, so it was not examined");
   EXPECT_THAT(Check("settings"), Has("unknown"));
   facts_.diagnostics.clear_members();
-  EXPECT_EQ(Check("backups"), "unknown: no member reported its measurements");
+  EXPECT_EQ(Check("quota"), "unknown: no member reported its measurements");
 }
 
 TEST_F(DoctorTest, JudgesTheSyncLatencyOfEachMember) {
   SyncLatency& syncs = *member(2).mutable_syncs();
   syncs.set_p99_seconds(0.011);
   EXPECT_THAT(Check("disk-speed"), ::testing::ContainsRegex("ok: m1.*\nwarning: m2.*\nok: m3"));
+  syncs.set_count(50);
+  EXPECT_THAT(Check("disk-speed"), Has("unknown: m2"));
   syncs.set_count(19);
   EXPECT_THAT(Check("disk-speed"), Has("unknown: m2"));
   syncs.set_p99_seconds(0.001);
   syncs.set_slowest_seconds(0.6);
   EXPECT_THAT(Check("disk-speed"), Has("warning: m2"));
   syncs.set_p99_seconds(0.6);
+  EXPECT_THAT(Check("disk-speed"), Has("warning: m2"));
+  syncs.set_count(500);
   EXPECT_THAT(Check("disk-speed"), Has("failure: m2"));
   syncs.set_disabled(true);
   EXPECT_THAT(Check("disk-speed"), Has("warning: m2 does not sync"));
@@ -222,6 +264,8 @@ TEST_F(DoctorTest, ListsDifferentSettingsWithoutControlCharacters) {
   member(3).mutable_settings(1)->set_comparable("\x1b[2J" + std::string(200, 'x'));
   EXPECT_THAT(Check("settings"), Has("warning: --max-txn-ops is \\x1b[2Jxx"));
   EXPECT_THAT(Check("settings"), Has("x on m3; 128 on m1, m2"));
+  member(3).set_commit("older");
+  EXPECT_THAT(Check("settings"), Has("unknown: --max-txn-ops"));
   // A member of an older version may lack a flag.
   member(3).mutable_settings()->RemoveLast();
   EXPECT_THAT(Check("settings"), ::testing::StartsWith("ok"));
@@ -263,19 +307,80 @@ TEST_F(DoctorTest, WarnsUnlessEmergencyCompactionIsOffByChoice) {
   EXPECT_THAT(Check("compaction"), Has("ok: emergency compaction is off"));
 }
 
-TEST_F(DoctorTest, JudgesTheAgeOfTheNewestBackup) {
-  for (int number = 1; number <= 3; ++number) {
-    status(number).set_last_backup(kNow - (2 + number) * kHour);
+TEST_F(DoctorTest, NeitherARestartNorARestoreCountsAsACompaction) {
+  ChangeCompaction([](CompactionFacts& c) { c.set_count(0); });
+  EXPECT_THAT(Check("compaction"), Has("unknown: not automatic; not compacted for 3m"));
+  member(1).mutable_compaction()->set_restored_revision(4000);
+  EXPECT_THAT(Check("compaction"), Has("unknown: not automatic; not compacted since the restore"));
+  ChangeCompaction([](CompactionFacts& c) { c.set_idle_seconds(kHour); });
+  EXPECT_THAT(Check("compaction"), Has("warning: not automatic; not compacted since the restore"));
+}
+
+TEST_F(DoctorTest, ASlowFirstProbeIsNoEvidence) {
+  member(2).clear_peers();
+  member(2).set_uptime_seconds(5);
+  PeerMeasurement& to_m2 = *member(1).mutable_peers(0);
+  to_m2.set_round_trip_seconds(0.7);
+  for (const int probes : {0, 1, 2}) {
+    to_m2.set_probes(probes);
+    EXPECT_EQ(Examine(facts_).verdict(), "unknown");
   }
-  EXPECT_EQ(Check("backups"),
-            "failure: the newest verified backup is 3h old; one is due every 60m");
-  for (int number = 1; number <= 3; ++number) {
-    status(number).clear_last_backup();
-    member(number).set_uptime_seconds(30);
-  }
-  EXPECT_THAT(Check("backups"), Has("warning: no verified backup after 30s"));
-  member(2).set_uptime_seconds(kDay);
-  EXPECT_THAT(Check("backups"), Has("failure: no verified backup after 24h"));
+  to_m2.set_probes(3);
+  EXPECT_THAT(Check("network"), Has("failure: m1 to m2 and back takes 700ms"));
+}
+
+TEST_F(DoctorTest, TheFirstBackupGetsTimeButAVanishedOneFails) {
+  lineage().clear_backups();
+  EXPECT_EQ(Check("backups"), "failure: the target has no backup of this cluster");
+  facts_.backups.reader.set_started_ms(AgoMs(30));
+  EXPECT_EQ(Check("backups"), "unknown: no backup of this cluster is known yet");
+  facts_.backups.reader.mutable_last_backup();
+  EXPECT_EQ(Check("backups"), "failure: the target has no backup of this cluster");
+}
+
+TEST_F(DoctorTest, AHandoverOfTheBackupLeaseIsUnknownUntilItLasts) {
+  saver(2).set_holds_lease(false);
+  MissingMember& missing = *facts_.backups.cluster->add_missing();
+  missing.set_name("m4");
+  missing.set_reason("runs etcd");
+  EXPECT_EQ(Check("backups"), "unknown: no responding member holds the backup lease; m4 runs etcd");
+  lineage().mutable_spans(0)->set_to_ms(AgoMs(121));
+  EXPECT_THAT(Check("backups"), Has("failure: no responding member"));
+}
+
+TEST_F(DoctorTest, OnlyLastingHoldersThatReachTheirTargetsProveSeparateTargets) {
+  TakeLease(1, 5);
+  EXPECT_EQ(Examine(facts_).verdict(), "unknown");
+  TakeLease(1, 20);
+  EXPECT_EQ(Check("backup-setup"),
+            "failure: the members write to separate targets: one for m1; one for m2, m3");
+  saver(1).set_lease_read_ms(AgoMs(19));
+  EXPECT_EQ(Examine(facts_).verdict(), "unknown");
+  saver(1).add_errors()->set_step("log");
+  EXPECT_EQ(Examine(facts_).verdict(), "warning");
+  EXPECT_EQ(LeaseHolderOf(*facts_.backups.cluster)->name(), "m2");
+}
+
+TEST_F(DoctorTest, AHangingTargetFailsWithinAMinute) {
+  facts_.backups.listing = absl::UnavailableError("slow");
+  EXPECT_EQ(Examine(facts_).verdict(), "unknown");
+  saver(2).set_lease_read_ms(AgoMs(41));
+  EXPECT_THAT(Check("backups"), Has("failure: m2 has not read the target for 41s"));
+}
+
+TEST_F(DoctorTest, BackupKeysMayDifferOnlyAsInARotation) {
+  saver(1).add_key_ids("bb");
+  EXPECT_EQ(Examine(facts_).verdict(), "ok");
+  saver(1).mutable_key_ids()->SwapElements(0, 1);
+  EXPECT_EQ(Check("backup-setup"),
+            "failure: the backup keys differ: ID aa on m2, m3; ID bb and aa on m1");
+  saver(2).add_key_ids("bb");
+  saver(3).add_key_ids("bb");
+  EXPECT_EQ(Examine(facts_).verdict(), "ok");
+  saver(3).clear_key_ids();
+  EXPECT_EQ(Check("backup-setup"), "unknown: the backup key of m3 cannot be compared");
+  saver(3).set_encrypted(false);
+  EXPECT_THAT(Check("backup-setup"), Has("no key on m3"));
 }
 
 TEST_F(DoctorTest, TheSawtoothOfTheHistoryIsNotGrowth) {
@@ -341,6 +446,116 @@ TEST_F(DoctorTest, ListsEachExpiringCertificateOnce) {
     AddClient("node", "10.0.1.1:1", kNow + 11 * kDay + i);
   }
   EXPECT_EQ(Split(Check("client-certs"), '\n').size(), 11u);
+}
+
+// Compares the checks with the shipped alert rules.
+class AlertRulesTest : public DoctorTest {
+ protected:
+  void SetUp() override {
+    const std::string text = ReadWholeFile(PosixFileSystem(), ALERT_RULES, 1 << 20).value();
+    constexpr std::string_view kStart = "  - alert: Mainstay";
+    std::string name;
+    for (const std::string& line : Split(text, '\n')) {
+      name = line.starts_with(kStart) ? line.substr(kStart.size()) : name;
+      rules_[name] += line;
+    }
+    rules_.erase("");
+  }
+
+  // Expects the rule of `alert` to contain `condition`. plant(1) must then cause a finding with the
+  // rule's check and severity, and plant(0), which stays just within the condition, must not.
+  void ExpectEdge(const std::string& alert,
+                  const char* condition,
+                  const std::function<void(int)>& plant) {
+    const std::string rule = rules_.at(alert);
+    rules_.erase(alert);
+    EXPECT_THAT(rule, Has(condition));
+    const ClusterFacts healthy = facts_;
+    for (const int beyond : {0, 1}) {
+      plant(beyond);
+      const DoctorReport report = Examine(facts_);
+      bool found = false;
+      for (const Finding& finding : report.findings()) {
+        const std::string severity =
+            finding.verdict() == "failure" ? "critical" : finding.verdict();
+        found = found || rule.find(severity + ", check: " + finding.check() + "}") != rule.npos;
+      }
+      EXPECT_EQ(found, beyond == 1) << alert << "\n" << RenderFindings(report);
+      facts_ = healthy;
+    }
+  }
+  // Like ExpectEdge(), for a condition without a threshold.
+  void ExpectState(const std::string& alert, const std::function<void()>& plant) {
+    ExpectEdge(alert, "", [&plant](int beyond) {
+      if (beyond == 1) {
+        plant();
+      }
+    });
+  }
+
+  void ExpectMemberAlerts() {
+    ExpectEdge("NoQuorum", "< 0 ", [&](int n) { facts_.status.set_failure_tolerance(-n); });
+    ExpectEdge("FailureToleranceReduced", "< 0 ",
+               [&](int n) { facts_.status.set_healthy_voters(3 - n); });
+    for (const char* alert : {"MemberStalled", "StoreFaulty", "LogIncomplete"}) {
+      ExpectState(alert, [&] {
+        status(1).set_problem("is broken");
+        status(1).set_faulty(true);
+      });
+    }
+    ExpectState("MemberOfAnotherHistory",
+                [&] { status(1).set_problem("belongs to another lineage"); });
+    ExpectState("LinkBypassed", [&] { facts_.status.add_broken_links("m1 cannot connect to m2"); });
+    ExpectState("BuildsDiffer", [&] { member(1).set_commit("other"); });
+    ExpectEdge("StoreAlmostFull", ">= 0.8 ",
+               [&](int n) { member(1).set_store_used_ratio(n == 1 ? 0.8 : 0.79); });
+    ExpectEdge("PrefixQuotaNearlyUsed", ">= 0.8 ", [&](int n) {
+      QuotaListResponse::Entry& entry = *facts_.quotas->add_quotas();
+      entry.mutable_quota()->set_keys(100);
+      entry.add_prefixes()->set_keys(79 + n);
+    });
+  }
+
+  void ExpectCertificateAlerts(const std::string& suffix, int days) {
+    const std::string condition = "< " + std::to_string(days) + " * 86400 ";
+    const int64_t edge = kNow + days * kDay;
+    ExpectEdge("Certificate" + suffix, condition.c_str(),
+               [&](int n) { status(1).set_certificate_expiry(edge - n); });
+    ExpectEdge("ClientCertificate" + suffix, condition.c_str(),
+               [&](int n) { AddClient("api", "10.0.0.1:1", edge - n); });
+  }
+
+  void ExpectBackupAlerts() {
+    EXPECT_THAT(rules_.at("BackupTooOld"), Has("for: 30m"));
+    ExpectEdge("BackupTooOld", "> 2 * max", [&](int n) {
+      lineage().mutable_backups(0)->set_time_ms(AgoMs(2 * kHour + 30 * kMinute + n));
+    });
+    ExpectEdge("BackupLogBehind", "> 30 + 2 * max",
+               [&](int n) { saver(2).set_archived_ms(AgoMs(30 + 2 * 5 + n)); });
+    ExpectEdge("BackupsPilingUp", "> 1000000 ",
+               [&](int n) { saver(2).set_undeleted_objects(n == 1 ? 1'000'001 : 1'000'000); });
+    ExpectState("BackupFailing", [&] { saver(1).add_errors()->set_step("log"); });
+    ExpectEdge("BackupsStopped", R"(step!="prune")",
+               [&](int n) { saver(2).add_errors()->set_step(n == 1 ? "backup" : "prune"); });
+    ExpectState("BackupTargetsDiffer", [&] { TakeLease(1, kMinute); });
+    ExpectState("BackupKeysDiffer", [&] { saver(1).set_key_ids(0, "bb"); });
+  }
+
+  std::map<std::string, std::string> rules_;  // The rules that have not been compared yet.
+};
+
+TEST_F(AlertRulesTest, EachAlertOnAStateHasAFindingWithItsThresholdAndSeverity) {
+  ExpectMemberAlerts();
+  ExpectBackupAlerts();
+  ExpectCertificateAlerts("ExpiresSoon", 30);
+  ExpectCertificateAlerts("AboutToExpire", 3);
+  ExpectState("TlsReloadFailed", [&] { member(1).set_tls_reload_failed(true); });
+  ExpectState("CertificateInvalid", [&] { member(1).add_invalid_certificates("a.crt: revoked"); });
+  // The remaining alerts describe load or past events, which one look at the cluster cannot judge.
+  rules_.erase("MemoryBudgetNearlyUsed");
+  for (const auto& [name, rule] : rules_) {
+    EXPECT_THAT(rule, ::testing::AllOf(Has("expr: increase("), ::testing::Not(Has("check:"))));
+  }
 }
 
 }  // namespace

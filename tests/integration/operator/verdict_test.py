@@ -1,0 +1,189 @@
+#!/usr/bin/env python3
+"""Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent none."""
+import contextlib
+import json
+import re
+import select
+import socket
+import socketserver
+import threading
+
+from console_test import call, open_session
+from harness import TIMEOUT_S, Member, TestCase, main, run, self_signed_certificate, wait_until
+from harness.backups import BackupCluster
+from harness.console import Console
+
+
+def ctl(member, *arguments):
+    return run('mainstayctl', '--endpoints', member.address, f'--command-timeout={TIMEOUT_S}s', *arguments)
+
+
+def member_id(member):
+    return int(member.call('maintenance/status', {})['header']['member_id'])
+
+
+class Firewall(socketserver.ThreadingTCPServer):
+    """Stands in front of a member's peer port, and can refuse the connections from one other member."""
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, member):
+        super().__init__(('127.0.0.1', 0), None)
+        self.port, self.blocked = int(member.peer_url.rpartition(':')[2]), None
+        member.flags += ['--listen-peer-urls', member.peer_url]
+        member.peer_url = f'http://127.0.0.1:{self.server_address[1]}'
+        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+        member.cluster.close_later(self)
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+    def block(self, member):
+        self.blocked = b'x-server-from: %x' % member_id(member)
+
+    def finish_request(self, client, _):
+        with contextlib.suppress(OSError), socket.create_connection(('127.0.0.1', self.port)) as server:
+            head = client.recv(4096, socket.MSG_PEEK).lower()
+            while not (self.blocked and self.blocked in head):
+                for source in select.select([client, server], [], [], 0.1)[0]:
+                    if not (data := source.recv(65536)):
+                        return
+                    (server if source is client else client).sendall(data)
+
+
+class VerdictTest(TestCase):
+    def setUp(self):
+        self.c = self.enterContext(BackupCluster(3))
+        self.c.configure(self.c.url, '--auto-compaction-retention=1h', '--emergency-compaction=true',
+                         access=('--backup-key-file', self.c.key_file))
+
+    def watch(self, member):
+        self.endpoint, self.console = member, Console(member)
+        self.secret = open_session(self.console)
+
+    def view(self, name):
+        """Returns a line of the form 'VERDICT CHECK SUMMARY' for each finding of a view."""
+        text = (call(self.console, self.secret, 'Findings').text if name == 'console'
+                else ctl(self.endpoint, *name.split(), '-w', 'json').stdout)
+        report = json.loads(text)
+        self.assertNotIn('5e5e5e5e5e', text)  # A part of the backup key.
+        return '\n'.join(f'{f["verdict"]} {f["check"]} {f["summary"]}' for f in report.get('report', report)['findings'])
+
+    def expect(self, pattern):
+        """Waits for at most a minute until all views show a finding. `backup status` shows only those about backups."""
+        verdict, check = pattern.split()[:2]
+        commands = ['doctor', 'status'] + ['backup status'] * check.startswith('backup')
+
+        def named():
+            return (all(re.search('^' + pattern, self.view(name), re.M) for name in commands + ['console']) and
+                    (verdict == 'ok' or all(map(printed, commands))))
+
+        def printed(command):
+            done = ctl(self.endpoint, *command.split())
+            return re.search(pattern, ' '.join(done.stdout.split()), re.I) and (verdict != 'failure' or done.returncode != 0)
+        wait_until(named, lambda: f'{pattern} in\n{self.view("console")}', timeout=60, interval=0.2)
+
+    def test_all_views_name_problems_of_the_backups(self):
+        m1, _, m3 = self.c.members
+        self.c.start()
+        self.watch(m1)
+        self.expect('ok backups')
+        damaged = json.loads(m1.ctl('backup', 'now', '-w', 'json'))['name']
+        next(self.c.target.glob(f'*/snapshots/{damaged}.db.enc')).write_bytes(b'cut')
+        self.expect('warning backups older backups are unreadable')  # The cluster replaces it with a new one.
+        gone = self.c.target.rename(self.c.work / 'gone')
+        self.expect('failure backups m. failed to update the target .*No such file')
+        gone.rename(self.c.target)
+
+        # All members get the same URL, but it leads each to its own working directory.
+        (self.c.work / 'local').mkdir()
+        for member in self.c.members:
+            member.stop()
+            with contextlib.chdir(self.c.work / ('local' if member is m3 else 'target')):
+                member.start('--backup-to=file:///proc/self/cwd')
+        self.expect('failure backup-setup the members write to separate targets: one for m1, m2; one for m3')
+        self.assertIn('separate targets', ctl(m1, 'backup', 'check').stdout)
+
+        m3.stop()
+        self.c.key_file.write_text('77' * 32 + '\n')
+        m3.start()
+        self.expect(r'failure backup-setup the backup keys differ: .*ID \w{8} on m3')
+
+    def test_all_views_name_problems_of_the_members(self):
+        m1, m2, m3 = self.c.members
+        firewalls = Firewall(m1), Firewall(m2)
+        pem = self_signed_certificate(self.c.work, 'member', days=2)
+        m3.flags += ['--max-txn-ops=256', '--listen-metrics-urls', f'https://127.0.0.1:{self.c.reserve_port()}',
+                     '--cert-file', pem, '--key-file', pem]
+        self.c.start()
+        self.watch(m1)
+        self.expect('warning settings --max-txn-ops is 128 on m1, m2; 256 on m3')
+        self.expect('failure member-certs a certificate or CA of m3 expires in')
+        good = pem.read_text()
+        pem.write_text('garbage')
+        self.expect('warning member-certs m3 cannot load a TLS file')
+        pem.write_text(good)
+        m1.ctl('quota', 'set', '/a/', '--keys=1')
+        m1.put({'/a/key': 'value'})
+        self.expect('warning prefix-quotas /a/ uses 100% of its quota')
+        m1.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': member_id(m2)})
+        self.expect('failure alarms NOSPACE on m2')
+
+        firewalls[0].block(m2)
+        firewalls[1].block(m1)
+        self.expect('warning network m[12] reaches m[12] only through m3')
+        for firewall in firewalls:
+            firewall.blocked = None
+        m2.kill()
+        self.expect('warning members m2 does not respond')
+        m3.kill()
+        self.expect('failure quorum . of 3 voters healthy; no quorum')
+
+    def test_all_views_name_a_split_after_a_restore(self):
+        m1, m2, m3 = self.c.members
+        self.c.start()
+        self.c.wait_until_archived(m1)
+        earlier = re.search(r'history_id="(\w+)"', m1.metrics())[1]
+        for member in self.c.members:
+            member.kill()
+            member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
+        plan = re.search(r'--plan (\S+)', self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout)[1]
+        for member in m1, m2:
+            self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
+        for member in m1, m2:
+            member.launch('--auto-compaction-retention=0')
+        self.assertTrue(m1.wait_ready() and m2.wait_ready(), self.c.logs())
+        m3.launch()
+        self.watch(m1)
+        self.expect('failure members m3 belongs to another')
+        self.assertIn('unknown compaction not automatic; not compacted since the restore', self.view('doctor'))
+        self.assertIn(f'Other lineage: {earlier}', ctl(m1, 'backup', 'status').stdout)
+
+    def expect_no_problem_until(self, pattern):
+        """Waits until all voters are healthy. Then expects no warning and no failure, until `pattern` matches."""
+        def settled():
+            lines = self.view('doctor')
+            # The tests run without fsync, on a disk of any size.
+            self.assertNotRegex(lines, '(?m)^(warning|failure) (?!disk-)')
+            return re.search(pattern, lines, re.S)
+        wait_until(lambda: '3 of 3 voters healthy' in self.view('status'), self.c.logs, interval=0.1)
+        wait_until(settled, lambda: self.view('doctor'), interval=0.2)
+
+    def test_a_join_and_a_rolling_restart_cause_no_false_finding(self):
+        self.c.members.pop()
+        self.endpoint = self.c.start()[0]
+        joiner = Member(self.c, 'm3')
+        self.c.members.append(joiner)
+        joiner.start('--join', f'http://{self.endpoint.address}')
+        self.expect_no_problem_until('ok backups.*ok backup-setup')
+        for member in self.c.members:
+            member.stop()
+            member.start()
+            self.endpoint = member
+            self.expect_no_problem_until('ok backups.*ok backup-setup')
+        self.expect_no_problem_until('ok network [^\n]*\nok clocks')
+
+
+if __name__ == '__main__':
+    main()
