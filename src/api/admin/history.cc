@@ -25,8 +25,6 @@ namespace {
 constexpr int kKeyRevisionsMax = 1000;
 constexpr char kNoRecordReason[] =
     "No member has a record of writes from before an upgrade, a restore or a migration.";
-constexpr char kProposedByEtcdReason[] =
-    "An etcd member received the request, and etcd records neither time nor address.";
 
 int64_t WallMilliseconds(const CallPtr& call) {
   return call->loop().services().clock().WallNow() / std::chrono::milliseconds(1);
@@ -73,7 +71,7 @@ void FillOrigin(const mvcc::JournalRecord& record,
   to->set_user_from_certificate(origin.user_from_certificate);
   to->set_client_address(server::PrintablePrefix(origin.client_address));
   if (origin.proposer == 0) {
-    to->set_unknown_reason(kProposedByEtcdReason);
+    to->set_unknown_reason(mvcc::kProposedByEtcdReason);
   } else {
     to->set_member(DisplayName(cluster, MemberId(origin.proposer)));
   }
@@ -170,7 +168,7 @@ std::optional<GrpcStatus> FinalTimeError(const TimeAnswer& answer, int64_t time_
   if (at.after && at.after->revision <= std::max<int64_t>(answer.compact_revision, 2)) {
     return GrpcStatus{
         Code::kOutOfRange,
-        fmt::format("mainstay: {} {}; the earliest readable time is {} (revision {})",
+        fmt::format("mainstay: {} {}; the earliest retained time is {} (revision {})",
                     JournalTimeText(time_ms),
                     at.after->revision > 2 ? "has been compacted" : "is before the first write",
                     JournalTimeText(at.after->time_ms), at.after->revision)};

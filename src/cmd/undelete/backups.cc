@@ -234,6 +234,11 @@ std::string Backups::MemberName(uint64_t id) const {
   return found != source_.member_names.end() ? found->second : fmt::format("{:x}", id);
 }
 
+StatusOr<int64_t> Backups::CompactRevisionOf(const backup::Label& label) {
+  MS_ASSIGN_OR_RETURN(const backup::Manifest manifest, archive_.ReadManifest(label));
+  return std::max<int64_t>(manifest.compact_revision, 1);
+}
+
 std::string Backups::DescribeStart() const {
   std::string text =
       lineage_.backups.empty()

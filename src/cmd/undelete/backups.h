@@ -60,6 +60,8 @@ class Backups {
   std::string MemberName(uint64_t id) const;
   // Returns a clause that says where the backups begin, and how to read the lineage before them.
   std::string DescribeStart() const;
+  // Returns the oldest revision that the full backup `label` retains.
+  StatusOr<int64_t> CompactRevisionOf(const backup::Label& label);
   // Returns the ID of the chosen lineage, in the form of --lineage.
   std::string lineage_name() const { return backup::LineageName(lineage_.id); }
   // Waits until the archived WAL reaches `revision`, for at most a few archiving intervals. Returns

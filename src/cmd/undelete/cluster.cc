@@ -66,7 +66,9 @@ StatusOr<int64_t> Cluster::RevisionAt(int64_t time_ms) const {
 }
 
 StatusOr<pb::RangeResponse> RemoteCluster::Range(const pb::RangeRequest& request) const {
-  return WithClientErrorText(to_.client->Range(request, to_.session.Timed()));
+  pb::RangeRequest sent = request;
+  sent.set_serializable(serializable_);
+  return WithClientErrorText(to_.client->Range(sent, to_.session.Timed()));
 }
 
 StatusOr<pb::TxnResponse> RemoteCluster::Txn(const pb::TxnRequest& request) const {

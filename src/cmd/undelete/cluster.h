@@ -30,7 +30,7 @@ class Cluster {
  public:
   virtual ~Cluster() = default;
 
-  // Executes a linearizable range request.
+  // Executes a range request, which is linearizable unless serializable() is true.
   virtual StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request) const = 0;
   // Executes a transaction. After Unavailable or a timeout, it may have been applied.
   virtual StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest& request) const = 0;
@@ -45,7 +45,7 @@ class Cluster {
                             int64_t after,
                             int64_t until,
                             const EventVisitor& visit) const = 0;
-  // Returns true if questions about the history are answered without a quorum.
+  // Returns true if reads are answered without a quorum.
   virtual bool serializable() const { return false; }
   // The clock by which the caller waits for the cluster.
   virtual MonoTime Now() const = 0;
@@ -60,7 +60,7 @@ class Cluster {
   }
   // Adds the events of ReadEvents() to `log`.
   Status ReadChanges(int64_t after, int64_t until, ChangeLog& log) const;
-  // Returns a reader for linearizable range requests. It must not outlive this object.
+  // Returns a reader that calls Range(). It must not outlive this object.
   RangeReader reader() const;
   // Returns the current version of `key`, or nullopt if the key does not exist.
   StatusOr<std::optional<mvccpb::KeyValue>> Get(const std::string& key) const;

@@ -4,26 +4,41 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <set>
+#include <string>
+#include <utility>
+#include <vector>
 
-#include "backup/format/archive.h"
+#include "absl/strings/escaping.h"
+#include "absl/time/time.h"
+
 #include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/text.h"
-#include "client/admin_client.h"
+#include "base/common/time_text.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/inspect/object_key.h"
 #include "cmd/ctl/inspect/value_diff.h"
 #include "cmd/ctl/kv/kv_requests.h"
 #include "cmd/undelete/past_reader.h"
-#include "cmd/utl/snapshot_source.h"
+#include "cmd/undelete/write_list.h"
+#include "kube/objects.h"
 #include "proto/mainstay/history.pb.h"
 
 namespace mainstay::cli {
 namespace {
 
 constexpr int64_t kHistoryLimitMax = 1000;
+constexpr int64_t kNamespaceLimit = 100;
+constexpr size_t kChangeColumns = 88;
+constexpr size_t kObjectColumns = 46;
+constexpr size_t kManagerColumns = 24;
+// Controllers rewrite these resources in response to almost any other change.
+constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoints",
+                                                  "endpointslices", "pods", "replicasets"};
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
 
 std::string WriteTimeText(const KeyRevision& write) {
@@ -100,9 +115,54 @@ std::string RenderWrites(const Session& session, const KeyHistoryResponse& histo
   return RenderRows(session, head, rows);
 }
 
-std::string HistoryText(const Session& session,
-                        const KeyHistoryRequest& request,
-                        const KeyHistoryResponse& history) {
+// Returns `text` in printable ASCII, in at most `width` columns.
+std::string HistoryCell(std::string_view text, size_t width) {
+  return Shortened(absl::CHexEscape(std::string(text)), width);
+}
+
+// Returns the table for the writes to Kubernetes objects.
+std::string RenderObjectWrites(const Session& session,
+                               const undelete::Selection& selection,
+                               const KeyHistoryResponse& history) {
+  const bool names_objects = selection.kind != undelete::Selection::Kind::kKey;
+  const bool recent = std::ranges::all_of(history.revisions(), [&](const KeyRevision& write) {
+    return write.time_ms() == 0 ||
+           std::chrono::milliseconds(history.time_ms() - write.time_ms()) < std::chrono::hours(12);
+  });
+  std::vector<std::string> head{"revision", "time", "manager", "change"};
+  if (names_objects) {
+    head.insert(head.begin() + 2, "object");
+  }
+  TableRows rows;
+  for (const KeyRevision& write : history.revisions()) {
+    const std::string time =
+        write.time_ms() == 0
+            ? "unknown"
+            : absl::FormatTime(names_objects && recent ? "%H:%M:%SZ" : "%Y-%m-%dT%H:%M:%SZ",
+                               absl::FromUnixMillis(write.time_ms()), absl::UTCTimeZone());
+    rows.push_back({std::to_string(write.revision()), time,
+                    write.manager().empty() ? "-" : Shortened(write.manager(), kManagerColumns),
+                    write.summary()});
+    if (names_objects) {
+      rows.back().insert(rows.back().begin() + 2,
+                         HistoryCell(ObjectNameOf(selection.layout, write.key()), kObjectColumns));
+    }
+  }
+  if (session.printer().format() == Format::kTable) {
+    return RenderRows(session, head, rows);
+  }
+  // The change matters most, so it moves to a line of its own instead of being shortened.
+  std::vector<std::string> lines = Split(RenderColumns(head, rows), '\n');
+  for (size_t i = 0; i < rows.size(); ++i) {
+    if (std::string& line = lines[i + 1]; line.size() > kOutputColumns) {
+      line = fmt::format("{}\n{:{}}{}", Trim(line.substr(0, lines[0].rfind("CHANGE"))), "",
+                         kOutputColumns - kChangeColumns, rows[i].back());
+    }
+  }
+  return Join(lines, "\n");
+}
+
+std::string RenderHistoryNotes(const KeyHistoryResponse& history) {
   std::string notes;
   std::set<std::string> reasons;
   for (const KeyRevision& write : history.revisions()) {
@@ -111,105 +171,173 @@ std::string HistoryText(const Session& session,
     }
   }
   notes += RenderMissing(history.missing());
-  if (history.more()) {
-    notes += fmt::format("There are older revisions. Add --rev={} to list them.\n",
-                         history.revisions().rbegin()->revision() - 1);
-  } else if (history.compact_revision() > 0) {
-    notes += fmt::format("The history before revision {} has been compacted.\n",
-                         history.compact_revision());
+  for (const std::string& note : history.notes()) {
+    AppendWrapped(note, 0, notes);
   }
-  if (history.revisions().empty()) {
-    return fmt::format("The key has no retained {}.\n{}",
-                       request.only_deletes() ? "delete" : "revision", notes);
-  }
-  return RenderLastWrite(history.revisions(0), history.time_ms()) + "\n" +
-         RenderWrites(session, history) + (notes.empty() ? "" : "\n" + notes);
+  return notes;
 }
 
-int FetchHistory(const ConnectedSession& to,
-                 const KeyHistoryRequest& request,
-                 KeyHistoryResponse& history) {
-  const Status status = client::AdminClient(*to.client).Call(request, &history, to.session.Timed());
-  return status.ok() ? kExitOk : FailAdminCall(status);
-}
-
-// Reads the value that `write` gave to the key of `request`. The value is empty after a delete.
-int FetchWrittenValue(const ConnectedSession& to,
-                      const KeyHistoryRequest& request,
-                      const KeyRevision& write,
-                      std::string& value) {
-  if (write.revision() == 0 || write.deleted()) {
-    return kExitOk;
-  }
-  pb::RangeRequest range;
-  range.set_key(request.key());
-  range.set_revision(write.read_revision());
-  range.set_serializable(request.serializable());
-  const absl::StatusOr<pb::RangeResponse> response = to.client->Range(range, to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
-  if (response->kvs().empty() || response->kvs(0).mod_revision() != write.revision()) {
-    return Fail(kExitError, "the members disagree about the key's history; check --endpoints");
-  }
-  value = response->kvs(0).value();
-  return kExitOk;
-}
-
-// Finds the two versions to compare. A `from_revision` of 0 selects the version before the second one.
-int FindDiffVersions(const ConnectedSession& to,
-                     KeyHistoryRequest request,
-                     int64_t from_revision,
-                     KeyDiff& diff) {
-  KeyHistoryResponse history;
-  request.set_limit(1);
-  MS_RETURN_IF_FAILED(FetchHistory(to, request, history));
-  if (history.revisions().empty()) {
-    return Fail(kExitError,
-                "the key has no retained revision to compare; run `history` without "
-                "--diff and --rev to list its revisions");
-  }
-  if (from_revision > history.revision()) {
-    return Fail(kExitError,
-                fmt::format("--from is after the current revision {}", history.revision()));
-  }
-  *diff.mutable_to() = history.revisions(0);
-  request.set_max_revision(from_revision > 0 ? from_revision : diff.to().revision() - 1);
-  MS_RETURN_IF_FAILED(FetchHistory(to, request, history));
-  if (!history.revisions().empty()) {
-    *diff.mutable_from() = history.revisions(0);
-    return kExitOk;
-  }
-  const bool did_not_exist = request.max_revision() >= history.compact_revision() ||
-                             (from_revision == 0 && diff.to().version() == 1);
-  if (!did_not_exist) {
-    return Fail(kExitError, fmt::format("the key's version at revision {} has been compacted",
-                                        request.max_revision()));
-  }
-  return kExitOk;
-}
-
-// Returns a header line of the diff, which begins with `mark` and describes `write`.
+// Returns a header line of a diff, which begins with `mark` and describes `write`.
 std::string DiffHeader(std::string_view mark, const KeyRevision& write) {
   if (write.revision() == 0) {
     return fmt::format("{} (the key did not exist)\n", mark);
   }
-  const std::string start = fmt::format("{} revision {}  {}  {}  ", mark, write.revision(),
-                                        WriteTimeText(write), ChangeText(write));
-  const std::string& writer = write.user().empty() ? write.client_address() : write.user();
-  return start + Shortened(OrAbsent(write, writer), kOutputColumns - start.size()) + "\n";
+  std::string line = fmt::format("{} revision {}", mark, write.revision());
+  if (!write.cause().empty()) {
+    line += "  " + WriteTimeText(write);
+  }
+  if (!write.manager().empty()) {
+    line += "  " + write.manager();
+  } else if (!write.cause().empty()) {
+    line +=
+        fmt::format("  {}  {}", ChangeText(write),
+                    OrAbsent(write, write.user().empty() ? write.client_address() : write.user()));
+  }
+  return (line.size() > kOutputColumns ? line.substr(0, kOutputColumns - 2) + ".." : line) + "\n";
 }
 
-int PrintKeyDiff(const ConnectedSession& to, const KeyHistoryRequest& request, int64_t from) {
+// Decides which writes are listed, and fills in what they changed.
+struct WriteDescriber {
+  // Implements WriteQuery::describe.
+  bool operator()(const mvccpb::Event& write, KeyRevision& row) {
+    const std::string& before = write.prev_kv().value();
+    const std::string& after = write.kv().value();
+    const bool filters = !flags.Bool("all") && selection.kind != undelete::Selection::Kind::kKey;
+    const std::string resource = filters ? selection.layout.ResourceOf(row.key()) : "";
+    if (resource == "events" || resource == "leases") {
+      return Hide(resource);
+    }
+    const ValueView view = ValueViewOf(flags, row.key());
+    const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(row.deleted() ? before : after);
+    const bool known = undelete::KnowsPrevious(write);
+    const ChangeSummary change = SummarizeChange(before, after, view, kChangeColumns);
+    has_objects = has_objects || (metadata.is_object && !metadata.opaque);
+    if (change.routine && !flags.Bool("all") && !view.all_fields) {
+      return Hide("status updates");
+    }
+    if (std::ranges::count(kDerivedResources, resource) > 0 &&
+        !change.manager.starts_with("kubectl") &&
+        (!metadata.owners.empty() || change.manager == "kube-controller-manager")) {
+      return Hide("controlled " + resource);
+    }
+    row.set_manager(change.manager);
+    row.set_summary(row.deleted()          ? "deleted"
+                    : !known               ? "(the version before it is unknown)"
+                    : !write.has_prev_kv() ? "created"
+                    : change.what.empty()  ? "written"
+                                           : change.what);
+    if (flags.Bool("diff") && known) {
+      row.set_diff(DiffValues(before, after, view));
+      if (write.kv().mod_revision() > newest.kv().mod_revision()) {
+        newest = write;
+      }
+    }
+    return true;
+  }
+
+  bool Hide(const std::string& what) {
+    hidden.insert(what);
+    return false;
+  }
+
+  const FlagSet& flags;
+  const undelete::Selection& selection;
+  std::set<std::string> hidden{};  // The kinds of writes that were left out.
+  bool has_objects = false;
+  mvccpb::Event newest{};  // The newest write that has a diff.
+};
+
+// Returns the row for `version`, which was current at `revision`. It has the time and the writer only
+// if the cluster still knows them.
+StatusOr<KeyRevision> RowOfVersion(const undelete::PastReader& past,
+                                   const std::string& key,
+                                   int64_t revision,
+                                   const mvccpb::KeyValue& version) {
+  MS_ASSIGN_OR_RETURN(const KeyHistoryResponse found, past.cluster().LastWrite(key, revision));
+  MS_ASSIGN_OR_RETURN(const bool other_lineage, past.ReadsOtherLineage(found));
+  if (!other_lineage && !found.revisions().empty()) {
+    return found.revisions(0);
+  }
+  mvccpb::Event write;
+  *write.mutable_kv() = version;
+  return undelete::RowOf(write);
+}
+
+// Compares the key's versions at the two ends of `query`.
+StatusOr<KeyDiff> DiffMoments(undelete::PastReader& past,
+                              const undelete::WriteQuery& query,
+                              const FlagSet& flags) {
+  const std::string& key = query.selection.name;
+  const auto read = [&](const undelete::When& when, KeyRevision& row) -> StatusOr<std::string> {
+    pb::RangeRequest request;
+    request.set_key(key);
+    MS_ASSIGN_OR_RETURN(const undelete::PastRange then, past.Range(request, when));
+    const auto kv = then.response.kvs().empty() ? mvccpb::KeyValue() : then.response.kvs(0);
+    MS_ASSIGN_OR_RETURN(row, RowOfVersion(past, key, then.revision, kv));
+    return kv.value();
+  };
   KeyDiff diff;
-  MS_RETURN_IF_FAILED(FindDiffVersions(to, request, from, diff));
-  std::string before, after;
-  MS_RETURN_IF_FAILED(FetchWrittenValue(to, request, diff.from(), before));
-  MS_RETURN_IF_FAILED(FetchWrittenValue(to, request, diff.to(), after));
-  diff.set_diff(DiffValues(before, after));
-  return PrintAdminResponse(
-      to.session, diff,
-      DiffHeader("---", diff.from()) + DiffHeader("+++", diff.to()) + diff.diff());
+  MS_ASSIGN_OR_RETURN(const std::string before, read(query.after, *diff.mutable_from()));
+  MS_ASSIGN_OR_RETURN(const std::string after, read({.revision = query.until}, *diff.mutable_to()));
+  if (diff.from().revision() == 0 && diff.to().revision() == 0) {
+    return NotFound(
+        "the key existed at neither moment; run `history` without --from to list its writes");
+  }
+  diff.set_diff(DiffValues(before, after, ValueViewOf(flags, key)));
+  return diff;
+}
+
+// Compares the versions before and after the first write of `list`.
+StatusOr<KeyDiff> DiffLastChange(const undelete::PastReader& past,
+                                 const undelete::WriteList& list,
+                                 const WriteDescriber& describer) {
+  const KeyHistoryResponse& history = list.history;
+  if (!list.failure.ok()) {
+    return Annotate(absl::StatusCode::kFailedPrecondition, list.failure,
+                    describer.hidden.empty()
+                        ? ""
+                        : "only the status has changed lately (see --all-fields), and ");
+  }
+  if (history.revisions().empty() || history.revisions(0).diff().empty()) {
+    return NotFound(std::string(
+        Trim("found no two consecutive versions of the key; list its writes without --diff\n" +
+             RenderHistoryNotes(history))));
+  }
+  if (history.notes_size() > (history.more() ? 1 : 0)) {  // A gap may hide a later change.
+    Err(RenderHistoryNotes(history));
+  }
+  KeyDiff diff;
+  KeyRevision& write = *diff.mutable_to() = history.revisions(0);
+  diff.set_diff(std::exchange(*write.mutable_diff(), ""));
+  MS_ASSIGN_OR_RETURN(*diff.mutable_from(), RowOfVersion(past, write.key(), write.revision() - 1,
+                                                         describer.newest.prev_kv()));
+  return diff;
+}
+
+std::string HistoryText(const Session& session,
+                        const KeyHistoryResponse& history,
+                        const WriteDescriber& describer) {
+  const undelete::Selection& selection = describer.selection;
+  const std::string notes = RenderHistoryNotes(history);
+  if (history.revisions().empty()) {
+    return fmt::format("No {} was found.\n{}",
+                       describer.flags.Bool("deletes") ? "delete" : "change", notes);
+  }
+  std::vector<std::string> parts;
+  if (describer.flags.Bool("diff")) {
+    for (const KeyRevision& write : history.revisions()) {
+      parts.push_back(fmt::format(
+          "--- {}\n{}{}", HistoryCell(ObjectNameOf(selection.layout, write.key()), kChangeColumns),
+          DiffHeader("+++", write), write.diff()));
+    }
+  } else if (selection.kind != undelete::Selection::Kind::kKey) {
+    parts = {RenderObjectWrites(session, selection, history)};
+  } else {
+    parts = {RenderLastWrite(history.revisions(0), history.time_ms()),
+             describer.has_objects ? RenderObjectWrites(session, selection, history)
+                                   : RenderWrites(session, history)};
+  }
+  return Join(parts, "\n") + (notes.empty() ? "" : "\n" + notes);
 }
 
 // Prints `status` if it is an error, and returns the exit code.
@@ -227,51 +355,100 @@ int ExitAfterReadingPast(const Status& status) {
   return Fail(kExitError, text);
 }
 
-int RunHistory(Invocation& in) {
-  if (in.args.size() != 1) {
-    return Fail(kExitBadArguments, "history needs one key as its argument");
+int PrintKeyDiff(const Session& session, StatusOr<KeyDiff> diff) {
+  MS_RETURN_IF_FAILED(ExitAfterReadingPast(diff.status()));
+  if (diff->from().revision() == 0) {
+    diff->clear_from();
   }
-  const bool diff = in.flags.Bool("diff") || in.flags.Changed("from");
-  const int64_t limit = in.flags.Int("limit");
+  return PrintAdminResponse(
+      session, *diff,
+      DiffHeader("---", diff->from()) + DiffHeader("+++", diff->to()) + diff->diff());
+}
+
+int PrintWriteList(const Session& session,
+                   undelete::WriteList list,
+                   const WriteDescriber& describer) {
+  KeyHistoryResponse& history = list.history;
+  if (!describer.hidden.empty()) {
+    history.add_notes(fmt::format("Hidden without --all: {}.",
+                                  Join({describer.hidden.begin(), describer.hidden.end()}, ", ")));
+  }
+  // Without --from, the operator has asked only for as much as can be found.
+  if (!list.failure.ok() && !describer.flags.Changed("from")) {
+    history.add_notes(fmt::format("Note: {}.", Message(list.failure)));
+    list.failure = absl::OkStatus();
+  }
+  MS_RETURN_IF_FAILED(
+      PrintAdminResponse(session, history, HistoryText(session, history, describer)));
+  return session.ExitCode(ExitAfterReadingPast(list.failure), history.revisions().empty());
+}
+
+int ReadWriteQuery(const Invocation& in, undelete::WriteQuery& query) {
+  const FlagSet& flags = in.flags;
+  const bool is_key = !in.args.empty();
+  const std::string& space = flags.String("namespace");
+  if (in.args.size() > 1 || (!is_key && (space.empty() || space.find('/') != std::string::npos))) {
+    return Fail(kExitBadArguments, "history needs one key as its argument, or --namespace NAME");
+  }
+  const int64_t limit = is_key || flags.Changed("limit") ? flags.Int("limit") : kNamespaceLimit;
   if (limit < 1 || limit > kHistoryLimitMax) {
     return Fail(kExitBadArguments, fmt::format("--limit must be from 1 to {}", kHistoryLimitMax));
   }
-  if (in.flags.Int("rev") < 0) {
-    return Fail(kExitBadArguments, "--rev must be a positive revision");
+  if (flags.Int("rev") < 0 || flags.Duration("search-for").count() < 0) {
+    return Fail(kExitBadArguments, "--rev and --search-for must not be negative");
   }
-  int64_t from = ToInteger<int64_t>(in.flags.String("from")).value_or(0);
-  const std::optional<int64_t> from_time = ParseTimeOrAge(in.flags.String("from"));
-  if (in.flags.Changed("from") && from < 1 && !from_time) {
-    return Fail(
-        kExitBadArguments,
-        "--from must be a positive revision, or a time such as -10m or 2026-05-17T09:30:00Z");
+  const std::optional<undelete::When> from = undelete::ParseWhen(flags.String("from"));
+  if (flags.Changed("from") && !from) {
+    return Fail(kExitBadArguments,
+                "--from must be a positive revision, or a time such as -10m or "
+                "2026-05-17T09:30:00Z; a backup target goes in --backup-url");
   }
-  if (diff && in.flags.Bool("deletes")) {
+  if (is_key && flags.Bool("deletes") && (from || flags.Bool("diff"))) {
     return Fail(kExitBadArguments, "--deletes cannot be combined with --diff or --from");
   }
+  query = {.after = from.value_or(undelete::When()),
+           .until = flags.Int("rev"),
+           .limit = is_key && !from && flags.Bool("diff") ? 1 : static_cast<size_t>(limit),
+           .only_deletes = flags.Bool("deletes"),
+           .patience = from && !flags.Changed("search-for") ? std::chrono::nanoseconds::max()
+                                                            : flags.Duration("search-for")};
+  return kExitOk;
+}
+
+Status SelectForHistory(const Invocation& in,
+                        const undelete::Cluster& cluster,
+                        undelete::Selection& selection) {
+  if (in.args.empty()) {
+    selection = {undelete::Selection::Kind::kNamespace, in.flags.String("namespace")};
+    MS_ASSIGN_OR_RETURN(selection.layout, FindLayout(cluster, in.flags));
+  } else {
+    MS_ASSIGN_OR_RETURN(selection.name, ResolveKey(cluster, in.flags, in.args[0]));
+  }
+  return absl::OkStatus();
+}
+
+int RunHistory(Invocation& in) {
+  undelete::WriteQuery query;
+  MS_RETURN_IF_FAILED(ReadWriteQuery(in, query));
   bool serializable = false;
   MS_RETURN_IF_FAILED(ParseConsistency(in.flags.String("consistency"), serializable));
-  KeyHistoryRequest request;
-  request.set_key(in.args[0]);
-  request.set_limit(static_cast<int32_t>(limit));
-  request.set_max_revision(in.flags.Int("rev"));
-  request.set_only_deletes(in.flags.Bool("deletes"));
-  request.set_serializable(serializable);
+  const auto scratch = undelete::PrepareToReadPast(in.flags);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  if (from < 1 && from_time) {
-    const auto revision = undelete::RemoteCluster(to, serializable).RevisionAt(*from_time);
-    MS_RETURN_IF_FAILED(ExitAfterReadingPast(revision.status()));
-    from = *revision;
+  const undelete::RemoteCluster cluster(to, serializable);
+  undelete::PastReader past(cluster, in.flags, undelete::PathOf(scratch), undelete::Purpose::kShow);
+  MS_RETURN_IF_FAILED(ExitAfterReadingPast(SelectForHistory(in, cluster, query.selection)));
+  // For RESOURCE/NAME, --from limits the list, as it does for a namespace.
+  if (!in.args.empty() && in.flags.Changed("from") && in.args[0] == query.selection.name) {
+    return PrintKeyDiff(to.session, DiffMoments(past, query, in.flags));
   }
-  if (diff) {
-    return PrintKeyDiff(to, request, from);
-  }
-  KeyHistoryResponse history;
-  MS_RETURN_IF_FAILED(FetchHistory(to, request, history));
-  return to.session.ExitCode(
-      PrintAdminResponse(to.session, history, HistoryText(to.session, request, history)),
-      history.revisions().empty());
+  WriteDescriber describer{in.flags, query.selection};
+  query.describe = std::ref(describer);
+  StatusOr<undelete::WriteList> list = undelete::ListWrites(past, query);
+  MS_RETURN_IF_FAILED(ExitAfterReadingPast(list.status()));
+  return !in.args.empty() && !in.flags.Changed("from") && in.flags.Bool("diff")
+             ? PrintKeyDiff(to.session, DiffLastChange(past, *list, describer))
+             : PrintWriteList(to.session, *std::move(list), describer);
 }
 
 }  // namespace
@@ -279,7 +456,7 @@ int RunHistory(Invocation& in) {
 Command WithAtFlags(Command command) {
   command.flags.push_back({"at", 0, FlagType::kString, "",
                            "read at this time or revision, such as -10m, even if it is compacted"});
-  return undelete::WithPastFlags(std::move(command));
+  return undelete::WithPastFlags(WithObjectFlags(std::move(command)));
 }
 
 int RejectFlagsOfAt(const FlagSet& flags) {
@@ -311,6 +488,13 @@ int GetAt(Invocation& in,
   MS_RETURN_IF_FAILED(to.Open(in));
   const undelete::RemoteCluster cluster(to, request.serializable());
   undelete::PastReader past(cluster, in.flags, undelete::PathOf(scratch), undelete::Purpose::kShow);
+  if (request.range_end().empty()) {
+    const StatusOr<std::string> key = ResolveKey(cluster, in.flags, request.key());
+    MS_RETURN_IF_FAILED(ExitAfterReadingPast(key.status()));
+    request.set_key(*key);
+  } else if (in.flags.Changed("namespace")) {
+    return Fail(kExitBadArguments, "--namespace applies to one object, and not to a range");
+  }
   StatusOr<undelete::PastRange> then = past.Range(std::move(request), *when, read);
   MS_RETURN_IF_FAILED(ExitAfterReadingPast(then.status()));
   response = std::move(then->response);
@@ -319,27 +503,34 @@ int GetAt(Invocation& in,
 
 Command HistoryCommand() {
   using enum FlagType;
-  return {
+  Command command{
       .name = "history",
-      .arguments = "[options] <key>",
+      .arguments = "[options] <key> | <resource>/<name> | --namespace <name>",
       .summary = "Shows who wrote or deleted a key, when, and what changed",
       .description =
-          "Lists the retained revisions of a key, newest first, each with its time, size, user\n"
-          "and client address. Deletes are included until a compaction removes them.\n\n"
-          "  history KEY --diff                   what the last write changed\n"
+          "Lists the writes to a key or a Kubernetes namespace, newest first. Where the cluster\n"
+          "has compacted its history, the search continues in the backups.\n\n"
+          "  history -n shop --from -15m          what changed in a namespace\n"
+          "  history deploy/web -n shop --diff    the last change of an object\n"
           "  history KEY --from 17 --rev 42       what changed between two revisions\n"
           "  history KEY --from -10m              what changed in the last ten minutes\n"
           "  get KEY --at -10m                    the value ten minutes ago",
       .group = kInspectionGroup,
-      .flags = {{"limit", 0, kInt, "20", "maximum number of revisions to list, up to 1000"},
+      .flags = {{"limit", 0, kInt, "20",
+                 "maximum number of writes, up to 1000; 100 for a namespace unless set"},
                 {"rev", 0, kInt, "0", "ignore writes after this revision (0 means none)"},
                 {"deletes", 0, kBool, "false", "list only deletes"},
-                {"diff", 0, kBool, "false", "compare the newest version with the one before it"},
-                {"from", 0, kString, "",
-                 "compare the newest version with the one at this revision or time"},
+                {"all", 0, kBool, "false",
+                 "also list status updates, Events, Leases and controlled Pods"},
+                {"diff", 0, kBool, "false",
+                 "show the last change of a key, or each change in a namespace"},
+                {"from", 0, kString, "", "show what changed since this revision or time"},
+                {"search-for", 0, kDuration, "20s",
+                 "begin no further backup after this time; 0 reads none"},
                 {"consistency", 0, kString, "l",
                  "l for linearizable, or s to read without a quorum"}},
       .run = RunHistory};
+  return undelete::WithPastFlags(WithObjectFlags(WithValueViewFlags(std::move(command))));
 }
 
 }  // namespace mainstay::cli

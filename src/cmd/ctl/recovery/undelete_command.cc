@@ -14,6 +14,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/inspect/object_key.h"
 #include "cmd/undelete/plan.h"
 #include "cmd/undelete/room.h"
 #include "cmd/undelete/saved_plan.h"
@@ -139,8 +140,9 @@ void PrintUndeleteJson(const Plan& plan,
 }
 
 int ReadUndeleteSelection(const Invocation& in, Selection& selection) {
-  const bool is_namespace = in.flags.Changed("namespace");
-  if (in.args.size() != (is_namespace ? 0 : 1) || (is_namespace && in.flags.Bool("prefix"))) {
+  const bool is_namespace = in.flags.Changed("namespace") && in.args.empty();
+  if (in.args.size() != (is_namespace ? 0 : 1) ||
+      (in.flags.Changed("namespace") && in.flags.Bool("prefix"))) {
     return Fail(kExitBadArguments, "undelete needs a key, a prefix with --prefix, or --namespace");
   }
   selection.kind = is_namespace              ? Selection::Kind::kNamespace
@@ -388,6 +390,9 @@ Status Undelete(const FlagSet& flags,
                 const undelete::SearchOptions& options) {
   const bool json = to.session.printer().format() == Format::kJson;
   undelete::RemoteCluster cluster(to);
+  if (selection.kind == Selection::Kind::kKey) {
+    MS_ASSIGN_OR_RETURN(selection.name, ResolveKey(cluster, flags, selection.name));
+  }
   MS_RETURN_IF_ERROR(FindLayout(flags, cluster, selection));
   MS_RETURN_IF_ERROR(undelete::CheckSelection(cluster, selection));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<SavedPlan> saved,
@@ -499,17 +504,19 @@ Command UndeleteCommand() {
            "  undelete /app/config                 one key\n"
            "  undelete /app/ --prefix              the keys of the last deletion under a prefix\n"
            "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
+           "  undelete deploy/web -n shop          one Kubernetes object\n"
            "  undelete --namespace shop            a Kubernetes namespace with its objects",
        .group = "Cluster maintenance commands",
        .flags = WithBackupFlags(
            {{"prefix", 0, kBool, "false", "select all keys that start with <key>"},
-            {"namespace", 'n', kString, "", "select this Kubernetes namespace and its objects"},
+            {"namespace", 'n', kString, "",
+             "the Kubernetes namespace to restore, or that of the object"},
             {"etcd-prefix", 0, kString, kube::kDefaultPrefix, "the API server's --etcd-prefix"},
             {"dry-run", 0, kBool, "false", "show the plan and write nothing"},
             {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
             {"at", 0, kString, "", "restore the state at this time, such as -10m"},
             {"revision", 0, kInt, "0", "restore the state at this revision"},
-            {"from", 0, kString, "", "backup URL or snapshot file (default: $MAINSTAY_BACKUP_TO)"},
+            {"from", 0, kString, "", "backup URL or snapshot file (default: the members' target)"},
             {"drop-leases", 0, kBool, "false",
              "restore keys whose lease has ended, without a lease"},
             {"gap", 0, kDuration, "1s", "longest pause within one deletion of a prefix"},

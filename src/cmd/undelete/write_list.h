@@ -1,0 +1,47 @@
+// Lists the writes to a key or a Kubernetes namespace. The search goes backward through the cluster's
+// retained history, and then through one full backup with its archived WAL at a time.
+//
+// Invariants  I1 Each revision comes from one source, so no write is listed twice.
+//             I2 A note or WriteList::failure reports all revisions that were not searched.
+// Limits      Memory holds one row more than WriteQuery::limit, and the values of a few writes.
+// Sources     Decision D164.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+
+#include "cmd/undelete/past_reader.h"
+
+namespace mainstay::undelete {
+
+struct WriteQuery {
+  Selection selection{};
+  When after{};       // If it is set, only later writes are listed.
+  int64_t until = 0;  // If it is positive, later revisions are left out.
+  size_t limit = 1;
+  bool only_deletes = false;
+  // The search begins no further backup after this time. With 0, it reads only the cluster.
+  std::chrono::nanoseconds patience{0};
+  // Completes the row of a write, or returns false to leave it out. The calls have no fixed order.
+  std::function<bool(const mvccpb::Event& write, KeyRevision& row)> describe{};
+};
+
+// Returns true if `write` has the version that it replaced, or replaced none.
+inline bool KnowsPrevious(const mvccpb::Event& write) {
+  return write.has_prev_kv() || write.kv().version() == 1;
+}
+
+// Returns the row for `write`, without its time and its writer.
+KeyRevision RowOf(const mvccpb::Event& write);
+
+struct WriteList {
+  KeyHistoryResponse history{};  // The newest writes, and the notes.
+  Status failure{};              // Why the search could not continue in the backups.
+};
+
+// Runs `query`. Returns the errors of the cluster, but reports those of the backups in the result.
+StatusOr<WriteList> ListWrites(PastReader& past, const WriteQuery& query);
+
+}  // namespace mainstay::undelete

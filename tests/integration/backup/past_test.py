@@ -1,0 +1,198 @@
+#!/usr/bin/env python3
+"""Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find them."""
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import threading
+import unittest
+
+from harness import TIMEOUT_S, TestCase, binary, main, run, wait_until
+from harness.backups import BackupCluster, enable_auth, now, state
+from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+
+WEB = '/registry/deployments/shop/web'
+
+
+def moment():
+    """Returns a time after all finished writes and before all later ones."""
+    start = now()[:23]
+    wait_until(lambda: now()[:23] > start, interval=0.001)
+    return start + '999Z'
+
+
+def stored(kind, manager, spec, status=0, **metadata):
+    managed = [{'manager': manager, 'operation': 'Update', 'time': '2026-01-01T00:00:00Z', 'fieldsV1': {'f:spec': {}}}]
+    return json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u', 'managedFields': managed, **metadata},
+                       'spec': spec, 'status': {'ready': status}}, separators=(',', ':'))
+
+
+class PastTest(TestCase):
+    def setUp(self):
+        self.c = self.enterContext(BackupCluster(1))
+        self.m, = self.c.members
+
+    def start(self, *flags):
+        self.m.start(*flags)
+        self.c.wait_for_backup(self.m)
+
+    def compact(self):
+        self.m.call('kv/compaction', {'revision': state(self.m)[0]})
+
+    def back_up(self):
+        self.c.wait_until_archived(self.m)
+        self.m.ctl('backup', 'now')
+
+    def ctl(self, *arguments, code=0, **variables):
+        done = run('mainstayctl', '--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s',
+                   *arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables)
+        self.assertEqual((done.returncode, list(self.c.scratch.iterdir())), (code, []), done)
+        return done
+
+    def history(self, *arguments):
+        listed = json.loads(self.ctl('history', '-w', 'json', f'--search-for={TIMEOUT_S}s', *arguments).stdout)
+        return [{**row, 'read_revision': 0} for row in listed.get('revisions', [])], ' '.join(listed.get('notes', []))
+
+    def test_a_compaction_at_any_revision_changes_no_answer(self):
+        self.start('--backup-key-file', os.path.relpath(self.c.key_file))
+        self.m.put({WEB: 'one', 'other': 'x'})
+        then = moment()
+        self.m.put({WEB: 'two'})
+        self.back_up()
+        self.m.ctl('del', '--prefix', '')
+        self.m.put({WEB: 'three'})
+        self.m.put({WEB: 'four'})
+
+        def answers():
+            return (self.history(WEB), self.history('-n', 'shop', '--from', then, '--diff'),
+                    self.ctl('get', '--prefix', '', '--order=DESCEND', '--at', then).stdout)
+        expected = answers()
+        self.assertEqual([[row['revision'] for row in rows] for rows, _ in expected[:2]], [[7, 6, 5, 4, 2], [7, 6, 5, 4]])
+        for revision in range(3, 8):
+            self.m.call('kv/compaction', {'revision': revision})
+            self.assertEqual(answers(), expected, revision)
+        self.assertEqual(self.history(WEB, '--limit=2'), (expected[0][0][:2], 'There are older revisions. Add --rev=5 to list them.'))
+        self.assertEqual(self.history(WEB, '--rev=5')[0], expected[0][0][2:])
+        self.assertIn('Add --rev=4 to go on', self.history(WEB, '--search-for=1ns')[1])
+        self.assertEqual(self.history('deploy/web', '-n', 'shop', '--from', then)[0], expected[0][0][:4])
+        self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--from', then).stdout)
+
+        for segment in self.c.target.glob('*/log/*'):
+            segment.write_bytes(b'damaged')
+        rows, notes = self.history(WEB)
+        self.assertEqual([(row['revision'], 'time_ms' in row) for row in rows], [(7, True), (4, False), (2, False)])
+        self.assertIn('lacks revisions 5 to 7', notes)
+        self.assertEqual(self.ctl('get', WEB, '--at=6', code=1).stdout, '')
+
+    def test_a_namespace_shows_the_edits_without_the_noise(self):
+        self.start()
+        self.m.put({WEB: stored('Deployment', 'helm', {'image': 'web:1'})})
+        then = moment()
+        self.m.put({WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'})})
+        self.compact()
+        self.m.put({'/registry/example.com/widgets/shop/w\x1b': stored('Widget', 'argo', {}),
+                    '/registry/pods/shop/p': stored('Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]),
+                    '/registry/events/shop/e': 'e', '/registry/leases/shop/l': 'l', '/registry/secrets/shops/s': 's',
+                    WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'}, status=1)})
+        self.compact()
+        done = self.ctl('history', '-n', 'shop', '--from', then)
+        self.assertRegex(done.stdout, r'^REVISION.*\n4 .* widgets.example.com/w\\x1b +argo +created\n'
+                         r'3 .* deploy/web +kubectl-set +image: web:1 -> web:2\n\n'
+                         r'Hidden without --all: controlled pods, events, leases, status updates.\n$')
+        self.assertIn('Reading the backup of ', done.stderr)
+        self.assertEqual(len(self.history('-n', 'shop', '--from', then, '--all')[0]), 6)
+        diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff').stdout
+        self.assertRegex(diff, r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$')
+        self.assertIn('web:1', self.ctl('get', 'deploy/web', '-n', 'shop', '--at', then).stdout)
+        self.assertIn('needs --at', self.ctl('get', 'deploy/web', '-n', 'shop', code=128).stderr)
+        self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
+        self.m.ctl('del', WEB)
+        self.assertIn(f'restore  {WEB}', self.ctl('undelete', 'deploy/web', '-n', 'shop', '--dry-run').stdout)
+
+    def test_the_lineage_before_a_restore_is_read_only_on_request(self):
+        self.start()
+        self.m.put({'k': 'old'})
+        then = moment()
+        self.m.put({'k': 'last'})
+        self.c.wait_until_archived(self.m)
+        self.m.stop()
+        parent, = self.c.lineages()
+        self.m.dir = self.c.work / 'restored'
+        self.c.utl('restore', '--from', self.c.url, '--at=latest', *self.m.identity_flags())
+        self.start()
+        self.m.put({'k': 'new'})
+        self.assertIn(f'--lineage {parent}', self.ctl('get', 'k', '--at', then, code=1).stderr)
+        self.assertIn(f'--lineage {parent}', self.history('k')[1])
+        self.assertEqual(self.ctl('get', 'k', '--at', then, '--lineage', parent).stdout, 'k\nold\n')
+        self.assertEqual([row['revision'] for row in self.history('k', '--lineage', parent)[0]], [3, 2])
+
+    def test_only_a_local_member_chooses_where_credentials_go(self):
+        s3 = self.enterContext(contextlib.closing(S3Server(self.c)))
+        s3.start()
+        link = self.enterContext(contextlib.closing(FaultyLink(s3)))
+        self.c.configure(link.url)
+        self.m.environment = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
+        self.start()
+        self.m.put({'k': 'old', 'other': ''})
+        self.m.ctl('del', 'k')
+        self.compact()
+        seen = []
+        link.fault = lambda request: seen.append(str(request.headers))
+        self.assertEqual(self.ctl('get', 'k', '--at=2', AWS_ACCESS_KEY_ID='PRIVATE', AWS_SECRET_ACCESS_KEY='x').stdout, 'k\nold\n')
+        own = self.c.work / 'own'
+        own.write_text('aws_access_key_id = PRIVATE\naws_secret_access_key = x\n')
+        for command in (('get', 'k', '--at=2'), ('undelete', 'k', '--dry-run')):
+            self.assertRegex(self.ctl(*command, '--backup-credentials-file', own, code=1).stderr, r'confirm\s+their\s+location')
+        self.assertNotIn('PRIVATE', ''.join(seen))
+
+        # A killed command leaves no decrypted data behind.
+        resume = threading.Event()
+        self.addCleanup(resume.set)
+        link.fault = lambda request: any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
+        command = self.m.spawn_ctl('get', 'k', '--at=2', '--scratch-dir', self.c.scratch)
+        wait_until(lambda: any(self.c.scratch.glob('*/backup.store')))
+        command.process.send_signal(signal.SIGKILL)
+        wait_until(lambda: not any(self.c.scratch.iterdir()))
+
+    def test_a_reported_directory_is_shown_to_root_but_never_written_back(self):
+        self.start('--backup-key-file', self.c.key_file)
+        self.m.put({'k': 'old'})
+        self.m.ctl('del', 'k')
+        self.compact()
+        remote = ('--backup-credentials-file=', '--backup-key-file', self.c.key_file)  # The first flag rules out the local member.
+        self.assertIn('or give --backup-key-file', self.ctl('get', 'k', '--at=2', remote[0], code=1).stderr)
+        self.assertEqual(self.ctl('get', 'k', '--at=2', *remote).stdout, 'k\nold\n')
+        self.assertIn(f'--from={self.c.url}', self.ctl('undelete', 'k', '--yes', *remote, code=1).stderr)
+        self.assertIn('--scratch-dir', self.ctl('get', 'k', '--at=2', TMPDIR='/missing', code=1).stderr)
+        self.ctl('get', 'k', '--at=3', TMPDIR='/missing')
+        self.m.ctl('user', 'add', 'app:secret')
+        enable_auth(self.m)
+        for command in (('get', 'k', '--at=2'), ('history', '-n', 'shop')):
+            self.assertIn('root role', self.ctl(*command, '--user=app:secret', code=1).stderr)
+
+    @unittest.skipUnless(os.geteuid() == 0, 'only root can start a member as another user')
+    def test_root_reads_a_key_only_with_the_rights_of_the_member(self):
+        wrapper = self.c.work / 'mainstay'
+        wrapper.write_text(f'#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 /proc/self/fd/9 "$@" 9<"{self.m.binary}"\n')
+        for path in (wrapper, self.c.work, self.c.target):
+            path.chmod(0o777)
+        os.chown(self.c.key_file, 0, 7)
+        self.c.key_file.chmod(0o640)
+        self.m.binary = wrapper
+        self.start('--backup-key-file', self.c.key_file)
+        self.m.put({'k': 'old', 'other': ''})
+        self.compact()
+
+        def get():  # Unlike run(), this keeps all of root's capabilities.
+            return subprocess.run([binary('mainstayctl'), '--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s',
+                                   'get', 'k', '--at=2'], capture_output=True, text=True, timeout=TIMEOUT_S)
+        if not os.path.exists(f'/proc/{self.m.process.pid}/root'):
+            self.skipTest('root lacks CAP_SYS_PTRACE')
+        self.assertEqual((done := get()).stdout, 'k\nold\n', done)
+        os.chown(self.c.key_file, 0, 0)
+        self.assertIn(f"open the member's {self.c.key_file}: permission denied", get().stderr.lower())
+
+
+if __name__ == '__main__':
+    main()
