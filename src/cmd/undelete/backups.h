@@ -6,6 +6,7 @@
 // Limits      The scratch directory holds one snapshot file and one store at a time.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -36,6 +37,12 @@ struct Window {
   // stays empty if the selection is a prefix.
   std::optional<State> before_gap{};
 };
+
+// Returns the last instant of the millisecond `time_ms`. The cluster compares whole milliseconds,
+// and a replay must select the same writes.
+inline WallTime EndOfMillisecond(int64_t time_ms) {
+  return std::chrono::milliseconds(time_ms + 1) - WallTime(1);
+}
 
 // Returns the version of `key` at `revision`. It has no field set if the key did not exist.
 StatusOr<mvccpb::KeyValue> VersionIn(const mvcc::ReadView& view,

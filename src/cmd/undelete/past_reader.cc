@@ -1,6 +1,5 @@
 #include "cmd/undelete/past_reader.h"
 
-#include <chrono>
 #include <utility>
 
 #include "fmt/format.h"
@@ -67,7 +66,7 @@ StatusOr<PastRange> PastReader::RangeInBackups(pb::RangeRequest request,
   MS_RETURN_IF_ERROR(backups->AwaitRevision(awaited_revision));
   backup::Moment moment{.revision = when.revision};
   if (when.time_ms) {
-    moment.time = std::chrono::milliseconds(*when.time_ms);
+    moment.time = EndOfMillisecond(*when.time_ms);
   }
   PastRange out{.source = "the backups of lineage " + backups->lineage_name()};
   const auto read = [&](const RangeReader& store, int64_t revision) -> Status {

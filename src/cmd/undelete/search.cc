@@ -168,8 +168,8 @@ class Search {
     const bool names_lineage = flags_.Changed("lineage");
     backup::Moment moment{.revision = options_.revision};
     if (options_.time_ms) {
-      moment.time = std::chrono::milliseconds(*options_.time_ms +
-                                              (*options_.time_ms > 0 ? 0 : now_.time_ms()));
+      moment.time =
+          EndOfMillisecond(*options_.time_ms + (*options_.time_ms > 0 ? 0 : now_.time_ms()));
     }
     if (options_.time_ms && !names_lineage && !HasSnapshotSource()) {
       const StatusOr<int64_t> revision = cluster_.RevisionAt(*options_.time_ms);

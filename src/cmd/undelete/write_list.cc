@@ -246,7 +246,7 @@ class WriteSearch {
   // Adds the writes from `base` to `until_`, and lowers `until_`. `base` is the last full backup
   // before that revision, and `next` follows it. Either may be null.
   Status ReadBetween(const backup::Label* base, const backup::Label* next) {
-    const std::chrono::milliseconds since(since_ms_);
+    const WallTime since = EndOfMillisecond(since_ms_);
     if (next != nullptr && next->time <= since) {
       until_ = 0;
       return absl::OkStatus();

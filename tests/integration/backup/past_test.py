@@ -85,6 +85,18 @@ class PastTest(TestCase):
         self.assertIn('lacks revisions 5 to 7', notes)
         self.assertEqual(self.ctl('get', WEB, '--at=6', code=1).stdout, '')
 
+    def test_the_listed_time_of_a_write_selects_that_write(self):
+        self.start()
+        self.m.stop()
+        self.m.start('--backup-to=')  # A segment that began during the write would give it a later time.
+        self.m.put({'k': 'one'})
+        listed = self.ctl('history', 'k').stdout.splitlines()[-1].split()[1]
+        self.m.put({'k': 'two'})
+        self.compact()
+        self.m.stop()
+        self.m.start()
+        self.assertEqual(self.ctl('get', 'k', '--at', listed).stdout, 'k\none\n')
+
     def test_a_namespace_shows_the_edits_without_the_noise(self):
         self.start()
         self.m.put({WEB: stored('Deployment', 'helm', {'image': 'web:1'})})
