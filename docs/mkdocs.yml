@@ -97,6 +97,7 @@ nav:
       - backups/point-in-time.md
       - backups/undelete.md
       - backups/undelete-namespace.md
+      - backups/revert.md
       - backups/lineages.md
   - Concepts:
       - concepts/data-model.md

@@ -1,3 +1,4 @@
+find_package(Boost 1.81 REQUIRED CONFIG COMPONENTS json)
 find_package(ZLIB REQUIRED)
 mainstay_library(kube
   SRCS encoding.cc layout.cc objects.cc specs.cc
@@ -6,6 +7,6 @@ mainstay_library(kube
 
 # This is a library of its own, so that the server does not contain the table of names.
 mainstay_library(kube_fields
-  SRCS fields.cc fields_decode.cc schema.cc
+  SRCS editor.cc fields.cc fields_decode.cc revert.cc schema.cc
   DEPS common kube
-  LIBS absl::strings absl::time)
+  LIBS absl::strings absl::time Boost::json)

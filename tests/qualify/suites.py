@@ -70,10 +70,11 @@ def apiserver():
             '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
     for flags in [], ['--encrypt']:
         run('tests/conformance/kube/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
+    run('tests/conformance/kube/revert.py', '--bin', binaries, '--apiserver-dir', kube)
     # The limit for an outage is generous, because the speed of the machine must not decide the result.
     run('tests/conformance/kube/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp(),
         '--outage', 60)
-    print('A real API server works with the store, also under faults and after an undelete.')
+    print('A real API server works with the store, also under faults and after an undelete or a revert.')
 
 
 def scorecard():

@@ -24,6 +24,7 @@ Command DoctorCommand();
 Command SupportBundleCommand();
 Command HistoryCommand();
 Command UndeleteCommand();
+Command RevertCommand();
 Command ConsoleCommand();
 Command DuCommand();
 Command TopCommand();

@@ -32,6 +32,7 @@ Command MainstayctlRoot() {
   add_extension(SupportBundleCommand());
   add_extension(HistoryCommand());
   add_extension(UndeleteCommand());
+  add_extension(RevertCommand());
   add_extension(ConsoleCommand());
   add_extension(DuCommand());
   add_extension(TopCommand());

@@ -37,6 +37,7 @@ mvcc::Usage UsageOf(const Item& item, int64_t revision) {
 // Returns the shortage under the first prefix quota that `plan` exceeds, or an empty string.
 StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
                                         const Plan& plan,
+                                        const std::optional<Item>& replaced,
                                         int64_t revision) {
   MS_ASSIGN_OR_RETURN(const auto list, cluster.Ask<QuotaListResponse>(QuotaListRequest()));
   if (!list.unsupported_members().empty()) {
@@ -55,7 +56,10 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
       }
     }
     for (auto& [prefix, usage] : added) {
-      if (usage.keys == 0 || server::IsOverridden(quotas, quota, prefix)) {
+      if (replaced) {
+        usage += {-1, -UsageOf(*replaced, revision).live_bytes};
+      }
+      if (usage.live_bytes <= 0 || server::IsOverridden(quotas, quota, prefix)) {
         continue;
       }
       SpaceStatusRequest request;
@@ -64,7 +68,7 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
       for (const PrefixSpace& live : space.prefixes()) {
         usage += {live.keys(), live.live_bytes()};
       }
-      if (quota.Fullness(usage) > 1) {
+      if (quota.Fullness({replaced ? 0 : usage.keys, usage.live_bytes}) > 1) {
         return fmt::format(
             "the prefix {} would hold {} keys and {}, which exceeds the quota {}; raise it with "
             "`mainstayctl quota set`",
@@ -75,9 +79,10 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
   return std::string();
 }
 
-}  // namespace
-
-StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan) {
+// `replaced` is the version that the only item of `plan` overwrites, if it overwrites one.
+StatusOr<Room> PredictRoom(const Cluster& cluster,
+                           Plan& plan,
+                           const std::optional<Item>& replaced) {
   MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
   int64_t needed = 0;
   for (const Item& item : plan.items) {
@@ -105,6 +110,8 @@ StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan) {
         "the keys need {}, but the store has room for only {} even without its history; delete "
         "other keys, or raise its limit (see `mainstayctl quota status`)",
         SizeText(needed), SizeText(fill.free() + history));
+  } else if (after.full() && !compacts && replaced) {
+    room.shortage = "the store is full; raise its limit (see `mainstayctl quota status`)";
   } else if (after.full() && !compacts) {
     plan.costs_history = true;
     room.shortage = fmt::format(
@@ -115,7 +122,8 @@ StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan) {
   } else if (space.no_space_alarm() && !fill.full()) {
     room.shortage = "a NOSPACE alarm is active; clear it with `mainstayctl alarm disarm`";
   } else {
-    MS_ASSIGN_OR_RETURN(room.shortage, CheckPrefixQuotas(cluster, plan, now.revision() + 1));
+    MS_ASSIGN_OR_RETURN(room.shortage,
+                        CheckPrefixQuotas(cluster, plan, replaced, now.revision() + 1));
   }
   if (compacts && after.almost_full()) {
     plan.costs_history = true;
@@ -129,6 +137,21 @@ StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan) {
         "their sizes and quotas in `mainstayctl endpoint status --cluster`.");
   }
   return room;
+}
+
+}  // namespace
+
+StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan) {
+  return PredictRoom(cluster, plan, std::nullopt);
+}
+
+StatusOr<Room> CheckRoom(const Cluster& cluster, const RevertPlan& revert) {
+  const auto item = [&revert](const std::string& value) {
+    return Item{revert.current.key(), {.lease = revert.current.lease(), .size = value.size()}};
+  };
+  Plan plan;
+  plan.items.push_back(item(revert.value));
+  return PredictRoom(cluster, plan, item(revert.current.value()));
 }
 
 }  // namespace mainstay::undelete

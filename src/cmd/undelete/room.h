@@ -10,6 +10,7 @@
 #include <string>
 
 #include "cmd/undelete/cluster.h"
+#include "cmd/undelete/revert_plan.h"
 #include "cmd/undelete/search.h"
 
 namespace mainstay::undelete {
@@ -23,5 +24,7 @@ struct Room {
 // Compares the items of `plan` that are not skipped with the store's limit and the prefix quotas.
 // Sets `plan.costs_history` and adds notes.
 StatusOr<Room> CheckRoom(const Cluster& cluster, Plan& plan);
+// Does the same comparison for the value of a revert.
+StatusOr<Room> CheckRoom(const Cluster& cluster, const RevertPlan& revert);
 
 }  // namespace mainstay::undelete

@@ -85,6 +85,8 @@ auto VisitSummary(auto& plan, auto&& visit, auto&... first) {
                plan.costs_history);
 }
 
+}  // namespace
+
 StatusOr<std::string> IdentityOf(const Cluster& cluster) {
   pb::RangeRequest request;
   request.set_key("/");
@@ -94,7 +96,12 @@ StatusOr<std::string> IdentityOf(const Cluster& cluster) {
   return kEncodeRecord(response.header().cluster_id(), now.history_id());
 }
 
-}  // namespace
+Status CheckIdentity(const Cluster& cluster, const std::string& expected) {
+  MS_ASSIGN_OR_RETURN(const std::string identity, IdentityOf(cluster));
+  return identity == expected
+             ? absl::OkStatus()
+             : FailedPrecondition("the endpoints now lead to another cluster or lineage");
+}
 
 SavedPlan::~SavedPlan() {
   if (dir_fd_ >= 0) {
@@ -267,10 +274,7 @@ Status SavedPlan::MarkDone(const Item& item) {
 }
 
 Status SavedPlan::CheckCluster() const {
-  MS_ASSIGN_OR_RETURN(const std::string identity, IdentityOf(cluster_));
-  return identity == identity_
-             ? absl::OkStatus()
-             : FailedPrecondition("the endpoints now lead to another cluster or lineage");
+  return CheckIdentity(cluster_, identity_);
 }
 
 Status SavedPlan::Discard() {

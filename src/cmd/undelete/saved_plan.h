@@ -21,6 +21,11 @@
 
 namespace mainstay::undelete {
 
+// Returns bytes that identify the cluster and its lineage. A plan is valid only for those.
+StatusOr<std::string> IdentityOf(const Cluster& cluster);
+// Returns FailedPrecondition if IdentityOf() no longer returns `expected`.
+Status CheckIdentity(const Cluster& cluster, const std::string& expected);
+
 inline constexpr char kDeletedAgainReason[] = "it was deleted again after the plan was saved";
 
 class SavedPlan {

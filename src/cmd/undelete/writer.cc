@@ -33,6 +33,37 @@ bool IsUncertain(const Status& error) {
   return absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error);
 }
 
+bool IsTemporary(const Status& error, const WriteOptions& options) {
+  return IsUncertain(error) || EtcdErrorOf(error) == Error::kTooManyRequests ||
+         (EtcdErrorOf(error) == Error::kNoSpace && options.emergency_retention);
+}
+
+// Returns the result of `call`, which is repeated after temporary errors if `check_cluster` succeeds.
+template <class Check, class Call>
+std::invoke_result_t<Call> RetryCall(const Cluster& cluster,
+                                     const WriteOptions& options,
+                                     const Check& check_cluster,
+                                     const Call& call) {
+  const MonoTime start = cluster.Now();
+  const auto retention = options.emergency_retention.value_or(std::chrono::seconds(0));
+  Backoff backoff(kRetryPauseMin, kRetryPauseMax);
+  auto result = call();
+  while (IsTemporary(result.status(), options) &&
+         cluster.Now() - start - retention < options.patience) {
+    cluster.Sleep(backoff.NextPause());
+    const Status same = check_cluster();  // The outage may have been a restore.
+    result = same.ok() ? call() : decltype(result)(same);
+  }
+  return result;
+}
+
+void RequireUnchanged(const std::string& key, int64_t mod_revision, pb::TxnRequest& txn) {
+  pb::Compare& unchanged = *txn.add_compare();
+  unchanged.set_key(key);
+  unchanged.set_target(pb::Compare::MOD);
+  unchanged.set_mod_revision(mod_revision);
+}
+
 class Writer {
  public:
   Writer(Cluster& cluster, SavedPlan& saved, const WriteOptions& options, bool has_objects)
@@ -93,10 +124,7 @@ class Writer {
     // applies once that object has been written.
     if (options_.fence &&
         (options_.fence->mod_revision != 0 || items[0]->stage <= kNamespaceStage)) {
-      pb::Compare& unchanged = *outer.add_compare();
-      unchanged.set_key(options_.fence->key);
-      unchanged.set_target(pb::Compare::MOD);
-      unchanged.set_mod_revision(options_.fence->mod_revision);
+      RequireUnchanged(options_.fence->key, options_.fence->mod_revision, outer);
     }
     for (const Item* item : items) {
       pb::TxnRequest& txn = *outer.add_success()->mutable_request_txn();
@@ -116,24 +144,9 @@ class Writer {
     return outer;
   }
 
-  bool IsTemporary(const Status& error) const {
-    return IsUncertain(error) || EtcdErrorOf(error) == Error::kTooManyRequests ||
-           (EtcdErrorOf(error) == Error::kNoSpace && options_.emergency_retention);
-  }
-
-  // Returns the result of `call`, which is repeated after temporary errors.
   template <class Call>
   std::invoke_result_t<Call> Retry(const Call& call) const {
-    const MonoTime start = cluster_.Now();
-    const auto retention = options_.emergency_retention.value_or(std::chrono::seconds(0));
-    Backoff backoff(kRetryPauseMin, kRetryPauseMax);
-    auto result = call();
-    while (IsTemporary(result.status()) && cluster_.Now() - start - retention < options_.patience) {
-      cluster_.Sleep(backoff.NextPause());
-      const Status same = saved_.CheckCluster();  // The outage may have been a restore.
-      result = same.ok() ? call() : decltype(result)(same);
-    }
-    return result;
+    return RetryCall(cluster_, options_, [this] { return saved_.CheckCluster(); }, call);
   }
 
   // Returns true if the key of `item` has the value that is being restored.
@@ -202,8 +215,9 @@ class Writer {
   // ended.
   Status Recover(Items items, const Status& refusal) {
     const bool lease_ended = absl::IsNotFound(refusal);
-    if (items.size() > 1 && (lease_ended || absl::IsInvalidArgument(refusal) ||
-                             (absl::IsResourceExhausted(refusal) && !IsTemporary(refusal)))) {
+    if (items.size() > 1 &&
+        (lease_ended || absl::IsInvalidArgument(refusal) ||
+         (absl::IsResourceExhausted(refusal) && !IsTemporary(refusal, options_)))) {
       MS_RETURN_IF_ERROR(WriteBatch(items.first(items.size() / 2)));
       return WriteBatch(items.subspan(items.size() / 2));
     }
@@ -267,6 +281,45 @@ StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
     std::ranges::transform(deleted, std::back_inserter(keys), &Item::key);
   }
   return keys;
+}
+
+StatusOr<int64_t> WriteRevert(const Cluster& cluster,
+                              const std::string& identity,
+                              const WriteOptions& options,
+                              const RevertPlan& plan) {
+  pb::TxnRequest request;
+  RequireUnchanged(plan.current.key(), plan.current.mod_revision(), request);
+  pb::PutRequest& put = *request.add_success()->mutable_request_put();
+  put.set_key(plan.current.key());
+  put.set_value(plan.value);
+  put.set_lease(plan.current.lease());
+  bool uncertain = false;
+  const auto attempt = [&]() -> StatusOr<int64_t> {
+    const StatusOr<pb::TxnResponse> response = cluster.Txn(request);
+    uncertain = uncertain || IsUncertain(response.status());
+    MS_RETURN_IF_ERROR(response.status());
+    if (response->succeeded()) {
+      return response->header().revision();
+    }
+    if (!uncertain) {
+      return absl::AbortedError(
+          "it has changed meanwhile, so nothing was written; run the command again");
+    }
+    MS_ASSIGN_OR_RETURN(const auto live, cluster.Get(put.key()));
+    if (live && live->value() == plan.value) {
+      return live->mod_revision();
+    }
+    return absl::AbortedError("it has changed meanwhile");
+  };
+  const auto check = [&] { return CheckIdentity(cluster, identity); };
+  MS_RETURN_IF_ERROR(check());
+  StatusOr<int64_t> revision = RetryCall(cluster, options, check, attempt);
+  if (!revision.ok() && uncertain) {
+    return absl::UnknownError(
+        std::string(Message(revision.status())) +
+        "; an attempt without a response may have been written, so check `mainstayctl history`");
+  }
+  return revision;
 }
 
 }  // namespace mainstay::undelete

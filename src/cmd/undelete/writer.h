@@ -1,8 +1,9 @@
 // Writes the keys of a plan into the cluster, stage by stage.
 //
-// Invariants  I1 A key is written only if it does not exist. An interrupted run can be repeated.
+// Invariants  I1 A key is written only if it is still as the plan found it. An interrupted run can
+//                be repeated.
 //             I2 Each Kubernetes object is written at a revision of its own.
-//             I3 Nothing is written before the plan is saved.
+//             I3 WritePlan() writes nothing before the plan is saved.
 // Limits      A transaction has at most 100 keys and 1 MiB, which servers accept by default. It is
 //             split if the server has lower limits. A larger key-value gets a transaction of its
 //             own, and is skipped if the server refuses that too.
@@ -15,6 +16,7 @@
 
 #include "cmd/undelete/cluster.h"
 #include "cmd/undelete/kubernetes.h"
+#include "cmd/undelete/revert_plan.h"
 #include "cmd/undelete/saved_plan.h"
 #include "cmd/undelete/search.h"
 
@@ -39,5 +41,13 @@ StatusOr<std::vector<std::string>> WritePlan(Cluster& cluster,
                                              SavedPlan& saved,
                                              const WriteOptions& options,
                                              Plan& plan);
+
+// Replaces `plan.current`, keeps its lease, and returns the revision of the write. `identity` is
+// the result of IdentityOf() from before the plan's values were read. Returns Aborted if the key has
+// changed, and Unknown if it cannot tell whether it has written.
+StatusOr<int64_t> WriteRevert(const Cluster& cluster,
+                              const std::string& identity,
+                              const WriteOptions& options,
+                              const RevertPlan& plan);
 
 }  // namespace mainstay::undelete

@@ -22,6 +22,7 @@
 #include "kube/fields.h"
 #include "kube/layout.h"
 #include "kube/objects.h"
+#include "kube/revert.h"
 #include "kube/specs.h"
 #include "member/space/prefix_usage.h"
 #include "member/space/quota_table.h"
@@ -209,6 +210,13 @@ void CheckSecret(const std::string& other, Input& in) {
   CheckDiff(other, one);
 }
 
+// A revert yields a value that needs no second revert.
+void CheckRevert(const std::string& current, const std::string& earlier) {
+  if (const StatusOr<std::string> once = kube::RevertObject({current, earlier, "{}"}); once.ok()) {
+    MS_CHECK(kube::RevertObject({*once, earlier, "{}"}).value_or(*once) == *once);
+  }
+}
+
 void FuzzValues(Input& in) {
   const std::string before = in.Edited(StoredValue(in));
   const std::string after = in.Edited(in.OneIn(4) ? StoredValue(in) : before);
@@ -218,6 +226,7 @@ void FuzzValues(Input& in) {
     CheckValue({exact.data(), exact.size()});
   }
   CheckDiff(before, after);
+  CheckRevert(after, before);
   CheckFrames(before, in);
   CheckSecret(before, in);
 }

@@ -473,8 +473,11 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_the_plan_counts_events(self):
         self.start()
-        self.delete(*self.put({NAMESPACE: stored('shop'), '/registry/events/shop/e': stored('e')}))
-        self.assertIn('restore 2 keys (including 1 Event) and', self.attempt('-n', 'shop', '--dry-run').stdout)
+        events = {f'/registry/events/shop/{name}': stored(name) for name in 'abc'}
+        self.delete(*self.put({NAMESPACE: stored('shop'), **events}))
+        self.put({'/registry/events/shop/c': stored('new')})
+        self.assertEqual(self.attempt('-n', 'shop', '--dry-run').stdout.split('\n\n')[0].splitlines(),
+                         [f'restore  {NAMESPACE}', 'restore  2 Events', 'skip     1 Event: a new object has the same name'])
 
     def test_the_plan_admits_that_a_compaction_hides_the_minute_before_the_namespace(self):
         self.start()

@@ -6,3 +6,4 @@ mainstay_test(cli_test
        ctl/kv/txn_language_test.cc ctl/inspect/value_diff_test.cc ctl/health/doctor_checks_test.cc
   DEPS ctl)
 target_compile_definitions(cli_test PRIVATE ALERT_RULES="${CMAKE_SOURCE_DIR}/deploy/monitoring/rules.yaml")
+mainstay_test(undelete_writer_test SRCS undelete/writer_test.cc DEPS undelete)

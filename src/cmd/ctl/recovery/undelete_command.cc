@@ -1,13 +1,10 @@
 // Implements `undelete`: its flags, its output and its question. The library cmd/undelete does the
 // work.
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cstdlib>
-#include <iostream>
+#include <map>
 
-#include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"
 #include "base/common/log.h"
@@ -15,6 +12,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/inspect/object_key.h"
+#include "cmd/ctl/recovery/undo_support.h"
 #include "cmd/undelete/plan.h"
 #include "cmd/undelete/room.h"
 #include "cmd/undelete/saved_plan.h"
@@ -37,24 +35,6 @@ constexpr char kStopControllersNote[] =
     "restored, because their namespace exists and it would duplicate them. Also stop the operators "
     "that manage them. Start them again afterward.";
 
-// Returns `text` with Go's string escapes, so that control characters cannot affect the terminal.
-std::string EscapedText(std::string_view text) {
-  const std::string quoted = GoQuote(text);
-  return quoted.substr(1, quoted.size() - 2);
-}
-
-// Returns a paragraph that begins with `label` and is wrapped at kOutputColumns.
-std::string LabeledParagraph(std::string_view label, std::string_view text) {
-  std::string out, line(label);
-  for (const std::string& word : Split(text, ' ')) {
-    if (line.size() > label.size() && line.size() + 1 + word.size() > kOutputColumns) {
-      out += std::exchange(line, std::string(label.size(), ' ')) + "\n";
-    }
-    line += " " + word;
-  }
-  return out + line + "\n";
-}
-
 std::string KeyCountText(int64_t count) {
   return fmt::format("{} key{}", count, count == 1 ? "" : "s");
 }
@@ -67,26 +47,34 @@ void PrintSkipped(const Item& item, TextSink print) {
   print(fmt::format("skip     {}: {}\n", EscapedText(item.key), EscapedText(item.skip_reason)));
 }
 
-// Returns a remark on how many of the restored keys are Kubernetes Events, or "" if none is.
-std::string EventCountText(const Plan& plan, const Selection& selection) {
-  const std::string prefix = selection.layout.PrefixOf("events");
-  const auto events = std::ranges::count_if(plan.items, [&prefix](const Item& item) {
-    return item.skip_reason.empty() && item.key.starts_with(prefix);
-  });
-  return events == 0 ? "" : fmt::format(" (including {} Event{})", events, events == 1 ? "" : "s");
+// Prints the keys to restore, and then those to skip. The Events of a namespace usually outnumber
+// its other objects, so they get one line for each outcome.
+void PrintPlannedKeys(const Plan& plan, const Selection& selection, TextSink print) {
+  const std::string event_prefix = selection.layout.PrefixOf("events");
+  for (const bool restored : {true, false}) {
+    const auto print_line = [&](const std::string& what, const std::string& reason) {
+      restored ? print(fmt::format("restore  {}\n", EscapedText(what)))
+               : PrintSkipped({.key = what, .skip_reason = reason}, print);
+    };
+    std::map<std::string, int64_t> events_by_reason;
+    for (const Item& item : plan.items) {
+      if (item.skip_reason.empty() != restored) {
+        continue;
+      }
+      if (selection.kind == Selection::Kind::kNamespace && item.key.starts_with(event_prefix)) {
+        ++events_by_reason[item.skip_reason];
+      } else {
+        print_line(item.key, item.skip_reason);
+      }
+    }
+    for (const auto& [reason, count] : events_by_reason) {
+      print_line(Counted(count, "Event"), reason);
+    }
+  }
 }
 
 void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink print) {
-  for (const Item& item : plan.items) {
-    if (item.skip_reason.empty()) {
-      print(fmt::format("restore  {}\n", EscapedText(item.key)));
-    }
-  }
-  for (const Item& item : plan.items) {
-    if (!item.skip_reason.empty()) {
-      PrintSkipped(item, print);
-    }
-  }
+  PrintPlannedKeys(plan, selection, print);
   SummaryLines lines;
   if (plan.deleted_ms != 0) {
     lines.emplace_back("Deleted", TimeText(std::chrono::milliseconds(plan.deleted_ms)));
@@ -96,8 +84,7 @@ void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink pr
   lines.emplace_back(
       "Plan",
       fmt::format(
-          "restore {}{} and skip {}{}", KeyCountText(restored), EventCountText(plan, selection),
-          std::ssize(plan.items) - restored,
+          "restore {} and skip {}{}", KeyCountText(restored), std::ssize(plan.items) - restored,
           plan.never_deleted == 0 ? "" : fmt::format("; {} more still exist", plan.never_deleted)));
   print((plan.items.empty() ? "" : "\n") + RenderSummary(lines));
   for (const std::string& note : plan.notes) {
@@ -187,12 +174,7 @@ int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) 
     return Fail(kExitBadArguments,
                 *source + " holds no backups, so --at and --lineage do not apply");
   }
-  if (!flags.Bool("yes") && !flags.Bool("dry-run") && ::isatty(STDIN_FILENO) == 0) {
-    return Fail(
-        kExitBadArguments,
-        "there is no terminal to ask on; see the plan with --dry-run, and accept it with --yes");
-  }
-  return kExitOk;
+  return CheckCanAsk(flags);
 }
 
 Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
@@ -204,11 +186,7 @@ Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
                      "the question instead, or choose the state with --revision {}",
                      plan.revision));
   }
-  Err(fmt::format("\nRestore {}? [y/N] ", KeyCountText(CountRestored(plan))));
-  std::string answer;
-  std::getline(std::cin, answer);
-  const std::string_view word = Trim(answer);
-  return word == "y" || word == "Y" || word == "yes"
+  return OperatorAgrees(fmt::format("Restore {}?", KeyCountText(CountRestored(plan))))
              ? absl::OkStatus()
              : absl::CancelledError("canceled; nothing was restored");
 }
@@ -442,15 +420,6 @@ Status Undelete(const FlagSet& flags,
   return CheckUndeleteOutcome(plan);
 }
 
-// Lifts the client's limit on requests unless the operator has set one, because the server may have
-// accepted larger values. Setting the flag would conflict with its variable.
-void LiftSendLimit(FlagSet& flags) {
-  // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
-  if (!flags.Changed("max-request-bytes") && std::getenv("ETCDCTL_MAX_REQUEST_BYTES") == nullptr) {
-    static_cast<void>(flags.Set("max-request-bytes", std::to_string(INT32_MAX)));
-  }
-}
-
 int RunUndelete(Invocation& in) {
   Selection selection;
   undelete::SearchOptions options;
@@ -462,30 +431,10 @@ int RunUndelete(Invocation& in) {
       ScratchDir::Make(in.flags.String("scratch-dir"));
   MS_RETURN_IF_FAILED(ExitWith(scratch.status()));
   options.scratch = (*scratch)->path();
-  LiftSendLimit(in.flags);
   ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
-  if (const Format format = to.session.printer().format();
-      format == Format::kFields || format == Format::kProtobuf) {
-    return Fail(kExitBadFeature, "undelete supports only -w simple, table and json");
-  }
+  MS_RETURN_IF_FAILED(ConnectForUndo("undelete", in, to));
   const Status status = Undelete(in.flags, to, selection, options);
-  if (absl::IsUnimplemented(status) && Message(status).starts_with("rpc error")) {
-    return FailAdminCall(status);
-  }
-  if (status.ok()) {
-    return kExitOk;
-  }
-  if (EtcdErrorOf(status) == Error::kPermissionDenied || EtcdErrorOf(status) == Error::kUserEmpty) {
-    return Fail(kExitError,
-                fmt::format("{}; undelete needs a --user with the root role", Message(status)));
-  }
-  // Only the first line is wrapped. Further lines are short or belong to a list.
-  const std::string_view text = Message(status);
-  const std::string_view first = text.substr(0, text.find('\n'));
-  constexpr std::string_view kLabel = "Error: ";
-  const std::string wrapped = LabeledParagraph(Trim(kLabel), first).substr(kLabel.size());
-  return Fail(kExitError, fmt::format("{}{}", Trim(wrapped), text.substr(first.size())));
+  return FinishUndo("undelete", status);
 }
 
 }  // namespace

@@ -1,0 +1,193 @@
+// Implements `revert`: its flags, its output and its question. The library cmd/undelete does the
+// work.
+#include <fmt/format.h>
+
+#include <optional>
+#include <string>
+
+#include "base/common/json_writer.h"
+#include "cmd/ctl/admin_output.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/inspect/object_key.h"
+#include "cmd/ctl/inspect/value_diff.h"
+#include "cmd/ctl/recovery/undo_support.h"
+#include "cmd/undelete/past_reader.h"
+#include "cmd/undelete/revert_plan.h"
+#include "cmd/undelete/room.h"
+#include "cmd/undelete/writer.h"
+#include "kube/revert.h"
+
+namespace mainstay::cli {
+namespace {
+
+// A revert as the operator sees it.
+struct RevertProposal {
+  undelete::PastRange earlier{};
+  undelete::RevertPlan plan{};
+  std::string diff{};  // It is empty if there is nothing to revert.
+};
+
+// Says which key `error` is about. Its message can quote a stored value.
+Status CannotRevert(const std::string& key, const Status& error) {
+  return {error.code(), EscapedText(fmt::format("cannot revert {}: {}", key, Message(error)))};
+}
+
+StatusOr<RevertProposal> ProposeRevert(const Invocation& in,
+                                       undelete::PastReader& past,
+                                       const undelete::When& when) {
+  const undelete::Cluster& cluster = past.cluster();
+  MS_ASSIGN_OR_RETURN(const std::string key, ResolveKey(cluster, in.flags, in.args[0]));
+  MS_ASSIGN_OR_RETURN(const std::string_view root, undelete::RootFinder(cluster).RootOf(key));
+  const kube::Layout layout =
+      root.empty() ? kube::Layout(in.flags.String("etcd-prefix")) : kube::Layout::At(root);
+  etcdserverpb::RangeRequest request;
+  request.set_key(key);
+  RevertProposal out;
+  MS_ASSIGN_OR_RETURN(out.earlier, past.Range(request, when));
+  if (out.earlier.response.kvs().empty()) {
+    return CannotRevert(
+        key, absl::NotFoundError(fmt::format(
+                 "it did not exist at revision {}; `mainstayctl history` lists its versions",
+                 out.earlier.revision)));
+  }
+  const auto plan = undelete::PlanRevert(cluster, layout, out.earlier.response.kvs(0));
+  if (!plan.ok()) {
+    return CannotRevert(key, plan.status());
+  }
+  out.plan = *plan;
+  const std::string& stored = plan->current.value();
+  const std::string_view readable = kube::WithoutStrayNewline(stored);
+  if (plan->value != readable) {
+    out.diff = DiffValues(readable, plan->value, ValueViewOf(in.flags, key));
+  }
+  if (readable != stored) {
+    out.diff +=
+        "The revert removes a final newline, which keeps API servers from reading the object.\n";
+  }
+  return out;
+}
+
+std::string RevertText(const RevertProposal& proposal) {
+  const auto& [earlier, plan, diff] = proposal;
+  std::string text = RenderSummary(
+      {{"Key", EscapedText(plan.current.key())},
+       {"Current", fmt::format("revision {}", plan.current.mod_revision())},
+       {"Revert to", fmt::format("revision {}, from {}", earlier.revision, earlier.source)}});
+  if (diff.empty()) {
+    return text + "\nNothing to revert: the key already has that content.\n";
+  }
+  text += "\n" + diff;
+  for (const std::string& note : plan.notes) {
+    text += "\n" + LabeledParagraph("Note:", EscapedText(note));
+  }
+  return text;
+}
+
+// `written` is the revision of the write, or 0 if there was none.
+std::string RevertJson(const RevertProposal& proposal, int64_t written) {
+  JsonWriter out = JsonObject();
+  out.Add("written", written != 0)
+      .Add("key", EscapedText(proposal.plan.current.key()))
+      .Add("revision", proposal.earlier.revision)
+      .Add("source", proposal.earlier.source)
+      .Add("replaced_revision", proposal.plan.current.mod_revision())
+      .AddIfSet("written_revision", written)
+      .Add("diff", proposal.diff);
+  out.Key("notes").BeginArray();
+  for (const std::string& note : proposal.plan.notes) {
+    out.Value(EscapedText(note));
+  }
+  return out.Finish() + "\n";
+}
+
+// Checks the space, asks the operator, and writes. Returns the new revision, or 0 for a dry run.
+StatusOr<int64_t> ExecuteRevert(const FlagSet& flags,
+                                const undelete::Cluster& cluster,
+                                const std::string& identity,
+                                const undelete::RevertPlan& plan) {
+  MS_ASSIGN_OR_RETURN(const undelete::Room room, undelete::CheckRoom(cluster, plan));
+  if (!room.shortage.empty()) {
+    return CannotRevert(plan.current.key(), ResourceExhausted(room.shortage));
+  }
+  if (flags.Bool("dry-run")) {
+    return 0;
+  }
+  if (!flags.Bool("yes") && !OperatorAgrees("Revert this key?")) {
+    return absl::CancelledError("canceled; nothing was written");
+  }
+  const StatusOr<int64_t> written = undelete::WriteRevert(
+      cluster, identity,
+      {.patience = flags.Duration("wait"), .emergency_retention = room.emergency_retention}, plan);
+  return written.ok() ? written : CannotRevert(plan.current.key(), written.status());
+}
+
+Status Revert(const Invocation& in,
+              undelete::PastReader& past,
+              const undelete::When& when,
+              bool json) {
+  MS_ASSIGN_OR_RETURN(const std::string identity, undelete::IdentityOf(past.cluster()));
+  MS_ASSIGN_OR_RETURN(const RevertProposal proposal, ProposeRevert(in, past, when));
+  if (!json) {
+    Out(RevertText(proposal));
+  } else if (!in.flags.Bool("yes") && !in.flags.Bool("dry-run")) {
+    Err(RevertText(proposal));
+  }
+  int64_t written = 0;
+  if (!proposal.diff.empty()) {
+    MS_ASSIGN_OR_RETURN(written, ExecuteRevert(in.flags, past.cluster(), identity, proposal.plan));
+  }
+  if (json) {
+    Out(RevertJson(proposal, written));
+  } else if (written != 0) {
+    // The revision of the replaced version itself may have been compacted long ago.
+    Out(fmt::format("\nReverted at revision {}. To take this back, revert with --to {}.\n", written,
+                    written - 1));
+  }
+  return absl::OkStatus();
+}
+
+int RunRevert(Invocation& in) {
+  if (in.args.size() != 1 || in.args[0].empty()) {
+    return Fail(kExitBadArguments, "revert needs one key, or an object such as deploy/web -n shop");
+  }
+  const std::optional<undelete::When> when = undelete::ParseWhen(
+      in.flags.Changed("to") ? in.flags.String("to") : std::to_string(in.flags.Int("revision")));
+  if (!when || in.flags.Changed("to") == (in.flags.Int("revision") > 0)) {
+    return Fail(
+        kExitBadArguments,
+        "revert needs one moment, such as --to -10m, --to 2026-05-17T09:30:00Z or --revision 42");
+  }
+  MS_RETURN_IF_FAILED(CheckCanAsk(in.flags));
+  const auto scratch = undelete::PrepareToReadPast(in.flags);
+  ConnectedSession to;
+  MS_RETURN_IF_FAILED(ConnectForUndo("revert", in, to));
+  const undelete::RemoteCluster cluster(to);
+  undelete::PastReader past(cluster, in.flags, undelete::PathOf(scratch));
+  return FinishUndo("revert",
+                    Revert(in, past, *when, to.session.printer().format() == Format::kJson));
+}
+
+}  // namespace
+
+Command RevertCommand() {
+  using enum FlagType;
+  return undelete::WithPastFlags(WithObjectFlags(WithValueViewFlags(
+      {.name = "revert",
+       .arguments = "[options] <key> --to <time>",
+       .summary = "Gives a key or Kubernetes object its earlier content",
+       .description =
+           "Reads the earlier value from the store's history, or else from the backups. It shows\n"
+           "the diff, asks, and writes only if the key has not changed meanwhile. A Kubernetes\n"
+           "object keeps its status and gets a new generation, so its controllers act on it.\n\n"
+           "  revert /app/config --to -10m         as it was ten minutes ago\n"
+           "  revert deploy/web -n shop --to 4711  as it was at a revision",
+       .group = "Cluster maintenance commands",
+       .flags = {{"to", 0, kString, "", "the time, such as -10m, or the revision to go back to"},
+                 {"revision", 0, kInt, "0", "the revision to go back to, instead of --to"},
+                 {"dry-run", 0, kBool, "false", "show the diff and write nothing"},
+                 {"yes", 'y', kBool, "false", "write without asking"},
+                 {"wait", 0, kDuration, "1m", "time for a busy cluster to accept the write"}},
+       .run = RunRevert})));
+}
+
+}  // namespace mainstay::cli

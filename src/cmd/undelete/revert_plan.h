@@ -1,0 +1,27 @@
+// Decides what `mainstayctl revert` writes. WriteRevert() in writer.h writes it.
+//
+// Sources     docs/backups/revert.md and decision D167.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "cmd/undelete/cluster.h"
+#include "kube/layout.h"
+
+namespace mainstay::undelete {
+
+struct RevertPlan {
+  mvccpb::KeyValue current{};        // The version that is replaced.
+  std::string value{};               // It equals the current value if there is nothing to revert.
+  std::vector<std::string> notes{};  // For the operator. They are not escaped.
+};
+
+// Returns the plan that gives a key the content of its version `earlier`. `layout` is that of the
+// Kubernetes that may own the key. Does not change the cluster. Returns FailedPrecondition if the
+// key is deleted or the revert is unsafe, and the errors of Cluster.
+StatusOr<RevertPlan> PlanRevert(const Cluster& cluster,
+                                const kube::Layout& layout,
+                                const mvccpb::KeyValue& earlier);
+
+}  // namespace mainstay::undelete

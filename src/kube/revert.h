@@ -1,0 +1,35 @@
+// Builds the value that gives a Kubernetes object its earlier content. To a controller, that value
+// looks like an ordinary update. All functions accept arbitrary bytes.
+//
+// Threads     All functions are thread-safe.
+// Sources     docs/backups/revert.md and decision D167. The field numbers are those of the files
+//             generated.proto in k8s.io/api and k8s.io/apimachinery.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/common/status.h"
+
+namespace mainstay::kube {
+
+// Returns `value` without its last byte if that is a newline which makes an object undecodable, and
+// otherwise all of `value`. Piping `get` into `put` appends such a newline.
+std::string_view WithoutStrayNewline(std::string_view value);
+
+struct RevertInput {
+  std::string_view current{}, earlier{};  // Two stored values of one key.
+  std::string_view definition{};  // The stored CustomResourceDefinition, if the object has one.
+  int64_t now_seconds = 0;        // Since the Unix epoch.
+};
+
+// Returns an object with the earlier content, labels and annotations, the current status and
+// remaining metadata, and the next generation. It has no frame. Returns the current value if that
+// already has the earlier content.
+//
+// Returns FailedPrecondition if the change needs the API server's checks. The message gives the
+// reason and an alternative. It can quote the values, and is not escaped.
+StatusOr<std::string> RevertObject(const RevertInput& input);
+
+}  // namespace mainstay::kube

@@ -1,0 +1,92 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl revert` on a real member. tests/conformance/kube/revert.py tests it under real controllers."""
+import json
+import os
+import pty
+import subprocess
+
+from harness import TIMEOUT_S, main, run
+from undelete_test import ENVIRONMENT, UndeleteTestCase, custom, encrypted, field
+
+
+def secret(password):
+    return b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Secret')) + field(
+        2, field(1, field(5, 'uid')) + field(2, field(1, 'password') + field(2, password)))
+
+
+class RevertTest(UndeleteTestCase):
+    def arguments(self, *arguments):
+        return ['--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', 'revert', *map(str, arguments)]
+
+    def revert(self, *arguments, code=0):
+        """Returns all output, without the line breaks."""
+        done = run('mainstayctl', *self.arguments(*arguments), stdin=subprocess.DEVNULL, env=ENVIRONMENT)
+        self.assertEqual(done.returncode, code, done)
+        return ' '.join((done.stdout + done.stderr).split())
+
+    def edit(self, key, good, bad, **options):
+        """Writes both values, and returns the arguments that select the first."""
+        self.put({key: good})
+        revision = self.revision()
+        self.put({key: bad}, **options)
+        return key, '--revision', revision
+
+    def test_a_key_gets_its_exact_bytes_and_keeps_its_lease(self):
+        self.start()
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        target = self.edit('/a', b'\0good\xff', 'bad', lease=7)
+        self.assertIn('no terminal', self.revert(*target, code=128))
+        self.assertIn('--to', self.revert('/a', '--yes', code=128))
+        self.assertIn('keeps its current lease', self.revert(*target, '--dry-run'))
+        self.assertEqual(self.values(), {'/a': b'bad'})
+        result = json.loads(self.revert(*target, '--yes', '-w', 'json'))
+        self.assertEqual((self.values(), self.live()['/a']['lease']), ({'/a': b'\0good\xff'}, '7'))
+        self.assertIn('Nothing to revert', self.revert(*target, '--yes'))
+        self.assertEqual(result['written_revision'], self.revision())
+        self.revert('/a', '--to', result['replaced_revision'], '--yes')
+        self.assertEqual(self.values(), {'/a': b'bad'})
+        self.assertIn('did not exist', self.revert('/a', '--revision=1', '--yes', code=1))
+        self.delete('/a')
+        self.assertIn('mainstayctl undelete', self.revert(*target, '--yes', code=1))
+
+    def test_only_the_confirmed_version_is_replaced(self):
+        self.start()
+        target = self.edit('/a', 'good', 'bad')
+        for answer, meanwhile, message, value in ((b'\n', {}, 'canceled', b'bad'), (b'y\n', {'/a': 'newer'}, 'changed meanwhile', b'newer'),
+                                                  (b'y\n', {'/b': ''}, 'Reverted', b'good')):
+            keyboard, terminal = pty.openpty()
+            command = self.m.spawn_ctl('revert', *map(str, target), stdin=terminal)
+            command.expect_log('Revert this key')
+            self.put(meanwhile)
+            os.write(keyboard, answer)
+            command.expect_log(message)
+            os.close(keyboard), os.close(terminal)
+            self.assertEqual(self.values()['/a'], value)
+
+    def test_a_secret_comes_from_the_backups_and_is_not_shown(self):
+        self.start(backups=True)
+        key, *moment = self.edit('/registry/secrets/shop/db', secret('swordfish'), secret('hunter2'))
+        self.compact()
+        output = self.revert('secret/db', '-n', 'shop', *moment, '--yes')
+        self.assertIn('from the backups', output)
+        self.assertNotRegex(output, 'swordfish|hunter2')
+        self.assertEqual(self.values(), {key: secret('swordfish')})
+
+    def test_a_dry_run_refuses_what_the_real_run_refuses(self):
+        self.start()
+        cases = {'another UID': self.edit('/registry/example.com/widgets/shop/\x1b', custom('a'), custom('b')),
+                 'encrypted': self.edit('/other/secrets/shop/a', encrypted(b'a'), encrypted(b'b')),
+                 'exceeds the quota': self.edit('/app/a', 'x' * 2000, 'small')}
+        self.m.ctl('quota', 'set', '/app/', '--bytes=1000', '--keys=1')
+        before = self.values()
+        for reason, target in cases.items():
+            for mode in '--dry-run', '--yes':
+                self.assertIn(reason, output := self.revert(*target, mode, code=1))
+                self.assertNotIn('\x1b', output)
+        self.assertEqual(self.values(), before)
+        self.revert(*self.edit('/app/a', custom('longer'), custom('b')), '--yes')
+        self.assertEqual(self.values()['/app/a'], custom('longer'))
+
+
+if __name__ == '__main__':
+    main()
