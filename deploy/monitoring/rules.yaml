@@ -173,36 +173,39 @@ groups:
       summary: >-
         The member's certificate is expired, revoked or no longer trusted. Renew it.
         See docs/operations/renew-certificates.md.
+  # The fixed periods in the next three rules apply only to members that run Mainstay 0.2.0.
   - alert: MainstayCertificateExpiresSoon
-    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+    expr: >-
+      mainstay_tls_certificate_due_timestamp_seconds < time() or
+      (mainstay_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+      unless mainstay_tls_certificate_due_timestamp_seconds)
     for: 5m
     labels: {severity: warning, check: member-certs}
     annotations:
       summary: >-
-        The member's certificate or one of its issuers expires within 30 days. Renew it.
+        The member's certificate or one of its issuers expires soon. Renew it.
         See docs/operations/renew-certificates.md.
   - alert: MainstayCertificateAboutToExpire
-    expr: mainstay_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+    expr: >-
+      mainstay_tls_certificate_overdue_timestamp_seconds < time() or
+      (mainstay_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+      unless mainstay_tls_certificate_overdue_timestamp_seconds)
     for: 5m
     labels: {severity: critical, check: member-certs}
     annotations:
       summary: >-
-        The member's certificate or one of its issuers expires within 3 days. Renew it now.
+        The member's certificate or one of its issuers is about to expire. Renew it now.
         See docs/operations/renew-certificates.md.
-  # A client may be connected only briefly, so the next two rules look at the last hour.
+  # A client may be connected only briefly, so the next rule looks at the last hour.
   - alert: MainstayClientCertificateExpiresSoon
-    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 30 * 86400
+    expr: >-
+      min_over_time(mainstay_client_certificate_due_timestamp_seconds[1h]) < time() or
+      (min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 30 * 86400
+      unless min_over_time(mainstay_client_certificate_due_timestamp_seconds[1h]))
     labels: {severity: warning, check: client-certs}
     annotations:
       summary: >-
-        The certificate of a client expires within 30 days. `mainstayctl doctor` names the client.
-        See docs/operations/doctor.md.
-  - alert: MainstayClientCertificateAboutToExpire
-    expr: min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 3 * 86400
-    labels: {severity: critical, check: client-certs}
-    annotations:
-      summary: >-
-        The certificate of a client expires within 3 days. `mainstayctl doctor` names the client.
+        The certificate of a client expires soon. `mainstayctl doctor` names the client.
         See docs/operations/doctor.md.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1
@@ -237,6 +240,16 @@ groups:
     annotations:
       summary: >-
         A backup step fails on this member. `mainstayctl backup status` shows the cause.
+        See docs/backups/verify.md.
+  - alert: MainstayBackupTargetHangs
+    expr: >-
+      mainstay_backup_lease_read_age_seconds > 30 + 2 * mainstay_backup_log_interval_seconds
+      and mainstay_backup_interval_seconds > 0 unless etcd_server_has_leader == 0
+    for: 5m
+    labels: {severity: warning, check: backup-setup}
+    annotations:
+      summary: >-
+        This member no longer reads the backup target. Look for a mount that hangs.
         See docs/backups/verify.md.
   - alert: MainstayBackupsStopped
     expr: >-

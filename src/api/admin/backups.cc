@@ -57,6 +57,7 @@ void BackupCheck(const CallPtr& call, const BackupCheckRequest& request) {
 
 void BackupPart(Service& admin, const BackupPartRequest& asked, PartDone done) {
   MemberBackups part;
+  part.set_leaderless(!admin.server().has_leader());
   part.set_id(admin.server().Header().member_id.value());
   if (admin.source() != nullptr) {
     admin.source()->FillBackups(asked, part);

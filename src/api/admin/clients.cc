@@ -96,6 +96,7 @@ ClientConnection DescribeConnection(const net::Peer& peer,
   row.set_streams(record.streams());
   FillCounters(row.mutable_counters(), record.usage());
   row.set_certificate_name(PrintablePrefix(peer.common_name));
+  row.set_certificate_start(peer.certificate_start);
   row.set_certificate_expiry(peer.certificate_expiry);
   row.set_certificate_issuer(PrintablePrefix(peer.certificate_issuer));
   const ClientRecord::Rates rates = record.RecentRates(now);
@@ -130,6 +131,7 @@ void AddToGroup(const ClientConnection& row, ClientConnection& sum) {
                      std::max<int64_t>(row.group_size(), 1));
   sum.set_age_seconds(std::max(sum.age_seconds(), row.age_seconds()));
   sum.set_idle_seconds(std::min(sum.idle_seconds(), row.idle_seconds()));
+  sum.clear_certificate_start();
   sum.set_certificate_expiry(std::min(sum.certificate_expiry(), row.certificate_expiry()));
   sum.set_streams(sum.streams() + row.streams());
   sum.set_requests_per_second(sum.requests_per_second() + row.requests_per_second());

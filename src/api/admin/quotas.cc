@@ -136,12 +136,17 @@ void QuotaDelete(const CallPtr& call, const QuotaDeleteRequest& which) {
 }
 
 void QuotaList(const CallPtr& call, const QuotaListRequest&) {
-  AfterBarrier(call, [call] {
+  const auto list = [call] {
     const auto response = std::make_shared<QuotaListResponse>();
     InPool(
         call, [response, &server = ServerOf(*call)] { *response = ListQuotas(server); },
         [call, response] { ReplyWithUnsupported(call, *response); });
-  });
+  };
+  // A learner serves no linearizable reads, so it reports its own state.
+  if (ServerOf(*call).is_learner()) {
+    return list();
+  }
+  AfterBarrier(call, list);
 }
 
 void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
@@ -189,7 +194,7 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
 void AddQuotaMethods(Service& admin) {
   admin.Add("QuotaSet", When::kReadyVoter, QuotaSet);
   admin.Add("QuotaDelete", When::kReadyVoter, QuotaDelete);
-  admin.Add("QuotaList", When::kReadyVoter, QuotaList);
+  admin.Add("QuotaList", When::kReady, QuotaList);
   admin.Add("SpaceStatus", When::kReady, SpaceStatus);
 }
 

@@ -69,6 +69,9 @@ TrafficResponse OwnTraffic(Service& admin, const TrafficRequest& asked) {
   for (const auto& [group, tallies] : counts.groups) {
     if (group.starts_with(asked.prefix()) || asked.prefix().starts_with(group)) {
       AddReadRows(*admin.server().options().key_schema, group, tallies, part);
+      if (group.size() < asked.prefix().size()) {
+        part.set_widened_prefix(server::PrintablePrefix(group));
+      }
     }
   }
   KeepFirst(*part.mutable_reads(), kReadRowsMax, ReadsMore);
@@ -95,6 +98,9 @@ void Traffic(const CallPtr& call, const TrafficRequest& asked) {
     std::map<std::pair<std::string_view, std::string_view>, ReadCount> sums;
     for (auto& [member, part] : all.parts) {
       response.set_window_millis(std::max(response.window_millis(), part.window_millis()));
+      if (!part.widened_prefix().empty()) {
+        response.set_widened_prefix(part.widened_prefix());
+      }
       AddReads(part.total(), *response.mutable_total());
       for (const ReadCount& row : part.reads()) {
         if (const auto [sum, is_new] = sums.try_emplace({row.name(), row.method()}, row); !is_new) {

@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "api/rpc/cost_table.h"
+#include "base/common/renewal.h"
 #include "net/server/server.h"
 
 namespace mainstay::rpc {
@@ -82,13 +83,27 @@ ClientTable::ClientTable(Clock& clock, MetricRegistry& metrics)
         MutexLock lock(expiries->mu);
         return expiries->times.empty() ? HUGE_VAL : static_cast<double>(*expiries->times.begin());
       });
+  metrics.AddGaugeFn(
+      "mainstay_client_certificate_due_timestamp_seconds",
+      "Unix time after which the certificate of a connected client should be renewed, or +Inf.",
+      [expiries = expiries_] {
+        MutexLock lock(expiries->mu);
+        const int64_t first = expiries->due.empty() ? INT64_MAX : *expiries->due.begin();
+        return first == INT64_MAX ? HUGE_VAL : static_cast<double>(first);
+      });
 }
 
-std::shared_ptr<void> ClientTable::TrackCertificate(int64_t expiry) {
+std::shared_ptr<void> ClientTable::TrackCertificate(const net::Peer& peer) {
+  const int64_t expiry = peer.certificate_expiry;
+  const int64_t due =
+      ClientRenewalDue(peer.certificate_start, expiry,
+                       (clock_.WallNow() - (clock_.Now() - peer.opened)) / std::chrono::seconds(1));
   MutexLock lock(expiries_->mu);
-  return {expiries_.get(), [expiries = expiries_, at = expiries_->times.insert(expiry)](void*) {
+  return {expiries_.get(), [expiries = expiries_, at = expiries_->times.insert(expiry),
+                            due_at = expiries_->due.insert(due)](void*) {
             MutexLock erasing(expiries->mu);
             expiries->times.erase(at);
+            expiries->due.erase(due_at);
           }};
 }
 
@@ -96,7 +111,7 @@ std::shared_ptr<ClientRecord> ClientTable::RecordOf(const net::Peer& peer) {
   if (peer.context == nullptr) {
     peer.context = std::make_shared<ClientRecord>(
         next_number_.fetch_add(1) * kClientIdMultiplier, peer,
-        peer.certificate_expiry != 0 ? TrackCertificate(peer.certificate_expiry) : nullptr);
+        peer.certificate_expiry != 0 ? TrackCertificate(peer) : nullptr);
   }
   return std::static_pointer_cast<ClientRecord>(peer.context);
 }

@@ -105,7 +105,7 @@ struct LeaseUse {
 
 class ClientTable {
  public:
-  // Registers the metric mainstay_client_certificate_expiry_timestamp_seconds.
+  // Registers the metrics mainstay_client_certificate_*.
   ClientTable(Clock& clock, MetricRegistry& metrics);
 
   // Sets the server whose connections VisitConnections() covers. Call this before the member starts.
@@ -141,9 +141,10 @@ class ClientTable {
   struct Expiries {
     Mutex mu;
     std::multiset<int64_t> times ABSL_GUARDED_BY(mu);
+    std::multiset<int64_t> due ABSL_GUARDED_BY(mu);  // See ClientRenewalDue().
   };
-  // Adds `expiry` to the metric until the result is destroyed.
-  std::shared_ptr<void> TrackCertificate(int64_t expiry);
+  // Adds the certificate of `peer` to the metrics until the result is destroyed.
+  std::shared_ptr<void> TrackCertificate(const net::Peer& peer);
 
   Clock& clock_;
   const MonoTime started_ = clock_.Now();

@@ -226,13 +226,18 @@ std::string HowItBegan(const std::optional<LineageRecord>& record) {
 
 }  // namespace
 
-StatusOr<StoredLineage> ReadLineage(Archive& archive) {
+StatusOr<StoredLineage> ReadLeaseAndBackups(Archive& archive) {
   StoredLineage out{.dir = archive.dir(), .id = archive.dir().id()};
   MS_RETURN_IF_ERROR(ReadLease(archive, &out));
   MS_ASSIGN_OR_RETURN(out.backups, archive.ListBackups());
   if (!out.backups.empty()) {
     MS_RETURN_IF_ERROR(ReadNewestManifest(archive, &out));
   }
+  return out;
+}
+
+StatusOr<StoredLineage> ReadLineage(Archive& archive) {
+  MS_ASSIGN_OR_RETURN(StoredLineage out, ReadLeaseAndBackups(archive));
   MS_ASSIGN_OR_RETURN(const std::vector<TimelineEnd> ends, archive.ListTimelineEnds(out.backups));
   for (const TimelineEnd& end : ends) {
     out.end = end.last;

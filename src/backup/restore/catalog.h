@@ -45,6 +45,8 @@ using Catalog = std::vector<StoredLineage>;
 // Reads the archive's directory and returns its summary. Fails if the backup target cannot be
 // reached. A damaged object is not a failure, and is reported in StoredLineage::damage.
 StatusOr<StoredLineage> ReadLineage(Archive& archive);
+// Like ReadLineage(), but lists no WAL segments. The result says nothing about the archived WAL.
+StatusOr<StoredLineage> ReadLeaseAndBackups(Archive& archive);
 // Returns a summary of each backup directory on `target`. Fails only if the backup target cannot be
 // listed.
 StatusOr<Catalog> ReadCatalog(objstore::Target& target, const FrameCodec& codec);

@@ -123,7 +123,10 @@ BackupInfo InfoOf(const Manifest& manifest) {
 
 StatusOr<BackupLineage> ReadInventory(Archive archive, const StoredLineage& lineage) {
   MS_RETURN_IF_ERROR(lineage.error);
-  MS_ASSIGN_OR_RETURN(const std::vector<Label> segments, archive.ListSegments({}));
+  std::vector<Label> segments;
+  if (!lineage.backups.empty()) {
+    MS_ASSIGN_OR_RETURN(segments, archive.ListSegments(lineage.backups.front()));
+  }
   BackupLineage out = HeadingOf(lineage);
   out.set_problem(LeaseProblemOf(lineage));
   std::vector<Stretch> stretches;
@@ -165,6 +168,19 @@ StatusOr<BackupLineage> ReadInventory(Archive archive, const StoredLineage& line
   return out;
 }
 
+StatusOr<BackupListing> ReadNewestListing(Archive archive) {
+  MS_ASSIGN_OR_RETURN(StoredLineage lineage, ReadLeaseAndBackups(archive));
+  if (!lineage.backups.empty()) {
+    lineage.backups = {lineage.backups.back()};
+  }
+  BackupListing out;
+  BackupLineage& entry = *out.add_histories();
+  MS_ASSIGN_OR_RETURN(entry, ReadInventory(std::move(archive), lineage));
+  entry.clear_description();
+  entry.set_current(true);
+  return out;
+}
+
 StatusOr<BackupListing> ReadListing(objstore::Target& target,
                                     const FrameCodec& codec,
                                     const Clock& clock,
@@ -175,7 +191,7 @@ StatusOr<BackupListing> ReadListing(objstore::Target& target,
   BackupListing out;
   for (const StoredLineage& lineage : catalog) {
     BackupLineage& entry = *out.add_histories() = HeadingOf(lineage);
-    if (lineage.dir == current || !current_only) {
+    if (!current_only || lineage.dir == current.value_or(catalog.back().dir)) {
       if (StatusOr<BackupLineage> read = ReadInventory({target, codec, lineage.dir}, lineage);
           read.ok()) {
         entry = *std::move(read);

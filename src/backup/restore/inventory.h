@@ -34,9 +34,14 @@ BackupInfo InfoOf(const Manifest& manifest);
 // cannot be reached.
 StatusOr<BackupLineage> ReadInventory(Archive archive, const StoredLineage& lineage);
 
+// Returns a listing with only the newest backup in `archive` and the span that follows it. Earlier
+// WAL segments and other lineages are not listed. Fails if the target cannot be reached.
+StatusOr<BackupListing> ReadNewestListing(Archive archive);
+
 // Returns all lineages on `target`, and marks the one in the directory `current`. If `current_only`
 // is true, the others get only their ID and description. Fails if the target cannot be listed. An
-// unreadable lineage is reported in the result.
+// unreadable lineage is reported in the result. Without `current`, the lineage that was written
+// last is read in full.
 StatusOr<BackupListing> ReadListing(objstore::Target& target,
                                     const FrameCodec& codec,
                                     const Clock& clock,

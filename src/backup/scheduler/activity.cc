@@ -46,6 +46,7 @@ void Activity::Describe(MemberBackups* out) const {
       BackupError& error = *out->add_errors();
       error.set_step(kStepNames[step]);
       error.set_time_ms(wall_ms(failure.at));
+      error.set_since_ms(wall_ms(failure.since));
       error.set_message(LegibleText(Message(failure.status)));
       error.set_advice(FurtherAdvice(failure.status));
       error.set_resolved(!IsFailingLocked(static_cast<Step>(step)));
@@ -129,7 +130,11 @@ void Activity::RecordStep(Step step, const Status& result) {
   if (result.ok()) {
     failure.resolved = true;
   } else if (!absl::IsCancelled(result)) {
-    failure = {result, clock_.Now()};
+    // Members that fail pass the backup lease around, and their rounds succeed in between.
+    const MonoTime now = clock_.Now();
+    const bool continues =
+        !failure.status.ok() && (!failure.resolved || now - failure.at < std::chrono::minutes(1));
+    failure = {result, now, continues ? failure.since : now};
   }
 }
 

@@ -91,6 +91,7 @@ class Activity {
   struct Failure {
     Status status;  // OK if the step has never failed.
     MonoTime at{0};
+    MonoTime since{0};  // See BackupError.since_ms.
     bool resolved = false;
   };
   // What the member knows only while it holds the backup lease.

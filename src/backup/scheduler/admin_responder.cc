@@ -10,6 +10,15 @@
 #include "backup/scheduler/target_check.h"
 
 namespace mainstay::backup {
+namespace {
+
+Status CheckJobTime(const Clock& clock, MonoTime end) {
+  return clock.Now() < end ? absl::OkStatus()
+                           : Unavailable(fmt::format("the target took over {} minutes",
+                                                     AdminResponder::kJobTimeMax.count()));
+}
+
+}  // namespace
 
 AdminResponder::AdminResponder(Settings settings,
                                bool archives_wal,
@@ -39,7 +48,8 @@ void AdminResponder::Respond(const BackupPartRequest& request, MemberBackups& ou
   if (request.has_now()) {
     *out.mutable_job() = activity_.Request(request.now().request_id());
   } else if (request.has_list() && request.list().member_id() == out.id()) {
-    *out.mutable_job() = Poll(request.list().request_id(), request);
+    *out.mutable_job() =
+        request.list().newest_only() ? PollShared() : Poll(request.list().request_id(), request);
   } else if (request.has_check()) {
     *out.mutable_job() = Poll(request.check().request_id(), request);
   }
@@ -83,28 +93,94 @@ BackupJob AdminResponder::Poll(uint64_t id, const BackupPartRequest& request) {
   job.request = request;
   job.result.set_state(BackupJob::WAITING);
   job.repeated_at = now;
+  WakeTask();
+  return job.result;
+}
+
+void AdminResponder::WakeTask() {
   if (handle_ == nullptr) {
     handle_ = env_.start_task("backup-admin", task_);
   }
   handle_->Wake();
-  return job.result;
+}
+
+BackupJob AdminResponder::PollShared() {
+  MutexLock lock(mu_);
+  if (shared_.state() != BackupJob::WAITING &&
+      (env_.clock.Now() >= shared_until_ || shared_backup_ != newest_backup())) {
+    shared_.Clear();
+    shared_.set_state(BackupJob::WAITING);
+    WakeTask();
+  }
+  return shared_;
+}
+
+MonoTime AdminResponder::RunShared() {
+  if (MutexLock lock(mu_); shared_.state() != BackupJob::WAITING) {
+    return kNever;
+  }
+  const MonoTime began = env_.clock.Now(), backup = newest_backup();
+  MemberBackups before;
+  activity_.Describe(&before);
+  StatusOr<BackupListing> listing = ListNewest();
+  const MonoTime now = env_.clock.Now();
+  MutexLock lock(mu_);
+  if (listing.ok()) {
+    shared_.set_state(BackupJob::DONE);
+    *shared_.mutable_listing() = *std::move(listing);
+  } else if (NextJob() != nullptr) {
+    return now;  // The listing has given way, and starts again after that job.
+  } else {
+    shared_ = FailedJob(listing.status());
+  }
+  shared_.set_began_ms(before.time_ms());
+  shared_.set_archived_revision(before.archived_revision());
+  shared_backup_ = backup;
+  shared_until_ = now + std::clamp<MonoTime>(30 * (now - began), kReuseMin, kReuseMax);
+  return now;
+}
+
+StatusOr<BackupListing> AdminResponder::ListNewest() {
+  const WorkControl control([this, end = env_.clock.Now() + kJobTimeMax](size_t) {
+    MutexLock lock(mu_);
+    return stopping_ || NextJob() != nullptr ? absl::CancelledError()
+                                             : CheckJobTime(env_.clock, end);
+  });
+  MS_ASSIGN_OR_RETURN(const FrameCodec codec, CurrentCodec());
+  const std::optional<LineageDir> directory = activity_.directory();
+  if (!directory) {
+    return FailedPrecondition("this member has not found its directory on the target yet");
+  }
+  MS_ASSIGN_OR_RETURN(const std::unique_ptr<objstore::Target> target,
+                      env_.open_target(settings_.url, settings_.credentials_file, control));
+  return ReadNewestListing({*target, codec, *directory});
+}
+
+AdminResponder::Job* AdminResponder::NextJob() {
+  const auto job = std::ranges::find(jobs_, BackupJob::WAITING,
+                                     [](const Job& one) { return one.result.state(); });
+  return job == jobs_.end() ? nullptr : &*job;
 }
 
 MonoTime AdminResponder::RunNextJob() {
-  std::list<Job>::iterator job;
+  if (stopping_) {
+    return kNever;
+  }
+  Job* job = nullptr;
   {
     MutexLock lock(mu_);
-    job = std::ranges::find(jobs_, BackupJob::WAITING,
-                            [](const Job& one) { return one.result.state(); });
-    if (job == jobs_.end() || stopping_) {
-      return kNever;
+    job = NextJob();
+    if (job != nullptr) {
+      job->result.set_state(BackupJob::RUNNING);
     }
-    job->result.set_state(BackupJob::RUNNING);
+  }
+  if (job == nullptr) {
+    return RunShared();
   }
   StatusOr<BackupJob> result = Run(*job);
   MutexLock lock(mu_);
   if (absl::IsCancelled(result.status())) {
-    jobs_.erase(job);
+    jobs_.remove_if([job](const Job& one) { return &one == job; });
   } else {
     job->result = result.ok() ? *std::move(result) : FailedJob(result.status());
   }
@@ -118,9 +194,7 @@ StatusOr<BackupJob> AdminResponder::Run(const Job& job) {
     if (stopping_ || (job.request.has_list() && abandoned())) {
       return absl::CancelledError();
     }
-    return clock.Now() < end
-               ? absl::OkStatus()
-               : Unavailable(fmt::format("the target took over {} minutes", kJobTimeMax.count()));
+    return CheckJobTime(clock, end);
   });
   if (abandoned()) {
     return absl::CancelledError();

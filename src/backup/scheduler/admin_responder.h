@@ -12,6 +12,8 @@
 // Limits      At most kJobsMax jobs are remembered, and a further one fails if none has ended. A job
 //             takes at most kJobTimeMax. It is dropped if its request is not repeated for
 //             kJobLifetime, unless it is a running check, which has to delete its probes.
+//             All requests with `newest_only` share one further job, which gives way to the others.
+//             Its result is reused for 30 times as long as it took, within kReuseMin and kReuseMax.
 #pragma once
 
 #include <atomic>
@@ -32,6 +34,8 @@ class AdminResponder {
   static constexpr size_t kJobsMax = 16;
   static constexpr std::chrono::minutes kJobTimeMax{10};
   static constexpr std::chrono::seconds kJobLifetime{15};
+  static constexpr std::chrono::seconds kReuseMin{2};
+  static constexpr std::chrono::seconds kReuseMax{120};
 
   // Everything that `env` refers to must outlive this object.
   AdminResponder(Settings settings, bool archives_wal, StatusOr<FrameCodec> codec, Environment env);
@@ -57,6 +61,14 @@ class AdminResponder {
 
   // Returns the state of the job `id`, and queues the job if it is new.
   BackupJob Poll(uint64_t id, const BackupPartRequest& request);
+  // Returns the state of the shared listing, and asks for a new one if it is out of date.
+  BackupJob PollShared();
+  // Makes the shared listing if it is wanted. Returns the time at which to call RunNextJob() again.
+  MonoTime RunShared();
+  StatusOr<BackupListing> ListNewest();
+  void WakeTask() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns the oldest waiting job, or null.
+  Job* NextJob() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   StatusOr<FrameCodec> CurrentCodec();
   // Runs the oldest waiting job. Returns the time at which to call this method again.
   MonoTime RunNextJob();
@@ -72,6 +84,9 @@ class AdminResponder {
   TimedTask task_{[this] { return RunNextJob(); }};
   Mutex mu_;
   StatusOr<FrameCodec> codec_ ABSL_GUARDED_BY(mu_);
+  BackupJob shared_ ABSL_GUARDED_BY(mu_);
+  MonoTime shared_until_ ABSL_GUARDED_BY(mu_){0};
+  MonoTime shared_backup_ ABSL_GUARDED_BY(mu_) = kNever;  // newest_backup() when `shared_` began.
   std::list<Job> jobs_ ABSL_GUARDED_BY(mu_);  // Oldest first. Only the task removes a running job.
   std::unique_ptr<TaskHandle> handle_;        // Set under `mu_`, and destroyed first.
 };

@@ -113,7 +113,12 @@ BackupMetrics::BackupMetrics(MetricRegistry& registry, const Clock& clock)
               clock,
               "mainstay_backup_log_age_seconds",
               "The time since this member last had the whole WAL archived on the backup target, "
-              "or +Inf if it never had.") {}
+              "or +Inf if it never had."),
+      lease_age(registry,
+                clock,
+                "mainstay_backup_lease_read_age_seconds",
+                "The time since this member started or last read the backup lease on the target, "
+                "or +Inf if backups are off.") {}
 
 void BackupMetrics::Show(const Manifest& backup, MonoTime taken) {
   size.Set(static_cast<double>(backup.packed_size));

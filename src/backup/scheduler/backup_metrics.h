@@ -46,7 +46,7 @@ struct BackupMetrics {
   Gauge& undeleted;
   Counter &successes, &backup_failures, &log_failures, &prune_failures;
   Gauge &backup_failing, &log_failing, &prune_failing;
-  AgeGauge age, log_age;
+  AgeGauge age, log_age, lease_age;
 };
 
 }  // namespace mainstay::backup

@@ -71,6 +71,7 @@ class RunningScheduler : public Scheduler {
  public:
   RunningScheduler(SchedulerParams params, const BackupMetrics& metrics, Retention retention)
       : p_(std::move(params)), retention_(std::move(retention)), metrics_(metrics) {
+    metrics_.lease_age.Set(Now());
     metrics_.interval.Set(Seconds(p_.settings.every));
     metrics_.log_interval.Set(archives_wal() ? Seconds(p_.settings.log_every) : 0);
   }
@@ -227,6 +228,7 @@ class RunningScheduler : public Scheduler {
       StopBeingLeaseHolder();
     }
     const std::optional<BackupLeaseRecord>& lease = session_->backup_lease.record();
+    metrics_.lease_age.Set(began);
     activity_.RecordLease(session_->archive.dir(), lease ? lease->member : MemberId(), began);
     return condition;
   }

@@ -146,6 +146,7 @@ struct ChainSearch {
     const Verdict issuer = Try({&anchor, 1}, {&anchor, 1});
     Verdict out = issuer.ok() ? Try(presented.first(1), presented.first(1)) : issuer;
     out.valid = Overlap(out.valid, issuer.valid);
+    out.links.insert(out.links.end(), issuer.links.begin(), issuer.links.end());
     out.authority = anchor;
     return out;
   }
@@ -164,7 +165,7 @@ struct ChainSearch {
       if (i > 0 && (X509_get_extension_flags(link) & (EXFLAG_CA | EXFLAG_V1)) == 0) {
         return Refuse(X509_V_ERR_INVALID_CA, *link);
       }
-      out.valid = Overlap(out.valid, ValidityOf(*link));
+      out.valid = Overlap(out.valid, out.links.emplace_back(ValidityOf(*link)));
     }
     X509* const anchor = sk_X509_value(chain, sk_X509_num(chain) - 1);
     X509_up_ref(anchor);
@@ -259,7 +260,7 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
                     : search.Run();
   if (out.ok()) {
     const Verdict serials = CheckSerials(policy, chain);
-    out = {serials.error, serials.reason, out.valid};
+    out = {serials.error, serials.reason, out.valid, {}, out.links};
   } else {
     // Verification has failed. Compute the period in which all certificates of `chain` are valid,
     // because VerifyOwn() returns that period even on failure.
@@ -267,13 +268,15 @@ Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std:
     // An unknown CA can be harmless for this process's own certificate, because the other end may
     // trust different CAs. Expiry is never harmless, so report it in place of an unknown CA.
     Period valid;
+    std::vector<Period> links;
     for (const Certificate& link : chain) {
-      valid = Overlap(valid, ValidityOf(*link));
+      valid = Overlap(valid, links.emplace_back(ValidityOf(*link)));
       if (out.unknown_authority() && !valid.Contains(now)) {
         out = search.Refuse(X509_V_ERR_CERT_HAS_EXPIRED, *link);
       }
     }
     out.valid = valid;
+    out.links = links;
   }
   if (!out.ok()) {
     out.reason += " (" + Describe(*chain[0]) + ")";

@@ -62,8 +62,9 @@ struct Verdict {
   // On failure, the error text that Go would give, followed by the certificate's subject and
   // issuer.
   std::string reason{};
-  Period valid{};           // The period in which every certificate of the chain is valid.
-  Certificate authority{};  // If Verify() succeeds, the trust anchor that the chain leads to.
+  Period valid{};               // The period in which every certificate of the chain is valid.
+  Certificate authority{};      // If Verify() succeeds, the trust anchor that the chain leads to.
+  std::vector<Period> links{};  // The period of each certificate that `valid` covers.
   bool ok() const { return error == 0; }
   // Returns true if the certificate was rejected because no trusted CA has issued it.
   bool unknown_authority() const;

@@ -287,7 +287,7 @@ int RunCommandLine(const std::string& program,
   }
   const std::optional<std::string> error =
       invocation.flags.Parse(found.rest, invocation.args, invocation.dash);
-  if (invocation.flags.help_wanted()) {
+  if (invocation.flags.help_wanted() && !error) {
     return PrintHelp(program, found.path);
   }
   const bool is_root = found.path.size() == 1;

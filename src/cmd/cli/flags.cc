@@ -151,7 +151,7 @@ std::optional<std::string> FlagSet::ParseShort(const std::vector<std::string>& a
     if (value == nullptr) {
       if (group[at] == 'h') {
         help_wanted_ = true;
-        return std::nullopt;
+        continue;
       }
       return fmt::format("unknown shorthand flag: '{}' in -{}", group[at], group);
     }
@@ -195,7 +195,7 @@ std::optional<std::string> FlagSet::Parse(const std::vector<std::string>& args,
     } else {
       positional.push_back(arg);
     }
-    if (error.has_value() || help_wanted_) {
+    if (error.has_value()) {
       return error;
     }
   }

@@ -37,8 +37,8 @@ class FlagSet {
   bool Has(std::string_view name) const { return values_.contains(name); }
 
   // Sets the flags found in `args` and appends the other arguments to `positional`. If `args`
-  // contains "--", `dash` is set to the number of positional arguments before it. Parsing stops at
-  // -h or --help, which sets help_wanted(). Returns nullopt on success, or pflag's error text.
+  // contains "--", `dash` is set to the number of positional arguments before it. The flag
+  // -h or --help sets help_wanted(). Returns nullopt on success, or pflag's error text.
   std::optional<std::string> Parse(const std::vector<std::string>& args,
                                    std::vector<std::string>& positional,
                                    std::optional<size_t>& dash);

@@ -145,7 +145,14 @@ std::string HideSecretsInLog(const Config& config, std::string log) {
 }
 
 void ProcessStatus::FillReport(MemberReport& out) const {
-  out.set_certificate_expiry(p_.tls.FirstExpiry());
+  for (const auto& [start, expiry] : p_.tls.Validities()) {
+    if (out.certificates().empty() || expiry < out.certificate_expiry()) {
+      out.set_certificate_expiry(expiry);
+    }
+    CertificateValidity& certificate = *out.add_certificates();
+    certificate.set_start(start);
+    certificate.set_expiry(expiry);
+  }
   out.set_makes_backups(p_.backups != nullptr);
   if (const MonoTime taken = p_.backups != nullptr ? p_.backups->newest_backup() : kNever;
       taken != kNever) {

@@ -181,10 +181,9 @@ Status RestoredDirectories::CheckAndMark(bool dry_run) {
   if (dry_run && !absl::IsFailedPrecondition(free)) {
     return free;
   }
-  if (dry_run) {
-    if (!FindMemberDirectory(member_.data_dir)) {
-      Err(fmt::format("Warning: {}, and no member was found; check the path.\n", Message(free)));
-    } else if (!MayWrite(NormalPath(member_.data_dir).parent_path())) {
+  // The plan tells the operator to move the old member aside, even a damaged one, but nothing else.
+  if (dry_run && PosixFileSystem().Exists(member_.data_dir + "/member")) {
+    if (!MayWrite(NormalPath(member_.data_dir).parent_path())) {
       Err(fmt::format("Warning: user {} cannot create {} again, so move only its contents aside.\n",
                       OwnerName(), member_.data_dir));
     }

@@ -42,6 +42,7 @@ struct Peer {
   std::string common_name;  // Subject CN of the verified client certificate, or empty.
   // When that certificate expires, in seconds since the Unix epoch, or 0 if there is none.
   int64_t certificate_expiry = 0;
+  int64_t certificate_start = 0;     // When it became valid.
   std::string certificate_issuer{};  // See TrustedIssuer().
   MonoTime opened{};                 // When the connection was accepted.
   // State that the request handlers keep for the connection. Only its event loop may use this field.

@@ -217,6 +217,7 @@ void Connection::OnAddressChecked(const std::string& refusal) {
   }
   peer_.common_name = ClientCommonName(io_.ssl());
   if (const X509* const leaf = SSL_get0_peer_certificate(io_.ssl())) {
+    peer_.certificate_start = x509::ValidityOf(*leaf).begin;
     peer_.certificate_expiry = x509::ValidityOf(*leaf).end;
     peer_.certificate_issuer = TrustedIssuer(io_.ssl());
   }

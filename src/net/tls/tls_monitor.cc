@@ -3,11 +3,11 @@
 #include <openssl/x509.h>
 
 #include <algorithm>
-#include <atomic>
 #include <utility>
 
 #include "base/common/log.h"
 #include "base/common/mutex.h"
+#include "base/common/renewal.h"
 #include "net/tls/tls_common.h"
 
 namespace mainstay::net {
@@ -40,6 +40,14 @@ class TlsMonitor::Watched {
       expiry_ = &metrics.AddGauge(
           "mainstay_tls_certificate_expiry_timestamp_seconds",
           "Unix time at which this process's certificate, or one of its issuers, expires.", labels);
+      due_ = &metrics.AddGauge(
+          "mainstay_tls_certificate_due_timestamp_seconds",
+          "Unix time after which this process's certificate or an issuer should be renewed.",
+          labels);
+      overdue_ = &metrics.AddGauge(
+          "mainstay_tls_certificate_overdue_timestamp_seconds",
+          "Unix time after which this process's certificate or an issuer is about to expire.",
+          labels);
     }
     CheckOwnCertificate(last_read_);
   }
@@ -47,8 +55,10 @@ class TlsMonitor::Watched {
   const TlsWatch& watch() const { return files_->options().watch; }
   bool reload_failed() const { return files_->reload_failed(); }
 
-  // Returns when the own certificate expires, or 0 if it is not checked.
-  int64_t expires_at() const { return expires_at_.load(); }
+  std::vector<x509::Period> validities() const {
+    MutexLock lock(mu_);
+    return validities_;
+  }
 
   std::string problem() const {
     MutexLock lock(mu_);
@@ -96,10 +106,22 @@ class TlsMonitor::Watched {
     }
     checked_ = good ? loaded : nullptr;
     good_during_ = verdict.valid;
-    expires_at_.store(verdict.valid.end);
+    SetValidities(verdict.links);
     expiry_->Set(static_cast<double>(verdict.valid.end));
     invalid_->Set(good ? 0 : 1);
     SetProblem(good ? "" : loaded->cert.path + ": " + verdict.reason);
+  }
+
+  void SetValidities(const std::vector<x509::Period>& links) {
+    int64_t due = INT64_MAX, overdue = INT64_MAX;
+    for (const x509::Period& link : links) {
+      due = std::min(due, RenewalDue(link.begin, link.end));
+      overdue = std::min(overdue, RenewalOverdue(link.begin, link.end));
+    }
+    due_->Set(static_cast<double>(due));
+    overdue_->Set(static_cast<double>(overdue));
+    MutexLock lock(mu_);
+    validities_ = links;
   }
 
   void SetProblem(const std::string& problem) {
@@ -130,8 +152,10 @@ class TlsMonitor::Watched {
   // checked.
   Gauge* invalid_ = nullptr;
   Gauge* expiry_ = nullptr;
-  std::atomic<int64_t> expires_at_{0};
+  Gauge* due_ = nullptr;
+  Gauge* overdue_ = nullptr;
   mutable Mutex mu_;
+  std::vector<x509::Period> validities_ ABSL_GUARDED_BY(mu_);
   std::string problem_ ABSL_GUARDED_BY(mu_);
 };
 
@@ -153,14 +177,13 @@ std::string TlsMonitor::CertificateProblem(std::string_view role) const {
   return {};
 }
 
-int64_t TlsMonitor::FirstExpiry() const {
-  int64_t first = 0;
+std::vector<x509::Period> TlsMonitor::Validities() const {
+  std::vector<x509::Period> all;
   for (const std::unique_ptr<Watched>& watched : watched_) {
-    if (const int64_t at = watched->expires_at(); at != 0 && (first == 0 || at < first)) {
-      first = at;
-    }
+    const std::vector<x509::Period> own = watched->validities();
+    all.insert(all.end(), own.begin(), own.end());
   }
-  return first;
+  return all;
 }
 
 bool TlsMonitor::ReloadFailed() const {

@@ -19,6 +19,7 @@
 #include "base/common/metrics.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
+#include "base/x509/verify.h"
 
 namespace mainstay::net {
 
@@ -45,9 +46,8 @@ class TlsMonitor : public Task {
   // A certificate whose CA was never in the CA file is not a problem, because servers and clients
   // may use different CAs.
   std::string CertificateProblem(std::string_view role) const;
-  // Returns the Unix time at which the first of this process's own certificates or their issuers
-  // expires, or 0 if no certificate is checked.
-  int64_t FirstExpiry() const;
+  // Returns the periods in which this process's checked certificates and their issuers are valid.
+  std::vector<x509::Period> Validities() const;
   // Returns true while a TLS file is unusable and its last good version stays in use.
   bool ReloadFailed() const;
 

@@ -344,6 +344,7 @@ class BucketTest(CommandsTest):
         failed = backup(member, 'now')
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
         self.assertRegex(failed.stderr, r'no member can make the backup\n  m1 failed to update the target .*AccessDenied')
+        wait_until(lambda: backup(member, 'status').returncode == 1, interval=0.1)
         self.assertRegex(unwrapped(backup(member, 'status').stdout), 'FAILURE.* no responding member holds the backup lease.*AccessDenied')
         code, check = report(member, 'check')
         self.assertEqual((code, [remarks(one)['put'] for one in check['results']]), (1, ['failure'] * 3))
@@ -364,8 +365,9 @@ class BucketTest(CommandsTest):
         self.wait_until_healthy(member)
         held, _ = self.hold(lambda request: operation(request) == 'list')
         code, status = report(member, 'status', '--timeout=100ms')
-        self.assertEqual((code, status['lease_holder'], status['last_backup']['revision']), (1, 'm1', 1))
-        self.assertEqual(status['problems'],
+        self.assertEqual((code, status['lease_holder'], status['last_backup']['revision']), (0, 'm1', 1))
+        self.assertNotIn('problems', status)
+        self.assertEqual([one['summary'] for one in status['findings'] if one['verdict'] == 'unknown'],
                          ['what can be restored is unknown: --timeout has passed while waiting for m1 to list the target'])
         wait_until(lambda: held)
         self.assertIn('--timeout has passed', backup(member, 'now', '--timeout=100ms').stderr)

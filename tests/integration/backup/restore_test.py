@@ -161,6 +161,8 @@ class OneMemberTest(RestoreTestCase):
 
     def test_a_dry_run_refuses_what_the_real_run_refuses(self):
         self.assertIn('the data directory is unknown', self.refusal())
+        (self.c.work / 'used/other').mkdir(parents=True)
+        self.assertIn('not empty', self.refusal('--data-dir=used'))
         self.assertIn('is relative', self.refusal(ETCD_DATA_DIR='data'))
         self.assertIn('MAINSTAY_MEMBER_ADDRESS is', self.refusal('--data-dir=new', MAINSTAY_MEMBER_ADDRESS='10.9.9.9'))
         for flag, error in (('--name=m9', 'not among the members'), ('--wal-dir=new/member/x', 'is inside'),

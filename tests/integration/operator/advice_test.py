@@ -40,6 +40,7 @@ class AdviceTest(FastTestCase):
         etcdctl.symlink_to(binary('mainstayctl'))
         self.assertIn('Usage:', self.expect(0, 'nothing was done', etcdctl, 'member', 'lst').stdout)
         self.expect(1, 'unknown command', etcdctl, 'backup', 'staus')
+        self.expect(1, 'unknown flag', etcdctl, 'get', '--help', '--bogus')
 
     def test_a_flag_beside_its_variable_is_explained(self):
         done = self.expect(1, 'unset ETCDCTL_ENDPOINTS', 'mainstayctl', '--endpoints=a:1', 'get', 'k', ETCDCTL_ENDPOINTS='b:1')

@@ -79,9 +79,9 @@ class DoctorTest(TestCase):
     def test_doctor_finds_expiring_certificates_and_sees_backups(self):
         cluster = self.cluster(1)
         member, = cluster.members
-        server = self_signed_certificate(cluster.work, 'server', days=20)
+        server = self_signed_certificate(cluster.work, 'server', days=20, age_days=365)
         admin = self_signed_certificate(cluster.work, 'admin', days=90)
-        stale = self_signed_certificate(cluster.work, 'stale', days=2)
+        stale = self_signed_certificate(cluster.work, 'stale', days=2, age_days=365)
         trusted = cluster.work / 'trusted.pem'
         trusted.write_text(admin.read_text() + stale.read_text())
         member.tls = tls_context(server)
@@ -94,7 +94,7 @@ class DoctorTest(TestCase):
                                       'ok backups the newest verified backup is', 'ok compaction automatic'], *as_admin)
         cluster.spawn('mainstayctl', '--endpoints', f'https://{member.address}', f'--dial-timeout={TIMEOUT_S}s', '--cacert', server,
                       '--cert', stale, '--key', stale, 'watch', 'key')
-        self.expect_findings(member, ['failure client-certs the certificate "stale" from 127.0.0.1 expires in'], *as_admin)
+        self.expect_findings(member, ['warning client-certs the certificate "stale" from 127.0.0.1 expires in'], *as_admin)
 
     def test_the_bundle_has_key_names_but_no_values_or_secrets(self):
         cluster = self.cluster(1)

@@ -109,7 +109,8 @@ class UsageTest(FastTestCase):
         self.assertRegex(top, r'Latency: get \S+s, list \S+s, write \S+s, sync \S+s ')
         self.assertRegex(top, rf'\n{first.name}( +\S+s/\S+s){{4}}\n')
         self.assertRegex(top, rf'\n{second.name}( +\S+s/\S+s){{2}} +- +\S+s/\S+s\n')
-        self.assertRegex(second.ctl('top', '/registry/pods/shop/'), r'Reads: +10 in')
+        self.assertRegex(second.ctl('top', '/registry/pods/shop/'), r'(?s)Reads: +10 in.*The reads cover all of /registry/pods/,')
+        self.assertNotIn('The reads cover', second.ctl('top', '/registry/pods/'))
         traffic = json.loads(second.ctl('top', '/registry/', '--limit=1', '-w', 'json'))['traffic']
         self.assertEqual((traffic['total']['reads'], len(traffic['reads'])), (13, 1))
 

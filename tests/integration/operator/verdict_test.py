@@ -91,7 +91,8 @@ class VerdictTest(TestCase):
         self.expect('ok backups')
         damaged = json.loads(m1.ctl('backup', 'now', '-w', 'json'))['name']
         next(self.c.target.glob(f'*/snapshots/{damaged}.db.enc')).write_bytes(b'cut')
-        self.expect('warning backups older backups are unreadable')  # The cluster replaces it with a new one.
+        # The cluster replaces it with a new one. Only `backup status` reads the older backups.
+        wait_until(lambda: 'warning backups older backups are unreadable' in self.view('backup status'), interval=0.2)
         gone = self.c.target.rename(self.c.work / 'gone')
         self.expect('failure backups m. failed to update the target .*No such file')
         gone.rename(self.c.target)
@@ -113,7 +114,7 @@ class VerdictTest(TestCase):
     def test_all_views_name_problems_of_the_members(self):
         m1, m2, m3 = self.c.members
         firewalls = Firewall(m1), Firewall(m2)
-        pem = self_signed_certificate(self.c.work, 'member', days=2)
+        pem = self_signed_certificate(self.c.work, 'member', days=2, age_days=365)
         m3.flags += ['--max-txn-ops=256', '--listen-metrics-urls', f'https://127.0.0.1:{self.c.reserve_port()}',
                      '--cert-file', pem, '--key-file', pem]
         self.c.start()
@@ -159,6 +160,25 @@ class VerdictTest(TestCase):
         self.expect('failure members m3 belongs to another')
         self.assertIn('unknown compaction not automatic; not compacted since the restore', self.view('doctor'))
         self.assertIn(f'Other lineage: {earlier}', ctl(m1, 'backup', 'status').stdout)
+
+    def test_a_member_that_starts_without_a_quorum_still_shows_the_backups(self):
+        m1 = self.c.start()[0]
+        self.c.wait_until_archived(m1)
+        for member in self.c.members:
+            member.kill()
+        m1.launch()
+        done = wait_until(lambda: (seen := ctl(m1, 'backup', 'status')).stdout and seen, m1.log)
+        self.assertRegex(done.stdout, r'(?s)Backups: +UNKNOWN.*revision 1.*Lineage:.*RESTORABLE.*without a quorum')
+        self.assertNotRegex(done.stdout, 'Other lineage|none known')
+        self.assertEqual(done.returncode, 0)
+
+    def test_a_learner_reports_the_prefix_quotas(self):
+        learner = self.c.members.pop()
+        self.c.members.pop()
+        self.c.start()[0].call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
+        self.c.members.append(learner)
+        learner.launch('--initial-cluster-state=existing')
+        wait_until(lambda: re.search('ok +prefix-quotas', ctl(learner, 'doctor').stdout), learner.log, interval=0.2)
 
     def expect_no_problem_until(self, pattern):
         """Waits until all voters are healthy. Then expects no warning and no failure, until `pattern` matches."""

@@ -16,6 +16,7 @@ namespace mainstay::cli {
 namespace {
 
 constexpr int64_t kRoundGraceMs = 30'000;
+constexpr int kFailedRoundsMax = 8;
 constexpr int64_t kFullBackupGraceMs = 1'800'000;
 // The members' parts of one response are at most this far apart.
 constexpr int64_t kResponseSpreadMs = 2000;
@@ -25,6 +26,7 @@ constexpr char kTestTargetAdvice[] =
     "`mainstayctl backup check` tests the target. See docs/backups/commands.md.";
 constexpr char kNewBackupAdvice[] =
     "Run `mainstayctl backup now`, and find out what has changed the target.";
+constexpr char kQuorumAdvice[] = "Start the missing voters, or see docs/operations/quorum-loss.md.";
 constexpr char kSettlingAdvice[] =
     "This is normal just after a member has started or stopped. Look again in a minute.";
 
@@ -35,9 +37,16 @@ bool HasLasted(const MemberBackups& member, int64_t since_ms, int rounds = 2) {
          member.time_ms() - since_ms > kRoundGraceMs + rounds * member.log_interval_ms();
 }
 
-bool ReachesTarget(const MemberBackups& member) {
-  return FindBackupError(member, "log") == nullptr &&
-         !HasLasted(member, std::max(member.lease_read_ms(), member.started_ms()));
+// Returns true if the member has started without a quorum, which it needs to recognize its backups.
+bool AwaitsQuorum(const MemberBackups& member) {
+  return member.leaderless() && member.lease_read_ms() == 0 &&
+         FindBackupError(member, "log") == nullptr;
+}
+
+// Returns true if `error` is a failed round that the next rounds may still make up for.
+bool MayPass(const MemberBackups& member, const BackupError& error) {
+  return error.step() == "log" && error.since_ms() != 0 && !HasLasted(member, error.since_ms()) &&
+         member.time_ms() - error.since_ms() <= kFailedRoundsMax * member.log_interval_ms();
 }
 
 bool IsBackupOverdue(const MemberBackups& member, int64_t since_ms) {
@@ -51,7 +60,7 @@ void CheckBackupWork(const MemberBackups& member, Verdict severity, Findings& ou
     if (!error.resolved()) {
       std::string advice = error.advice().empty() ? kTestTargetAdvice : error.advice() + ".";
       advice[0] = absl::ascii_toupper(static_cast<unsigned char>(advice[0]));
-      out.Add(error.step() == "prune" ? Verdict::kWarning : severity,
+      out.Add(error.step() == "prune" || MayPass(member, error) ? Verdict::kWarning : severity,
               BackupErrorText(member, error), advice);
     }
   }
@@ -59,7 +68,10 @@ void CheckBackupWork(const MemberBackups& member, Verdict severity, Findings& ou
     return;
   }
   const int64_t read_ms = std::max(member.lease_read_ms(), member.started_ms());
-  if (!member.obstacle().empty()) {
+  if (AwaitsQuorum(member)) {
+    out.Add(Verdict::kUnknown, member.name() + " needs a quorum to recognize its backups",
+            kQuorumAdvice);
+  } else if (!member.obstacle().empty()) {
     const bool lasting = HasLasted(member, member.obstacle_since_ms());
     out.Add(lasting ? severity : Verdict::kUnknown,
             member.name() + " cannot make a backup: " + member.obstacle(),
@@ -98,7 +110,9 @@ void CheckLeaseHolder(const MemberBackups& holder, Findings& out) {
 // take it, or if the target has received nothing for longer than a handover takes.
 void CheckVacantLease(const BackupFacts& facts, Findings& out) {
   const MemberBackups& best = *BestInformedMember(*facts.cluster);
-  bool fails = !ReachesTarget(best) || HasLasted(best, best.obstacle_since_ms());
+  const BackupError* const error = FindBackupError(best, "log");
+  bool fails = (error != nullptr ? !MayPass(best, *error) : !ReachesTarget(best)) ||
+               HasLasted(best, best.obstacle_since_ms());
   if (facts.listing.ok() && best.archives_wal()) {
     const auto& spans = CurrentLineage(*facts.listing).spans();
     fails = fails || HasLasted(facts.reader,
@@ -114,22 +128,57 @@ void CheckVacantLease(const BackupFacts& facts, Findings& out) {
           fails ? kTestTargetAdvice : kSettlingAdvice);
 }
 
-void CheckTargetContent(const BackupFacts& facts, Findings& out) {
-  if (const Status& error = facts.listing.status(); absl::IsFailedPrecondition(error)) {
-    return out.Add(Verdict::kFailure, std::string(Message(error)), kTestTargetAdvice);
+// Without a quorum nothing is written, so the state is unknown until a backup is overdue.
+void CheckWithoutQuorum(const BackupFacts& facts, Findings& out) {
+  const bool overdue = IsBackupOverdue(facts.reader, facts.reader.started_ms());
+  out.Add(overdue ? Verdict::kFailure : Verdict::kUnknown,
+          overdue ? "a backup is overdue, and none can be made without a quorum"
+                  : "no backup can be made or judged without a quorum",
+          kQuorumAdvice);
+}
+
+void CheckBackupAge(const MemberBackups& member, const BackupInfo& newest, Findings& out) {
+  const std::string age =
+      fmt::format("the newest verified backup is {} old; one is due every {}",
+                  SpanText(std::max<int64_t>(member.time_ms() - newest.time_ms(), 0) / 1000),
+                  SpanText(member.interval_ms() / 1000));
+  if (IsBackupOverdue(member, newest.time_ms())) {
+    out.Add(Verdict::kFailure, age, kTestTargetAdvice);
   }
+  out.AddOkIfNone(age);
+}
+
+// Reports why the target's content is unknown, and judges what the lease holder remembers.
+void CheckWithoutListing(const BackupFacts& facts, const Status& error, Findings& out) {
+  // If even the best member fails to reach the target, a failed listing would only repeat that.
+  if (FindBackupError(*BestInformedMember(*facts.cluster), "log") == nullptr) {
+    const bool failed = absl::IsFailedPrecondition(error);
+    out.Add(failed ? Verdict::kWarning : Verdict::kUnknown,
+            fmt::format("what can be restored is unknown: {}", Message(error)),
+            failed ? kTestTargetAdvice
+                   : "`mainstayctl backup status --timeout=10m` waits for a full listing.");
+  }
+  const MemberBackups* const holder = LeaseHolderOf(*facts.cluster);
+  if (holder != nullptr && holder->has_last_backup()) {
+    CheckBackupAge(*holder, holder->last_backup(), out);
+  } else if (holder != nullptr && IsBackupOverdue(*holder, holder->lease_taken_ms())) {
+    out.Add(Verdict::kFailure, "the first backup is overdue", kTestTargetAdvice);
+  }
+}
+
+void CheckTargetContent(const BackupFacts& facts, Findings& out) {
   if (!facts.listing.ok()) {
-    return out.Add(
-        Verdict::kUnknown,
-        fmt::format("what can be restored is unknown: {}", Message(facts.listing.status())),
-        "`mainstayctl backup status --timeout=10m` waits longer.");
+    return CheckWithoutListing(facts, facts.listing.status(), out);
   }
   const MemberBackups& reader = facts.reader;
+  if (PresumedLineage(facts) != nullptr) {
+    return CheckWithoutListing(
+        facts, Unavailable(reader.name() + " has not recognized its backups yet"), out);
+  }
   const BackupLineage& lineage = CurrentLineage(*facts.listing);
   if (!lineage.problem().empty()) {
     if (lineage.backups().empty()) {
-      return out.Add(Verdict::kFailure, "the backups cannot be listed: " + lineage.problem(),
-                     kTestTargetAdvice);
+      return CheckWithoutListing(facts, FailedPrecondition(lineage.problem()), out);
     }
     out.Add(Verdict::kFailure, lineage.problem(), kTestTargetAdvice);
   }
@@ -159,14 +208,7 @@ void CheckTargetContent(const BackupFacts& facts, Findings& out) {
                         newest.log_revision(), reader.archived_revision()),
             kNewBackupAdvice);
   }
-  const std::string age =
-      fmt::format("the newest verified backup is {} old; one is due every {}",
-                  SpanText(std::max<int64_t>(reader.time_ms() - newest.time_ms(), 0) / 1000),
-                  SpanText(reader.interval_ms() / 1000));
-  if (IsBackupOverdue(reader, newest.time_ms())) {
-    out.Add(Verdict::kFailure, age, kTestTargetAdvice);
-  }
-  out.AddOkIfNone(age);
+  CheckBackupAge(reader, newest, out);
 }
 
 // Equal URLs can name different storage, as when a host lacks a mount. A target has only one backup
@@ -219,7 +261,10 @@ void CheckBackupKeys(const BackupResponse& cluster, Findings& out) {
   std::vector<std::string> silent;
   for (const MemberBackups& member : cluster.members()) {
     if (member.encrypted() && member.key_ids().empty()) {
-      silent.push_back(member.name());
+      // A later version names no key only if it cannot load one, which it reports as an error.
+      if (member.started_ms() == 0) {
+        silent.push_back(member.name());
+      }
     } else if (!member.target().empty()) {
       std::vector<std::string>& ids =
           key_files.emplace_back(member.key_ids().begin(), member.key_ids().end());
@@ -269,15 +314,16 @@ void CheckBackups(const BackupFacts& facts, Findings& out) {
                    "docs/backups/index.md.");
   }
   const MemberBackups* const holder = LeaseHolderOf(cluster);
+  if (holder == nullptr && AwaitsQuorum(*BestInformedMember(cluster))) {
+    CheckWithoutQuorum(facts, out);
+    return CompareBackupSetups(cluster, out);
+  }
   if (holder != nullptr) {
     CheckLeaseHolder(*holder, out);
   } else {
     CheckVacantLease(facts, out);
   }
-  // If even the best member fails to reach the target, a failed listing would only repeat that.
-  if (facts.listing.ok() || FindBackupError(*BestInformedMember(cluster), "log") == nullptr) {
-    CheckTargetContent(facts, out);
-  }
+  CheckTargetContent(facts, out);
 
   CompareBackupSetups(cluster, out);
   for (const MemberBackups& member : cluster.members()) {
@@ -302,6 +348,19 @@ void CheckBackups(const BackupFacts& facts, Findings& out) {
   }
 }
 
+bool ReachesTarget(const MemberBackups& member) {
+  return FindBackupError(member, "log") == nullptr &&
+         !HasLasted(member, std::max(member.lease_read_ms(), member.started_ms()));
+}
+
+const BackupLineage* PresumedLineage(const BackupFacts& facts) {
+  const bool unplaced = facts.reader.lease_read_ms() == 0 && facts.reader.lease_holder_id() == 0;
+  return unplaced && facts.listing.ok() && !facts.listing->histories().empty() &&
+                 !CurrentLineage(*facts.listing).current()
+             ? &*facts.listing->histories().rbegin()
+             : nullptr;
+}
+
 const BackupError* FindBackupError(const MemberBackups& member, std::string_view step) {
   const auto found = std::ranges::find(member.errors(), step, &BackupError::step);
   return found == member.errors().end() || found->resolved() ? nullptr : &*found;
@@ -311,7 +370,7 @@ const MemberBackups* BestInformedMember(const BackupResponse& cluster) {
   const auto& members = cluster.members();
   const auto rank = [](const MemberBackups& member) {
     return std::tuple(!member.target().empty(), ReachesTarget(member), member.holds_lease(),
-                      member.obstacle().empty());
+                      member.lease_holder_id() != 0, member.obstacle().empty());
   };
   const auto best = std::ranges::max_element(members, {}, rank);
   return best == members.end() || best->target().empty() ? nullptr : &*best;

@@ -33,6 +33,11 @@ void CheckBackups(const BackupFacts& facts, Findings& out);
 // Adds only the findings of "backup-setup" about differences between the members' targets and keys.
 void CompareBackupSetups(const BackupResponse& cluster, Findings& out);
 
+// Returns true if the member's last round has succeeded, and its current one does not hang.
+bool ReachesTarget(const MemberBackups& member);
+// Returns the lineage that was written last if the reader does not know yet which one is its own.
+// Otherwise returns null.
+const BackupLineage* PresumedLineage(const BackupFacts& facts);
 // Returns the member's unresolved failure of `step` (see BackupError.step), or null.
 const BackupError* FindBackupError(const MemberBackups& member, std::string_view step);
 // Returns the member that knows most about the backups, or null if no member has --backup-to. That is

@@ -76,33 +76,51 @@ BackupFacts FactCollector::CollectBackups() {
   if (reader == nullptr) {
     return facts;
   }
-  const Clock& clock = SystemClock();
+  facts.reader = *reader;
+  if (reader->started_ms() == 0) {
+    facts.listing =
+        Unavailable(reader->name() + " runs Mainstay 0.2.0, which has no quick listing");
+    return facts;
+  }
+  if (reader->lease_read_ms() == 0 || !ReachesTarget(*reader)) {
+    facts.listing = Unavailable(reader->name() + " has not reached its backups");
+    return facts;
+  }
   MutexLock lock(mu_);
-  if (clock.Now() >= listing_.expires || reader->id() != listing_.reader.id() ||
-      reader->last_backup().name() != listing_.reader.last_backup().name() ||
-      FindBackupError(*reader, "log") != nullptr) {
-    listing_ = {NewListRequest(*reader, /*current_only=*/true), *reader};
+  if (SystemClock().Now() >= listing_.expires || reader->id() != listing_.reader.id() ||
+      reader->last_backup().name() != listing_.reader.last_backup().name()) {
+    listing_ = ListNewest(*reader);
   }
   facts.reader = listing_.reader;
-  facts.listing = Unavailable(reader->name() + " is still listing the target");
+  facts.listing = listing_.result;
+  return facts;
+}
+
+FactCollector::Listing FactCollector::ListNewest(const MemberBackups& reader) const {
+  BackupListRequest request = NewListRequest(reader, /*current_only=*/true);
+  request.set_newest_only(true);
+  const Clock& clock = SystemClock();
   Backoff polls(kListingPauseMin, kListingPauseMax);
   const MonoTime end = clock.Now() + kListingWait;
   while (clock.Now() < end) {
-    const auto response = AskAdmin<BackupResponse>(to_, listing_.request);
+    const auto response = AskAdmin<BackupResponse>(to_, request);
     if (!response.ok()) {
-      facts.listing = Unavailable(Message(response.status()));
-      break;
+      return {reader, Unavailable(Message(response.status()))};
     }
     if (auto result = ListingIn(*response)) {
-      facts.listing = *std::move(result);
-      listing_.expires = facts.listing.ok()
-                             ? std::min(listing_.expires, clock.Now() + kListingReuse)
-                             : MonoTime(0);
-      break;
+      Listing out{reader, *std::move(result), clock.Now() + kListingReuse};
+      // A shared listing can be older than `reader`, and then lacks the WAL archived since.
+      for (const MemberBackups& member : response->members()) {
+        if (member.has_job()) {
+          out.reader.set_time_ms(member.job().began_ms());
+          out.reader.set_archived_revision(member.job().archived_revision());
+        }
+      }
+      return out;
     }
     std::this_thread::sleep_for(polls.NextPause());
   }
-  return facts;
+  return {reader, Unavailable(reader.name() + " is still listing the target")};
 }
 
 BackupListRequest NewListRequest(const MemberBackups& reader, bool current_only) {

@@ -2,7 +2,7 @@
 //
 // Threads     The methods block, and are thread-safe.
 // Limits      Each call waits at most --command-timeout. A collector waits about two seconds for a
-//             listing of the backup target, and reuses a listing for up to 30 seconds.
+//             listing of the newest backup, and reuses the result for up to 30 seconds.
 #pragma once
 
 #include <optional>
@@ -26,14 +26,15 @@ class FactCollector {
   StatusOr<ClusterFacts> Collect(const DiagnosticsRequest& diagnostics = {});
 
  private:
-  // A request for a listing. The member keeps the result for as long as the request is repeated.
+  // The last result of a listing, which may be a failure.
   struct Listing {
-    BackupListRequest request{};
     MemberBackups reader{};
-    MonoTime expires = kNever;  // It is set when the result arrives.
+    StatusOr<BackupListing> result{};
+    MonoTime expires{0};
   };
 
   BackupFacts CollectBackups();
+  Listing ListNewest(const MemberBackups& reader) const;
 
   const ConnectedSession& to_;
   Mutex mu_;

@@ -7,9 +7,11 @@
 #include <map>
 #include <set>
 #include <span>
+#include <tuple>
 #include <vector>
 
 #include "base/common/go_text.h"
+#include "base/common/renewal.h"
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/health/endpoint_identity.h"
@@ -42,8 +44,6 @@ constexpr int64_t kUrgentForecastBasisSecondsMin = 120;
 constexpr int64_t kForecastSecondsMax = 365 * kDaySeconds;
 // A member needs this much free space for its WAL (docs/operations/capacity.md).
 constexpr int64_t kFreeDiskBytesMin = 500'000'000;
-constexpr int64_t kCertificateWarningSeconds = 30 * kDaySeconds;
-constexpr int64_t kCertificateFailureSeconds = 3 * kDaySeconds;
 constexpr size_t kCertificatesShown = 10;
 
 void AddFailedCall(const Status& status, Findings& out) {
@@ -561,15 +561,22 @@ void CheckDiskSpace(const ClusterFacts& facts, Findings& out) {
   }
 }
 
-// When each certificate expires, and a text that names the certificate.
-using Expiries = std::set<std::pair<int64_t, std::string>>;
+struct JudgedExpiry {
+  Verdict verdict;
+  int64_t expiry;
+  std::string name;
+
+  // Orders the worst first.
+  bool operator<(const JudgedExpiry& other) const {
+    return std::tie(other.verdict, expiry, name) < std::tie(verdict, other.expiry, other.name);
+  }
+};
+using Expiries = std::set<JudgedExpiry>;
 
 // Adds a finding for each certificate that expires soon, or else one for the first to expire.
 void AddExpiries(const Expiries& expiries, int64_t now, const std::string& advice, Findings& out) {
   size_t shown = 0;
-  for (const auto& [expiry, name] : expiries) {
-    const Verdict verdict = VerdictOf(expiry - now < kCertificateFailureSeconds,
-                                      expiry - now < kCertificateWarningSeconds);
+  for (const auto& [verdict, expiry, name] : expiries) {
     if (verdict == Verdict::kOk && shown > 0) {
       return;
     }
@@ -596,8 +603,19 @@ void CheckMemberCertificates(const ClusterFacts& facts, Findings& out) {
   }
   Expiries expiries;
   for (const MemberReport& member : facts.status.members()) {
-    if (member.certificate_expiry() > 0) {
-      expiries.emplace(member.certificate_expiry(), "a certificate or CA of " + member.name());
+    Expiries own;
+    const auto add = [&, now = facts.status.time()](int64_t start, int64_t expiry) {
+      own.insert({VerdictOf(now > RenewalOverdue(start, expiry), now > RenewalDue(start, expiry)),
+                  expiry, "a certificate or CA of " + member.name()});
+    };
+    for (const CertificateValidity& certificate : member.certificates()) {
+      add(certificate.start(), certificate.expiry());
+    }
+    if (own.empty() && member.certificate_expiry() > 0) {
+      add(0, member.certificate_expiry());
+    }
+    if (!own.empty()) {
+      expiries.insert(*own.begin());
     }
   }
   AddExpiries(expiries, facts.status.time(),
@@ -614,24 +632,33 @@ void CheckClientCertificates(const ClusterFacts& facts, Findings& out) {
     return AddFailedCall(facts.clients.status(), out);
   }
   // A client usually has many connections with one certificate. Name the host of only one of them.
-  std::map<std::pair<int64_t, std::string>, std::string> hosts;
+  std::map<JudgedExpiry, std::string> hosts;
+  const int64_t now = facts.status.time();
   for (const ClientConnection& connection : facts.clients->connections()) {
     if (connection.certificate_expiry() > 0) {
       const std::string& address = connection.client().address();
-      hosts.try_emplace({connection.certificate_expiry(), connection.certificate_name()},
+      const int64_t due =
+          ClientRenewalDue(connection.certificate_start(), connection.certificate_expiry(),
+                           now - static_cast<int64_t>(connection.age_seconds()));
+      // Any client can present an old certificate, so that is never a failure of the cluster.
+      hosts.try_emplace({VerdictOf(false, now > due), connection.certificate_expiry(),
+                         connection.certificate_name()},
                         address.substr(0, address.rfind(':')));
     }
   }
   Expiries expiries;
   for (const auto& [certificate, host] : hosts) {
-    expiries.emplace(certificate.first,
-                     fmt::format("the certificate \"{}\" from {}", certificate.second, host));
+    if (certificate.verdict != Verdict::kOk || certificate.expiry > now) {
+      expiries.insert({certificate.verdict, certificate.expiry,
+                       fmt::format("the certificate \"{}\" from {}", certificate.name, host)});
+    }
   }
   AddExpiries(
       expiries, facts.status.time(),
       "Renew it, and make the client reconnect. `mainstayctl clients` lists the connections.", out);
   if (expiries.empty()) {
-    out.Add(Verdict::kOk, "no connected client has a certificate");
+    out.Add(Verdict::kOk, hosts.empty() ? "no connected client has a certificate"
+                                        : "all were fresh when their clients connected");
   }
 }
 

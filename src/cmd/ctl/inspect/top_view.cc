@@ -204,6 +204,10 @@ std::string TopSummary(const TopSample& sample) {
                       (writes.partial() ? "; too many to look back further" : "")},
        {"Latency", WorstLatencyText(traffic)},
        {"Clients", Counted(connections, "connection")}});
+  if (!traffic.widened_prefix().empty()) {
+    text += fmt::format("The reads cover all of {}, which is counted as a whole.\n",
+                        traffic.widened_prefix());
+  }
   const auto& missing = sample.clients().missing();
   for (const MissingMember& member : traffic.missing()) {
     if (std::ranges::count(missing, member.name(), &MissingMember::name) == 0) {

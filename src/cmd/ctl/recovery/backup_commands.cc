@@ -251,12 +251,16 @@ StatusOr<BackupListing> ListThroughCluster(BackupPoller& poller, bool current_on
 
 int RunBackupStatus(BackupPoller& poller) {
   MS_RETURN_IF_FAILED(ExitWith(poller.AwaitHandover()));
-  const BackupStatusReport report =
-      ReportBackups({poller.cluster(), *BestInformedMember(poller.cluster()),
-                     ListThroughCluster(poller, /*current_only=*/true)});
+  const BackupFacts facts{poller.cluster(), *BestInformedMember(poller.cluster()),
+                          ListThroughCluster(poller, /*current_only=*/true)};
+  const BackupStatusReport report = ReportBackups(facts);
   MS_RETURN_IF_FAILED(PrintAdminResponse(
       poller.session(), report, RenderBackupStatus(poller.session(), poller.cluster(), report)));
-  return report.problems().empty() ? kExitOk : kExitError;
+  if (!report.problems().empty()) {
+    return kExitError;
+  }
+  // With neither a listing nor a known backup, nothing would ever become overdue.
+  return report.has_last_backup() ? kExitOk : ExitWith(facts.listing.status());
 }
 
 int PrintBackupListing(const Session& session, const StatusOr<BackupListing>& listing) {
@@ -471,7 +475,7 @@ Command BackupCommand() {
           "Shows the target, the member that writes the backups, the last and the next\n"
           "backup, the lag of the archived WAL, the last error, and what can be restored. A\n"
           "member reads the target, so this machine needs no credentials for it. The exit\n"
-          "code is 0 if the backups work and are current, and 1 if they fail or that is unknown."};
+          "code is 1 if a finding is a failure, or if nothing can be learned about the backups."};
   const Command list{
       .name = "list",
       .summary = "Lists the full backups on the target",

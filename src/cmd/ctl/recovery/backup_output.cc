@@ -99,7 +99,8 @@ std::string OtherLineagesText(const BackupStatusReport& report) {
   const int count = report.other_lineages_size();
   SummaryLines lines;
   for (int i = count - 1; i >= std::max(count - kLineagesShown, 0); --i) {
-    lines.emplace_back("Other lineage", report.other_lineages(i).description());
+    lines.emplace_back(report.presumed_lineage().empty() ? "Other lineage" : "Older lineage",
+                       report.other_lineages(i).description());
   }
   if (count > 0) {
     lines.emplace_back("",
@@ -147,7 +148,9 @@ BackupStatusReport ReportBackups(const BackupFacts& facts) {
   const MemberBackups* const holder = LeaseHolderOf(*facts.cluster);
   report.set_lease_holder(holder != nullptr ? holder->name() : "");
   if (facts.listing.ok()) {
-    const BackupLineage& current = CurrentLineage(*facts.listing);
+    const BackupLineage* const presumed = PresumedLineage(facts);
+    const BackupLineage& current = presumed != nullptr ? *presumed : CurrentLineage(*facts.listing);
+    report.set_presumed_lineage(presumed != nullptr ? presumed->description() : "");
     *report.mutable_spans() = current.spans();
     for (const BackupInfo& backup : current.backups()) {
       if (backup.problem().empty()) {
@@ -155,7 +158,7 @@ BackupStatusReport ReportBackups(const BackupFacts& facts) {
       }
     }
     for (const BackupLineage& lineage : facts.listing->histories()) {
-      if (!lineage.current()) {
+      if (&lineage != &current) {
         *report.add_other_lineages() = lineage;
       }
     }
@@ -167,8 +170,7 @@ BackupStatusReport ReportBackups(const BackupFacts& facts) {
   report.set_verdict(findings.report().verdict());
   *report.mutable_findings() = findings.report().findings();
   for (const Finding& finding : report.findings()) {
-    if (finding.verdict() == "failure" ||
-        (finding.verdict() == "unknown" && finding.check() == "backups")) {
+    if (finding.verdict() == "failure") {
       report.add_problems(finding.summary());
     } else if (finding.verdict() == "warning") {
       report.add_warnings(finding.summary());
@@ -192,6 +194,11 @@ std::string RenderBackupStatus(const Session& session,
     lines.emplace_back(
         "", fmt::format("{}, revision {}, {}", AgoText(last.time_ms(), informed.time_ms()),
                         last.revision(), SizeText(last.size_bytes())));
+  }
+  if (!report.presumed_lineage().empty()) {
+    lines.emplace_back("Lineage", report.presumed_lineage());
+    lines.emplace_back(
+        "", "It was written last. No member has confirmed yet that it is this cluster's.");
   }
   if (holder != nullptr) {
     lines.emplace_back("Next backup", NextBackupText(*holder));

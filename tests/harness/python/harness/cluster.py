@@ -9,6 +9,7 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import time
 
 from .process import TIMEOUT_S, UNPRIVILEGED, Process, binary, check_output, wait_until
 
@@ -53,7 +54,7 @@ def tls_context(ca_file):
     return context
 
 
-def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()):
+def self_signed_certificate(directory, name, subject=None, days=30, dns_names=(), age_days=0):
     """Creates a certificate for 127.0.0.1 and `dns_names`. Returns the path of one PEM file with the certificate and its key."""
     path = directory / f'{name}.pem'
     path.write_bytes(subprocess.run(
@@ -61,6 +62,15 @@ def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()
          '-days', str(days), '-subj', subject or f'/CN={name}',
          '-addext', ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names])],
         check=True, capture_output=True).stdout)
+    if age_days:  # Before OpenSSL 3.4, only `openssl ca` can backdate a certificate.
+        (directory / 'index').write_text('')
+        (directory / 'ca.cnf').write_text('[own]\ndatabase=index\nserial=serial\npolicy=any\n[any]\ncommonName=supplied\n'
+                                          '[ext]\nbasicConstraints=CA:true\nsubjectAltName=' + ',DNS:'.join(['IP:127.0.0.1', *dns_names]))
+        start = time.strftime('%y%m%d%H%M%SZ', time.gmtime(time.time() - age_days * 86400))
+        path.write_bytes(path.read_bytes().partition(b'-----BEGIN CERT')[0] + subprocess.run(
+            ['openssl', 'ca', '-batch', '-notext', '-config', 'ca.cnf', '-name', 'own', '-extensions', 'ext', '-md', 'sha256',
+             '-rand_serial', '-outdir', '.', '-ss_cert', path, '-cert', path, '-keyfile', path, '-startdate', start, '-days', str(days)],
+            cwd=directory, check=True, capture_output=True).stdout)
     return path
 
 

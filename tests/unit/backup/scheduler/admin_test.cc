@@ -196,6 +196,38 @@ TEST_F(BackupInventoryTest, RetentionKeepsTheNewestRequestedBackupsForAWeek) {
   EXPECT_THAT(archive_.ListBackups().value(), ElementsAre(kept[7], kept.back(), newest));
 }
 
+TEST_F(BackupInventoryTest, PollsShareOneListingOfTheNewestBackupThatGivesWayToCommands) {
+  AddBackup(1, 2, 5s);
+  AddBackup(1, 10, 10s);
+  AddSegment({1, 15, 15s, 15, 8});
+  testing::FakeClock clock;
+  testing::ManualExecutor executor;
+  Environment env = SystemEnvironment(clock);
+  env.start_task = [&](std::string name, Task& task) { return executor.Start(name, task); };
+  AdminResponder responder({.url = "file://" + path_}, true, codec_, env);
+  responder.activity().RecordLease(archive_.dir(), MemberId(1), clock.Now());
+  const auto poll = [&responder](uint64_t id, bool newest_only) {
+    BackupPartRequest request;
+    request.mutable_list()->set_request_id(id);
+    request.mutable_list()->set_newest_only(newest_only);
+    MemberBackups out;
+    responder.Respond(request, out);
+    return out.job();
+  };
+  for (uint64_t id = 1; id <= 50; ++id) {
+    EXPECT_EQ(poll(id, id < 50).state(), BackupJob::WAITING);
+  }
+  executor.Step("backup-admin");
+  EXPECT_EQ(poll(50, false).state(), BackupJob::DONE);
+  executor.Step("backup-admin");
+  const BackupJob shared = poll(51, true);
+  ASSERT_EQ(shared.state(), BackupJob::DONE);
+  ASSERT_EQ(shared.listing().histories(0).backups_size(), 1);
+  EXPECT_EQ(shared.listing().histories(0).backups(0).log_revision(), 15);
+  clock.Advance(AdminResponder::kReuseMin);
+  EXPECT_EQ(poll(51, true).state(), BackupJob::WAITING);
+}
+
 TEST_F(BackupInventoryTest, TheQueueOfJobsIsBoundedAndForgetsAbandonedJobs) {
   testing::FakeClock clock;
   testing::ManualExecutor executor;

@@ -102,7 +102,8 @@ TEST(FlagSetTest, ErrorTextsMatchPflag) {
 }
 
 TEST(FlagSetTest, DetectsTheHelpFlag) {
-  EXPECT_TRUE(Parse({"a", "--help", "--nosuch"}).flags.help_wanted());
+  EXPECT_TRUE(Parse({"a", "--help"}).flags.help_wanted());
+  EXPECT_EQ(Parse({"--help", "--nosuch"}).error, "unknown flag: --nosuch");
   EXPECT_TRUE(Parse({"-h"}).flags.help_wanted());
   EXPECT_FALSE(Parse({"--", "-h"}).flags.help_wanted());
 }

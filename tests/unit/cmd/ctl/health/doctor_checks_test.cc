@@ -378,6 +378,8 @@ TEST_F(DoctorTest, BackupKeysMayDifferOnlyAsInARotation) {
   saver(3).add_key_ids("bb");
   EXPECT_EQ(Examine(facts_).verdict(), "ok");
   saver(3).clear_key_ids();
+  EXPECT_THAT(Check("backup-setup"), ::testing::Not(Has("cannot be compared")));
+  saver(3).clear_started_ms();
   EXPECT_EQ(Check("backup-setup"), "unknown: the backup key of m3 cannot be compared");
   saver(3).set_encrypted(false);
   EXPECT_THAT(Check("backup-setup"), Has("no key on m3"));
@@ -440,12 +442,58 @@ TEST_F(DoctorTest, ListsEachExpiringCertificateOnce) {
   AddClient("new", "10.0.0.3:1", kNow + 90 * kDay);
   AddClient("", "10.0.0.4:1", 0);
   EXPECT_EQ(Check("client-certs"),
-            "failure: the certificate \"old\" from 10.0.0.1 expired 5h ago\n"
+            "warning: the certificate \"old\" from 10.0.0.1 expired 5h ago\n"
             "warning: the certificate \"api\" from 10.0.0.2 expires in 10d");
   for (int i = 0; i < 50; ++i) {
     AddClient("node", "10.0.1.1:1", kNow + 11 * kDay + i);
   }
   EXPECT_EQ(Split(Check("client-certs"), '\n').size(), 11u);
+}
+
+TEST_F(DoctorTest, EachCertificateIsJudgedByItsOwnLifetime) {
+  for (const auto& [left, verdict] :
+       {std::pair(3 * kHour, "ok"), {2 * kHour, "warning"}, {kHour / 2, "failure"}, {kDay, "ok"}}) {
+    status(1).clear_certificates();
+    CertificateValidity& daily = *status(1).add_certificates();
+    daily.set_start(kNow + left - kDay);
+    daily.set_expiry(kNow + left);
+    EXPECT_EQ(Examine(facts_).verdict(), verdict);
+  }
+  status(1).add_certificates()->set_expiry(kNow + 20 * kDay);
+  EXPECT_EQ(Check("member-certs"), "warning: a certificate or CA of m1 expires in 20d");
+
+  AddClient("daily", "10.0.0.1:1", kNow + kHour);
+  ClientConnection& client = *facts_.clients->mutable_connections(0);
+  client.set_certificate_start(kNow + kHour - kDay);
+  EXPECT_THAT(Check("client-certs"), Has("warning"));
+  client.set_age_seconds(10 * kHour);
+  EXPECT_THAT(Check("client-certs"), Has("ok: "));
+}
+
+TEST_F(DoctorTest, ABackupBecomesOverdueWithoutAListing) {
+  facts_.backups.listing = absl::UnavailableError("slow");
+  saver(2).mutable_last_backup()->set_time_ms(AgoMs(3 * kHour));
+  EXPECT_THAT(Check("backups"), Has("failure: the newest verified backup is 3h old"));
+}
+
+TEST_F(DoctorTest, AFailedRoundIsAWarningUntilItLasts) {
+  BackupError& error = *saver(2).add_errors();
+  error.set_step("log");
+  error.set_since_ms(AgoMs(40));
+  EXPECT_EQ(Examine(facts_).verdict(), "warning");
+  error.set_since_ms(AgoMs(41));
+  EXPECT_EQ(Examine(facts_).verdict(), "failure");
+}
+
+TEST_F(DoctorTest, BackupsAreUnknownAfterAStartWithoutAQuorumUntilOneIsOverdue) {
+  facts_.backups.cluster->mutable_members()->DeleteSubrange(1, 2);
+  saver(1).set_leaderless(true);
+  saver(1).clear_lease_read_ms();
+  for (const auto& [uptime, verdict] : {std::pair(kHour, "unknown"), {3 * kHour, "failure"}}) {
+    saver(1).set_started_ms(AgoMs(uptime));
+    facts_.backups.reader = saver(1);
+    EXPECT_EQ(Examine(facts_).verdict(), verdict);
+  }
 }
 
 // Compares the checks with the shipped alert rules.
@@ -521,8 +569,6 @@ class AlertRulesTest : public DoctorTest {
     const int64_t edge = kNow + days * kDay;
     ExpectEdge("Certificate" + suffix, condition.c_str(),
                [&](int n) { status(1).set_certificate_expiry(edge - n); });
-    ExpectEdge("ClientCertificate" + suffix, condition.c_str(),
-               [&](int n) { AddClient("api", "10.0.0.1:1", edge - n); });
   }
 
   void ExpectBackupAlerts() {
@@ -534,6 +580,8 @@ class AlertRulesTest : public DoctorTest {
                [&](int n) { saver(2).set_archived_ms(AgoMs(30 + 2 * 5 + n)); });
     ExpectEdge("BackupsPilingUp", "> 1000000 ",
                [&](int n) { saver(2).set_undeleted_objects(n == 1 ? 1'000'001 : 1'000'000); });
+    ExpectEdge("BackupTargetHangs", "> 30 + 2 * ",
+               [&](int n) { saver(1).set_lease_read_ms(AgoMs(40 + n)); });
     ExpectState("BackupFailing", [&] { saver(1).add_errors()->set_step("log"); });
     ExpectEdge("BackupsStopped", R"(step!="prune")",
                [&](int n) { saver(2).add_errors()->set_step(n == 1 ? "backup" : "prune"); });
@@ -548,6 +596,8 @@ TEST_F(AlertRulesTest, EachAlertOnAStateHasAFindingWithItsThresholdAndSeverity) 
   ExpectMemberAlerts();
   ExpectBackupAlerts();
   ExpectCertificateAlerts("ExpiresSoon", 30);
+  ExpectEdge("ClientCertificateExpiresSoon", "< 30 * 86400 ",
+             [&](int n) { AddClient("api", "10.0.0.1:1", kNow + 30 * kDay - n); });
   ExpectCertificateAlerts("AboutToExpire", 3);
   ExpectState("TlsReloadFailed", [&] { member(1).set_tls_reload_failed(true); });
   ExpectState("CertificateInvalid", [&] { member(1).add_invalid_certificates("a.crt: revoked"); });
