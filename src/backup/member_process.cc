@@ -1,6 +1,7 @@
 #include "backup/member_process.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <linux/openat2.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -17,6 +18,7 @@
 #include <thread>
 #include <utility>
 
+#include "absl/cleanup/cleanup.h"
 #include "fmt/format.h"
 
 #include "backup/format/frame_codec.h"
@@ -33,8 +35,13 @@ namespace {
 
 constexpr char kNoteName[] = "mainstay-backup-settings";
 constexpr size_t kProcFileBytesMax = 2 << 20;
+constexpr int kNoteSeals = F_SEAL_WRITE | F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL;
 // The fields of a note, which null bytes separate.
 enum NoteField : uint8_t { kNonce, kUrl, kKeyFile, kCredentialsFile, kWorkingDir, kNoteFields };
+
+std::string PathOfDescriptor(int fd) {
+  return fmt::format("/proc/self/fd/{}", fd);
+}
 
 // Returns the start of a file in /proc, or "" if its process has ended or is closed to this user.
 std::string ReadProcFile(const std::string& path) {
@@ -60,23 +67,42 @@ std::vector<uint32_t> IdsIn(const std::string& status, std::string_view name) {
   return ids;
 }
 
+// Returns the note at `path`, or "" unless the process with this `status` has only the IDs of the
+// note's creator. A set-user-ID program can inherit a note and an environment from any user.
+std::string ReadOwnNote(const std::string& path, const std::string& status) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+  if (fd < 0) {
+    return "";
+  }
+  const absl::Cleanup close_note = [fd] { ::close(fd); };
+  // A mount can give another user's file the name of a note, but not its seals.
+  const int seals = ::fcntl(fd, F_GET_SEALS);
+  struct stat file{};
+  const bool own = seals >= 0 && (seals & kNoteSeals) == kNoteSeals && ::fstat(fd, &file) == 0 &&
+                   IdsIn(status, "Uid:") == std::vector<uint32_t>(4, file.st_uid) &&
+                   IdsIn(status, "Gid:") == std::vector<uint32_t>(4, file.st_gid);
+  return own ? ReadProcFile(PathOfDescriptor(fd)) : "";
+}
+
 bool IsSameFile(const std::string& one, const std::string& other) {
   std::error_code missing;
   return std::filesystem::equivalent(one, other, missing);
 }
 
+Status RefuseAccess() {
+  return Internal("a member's files can only be read");
+}
+
 // A read-only view of the files of the process whose directory in /proc is `proc`.
 class FilesOfProcess final : public FileSystem {
  public:
-  FilesOfProcess(const std::string& proc, std::string working_dir)
-      : root_(proc + "/root"),
-        working_dir_(std::move(working_dir)),
-        status_(ReadProcFile(proc + "/status")) {}
+  FilesOfProcess(const std::string& proc, std::string working_dir, std::string status)
+      : root_(proc + "/root"), working_dir_(std::move(working_dir)), status_(std::move(status)) {}
 
   // Returns a path by which this process reaches the file. Fails if the other one cannot read it.
   StatusOr<std::string> Translate(const std::string& path) const {
     MS_ASSIGN_OR_RETURN(const int fd, OpenAsProcess(path));
-    const std::string opened = fmt::format("/proc/self/fd/{}", fd);
+    const std::string opened = PathOfDescriptor(fd);
     std::error_code error;
     const std::string resolved = std::filesystem::read_symlink(opened, error);
     const bool shared = IsSameFile(opened, resolved);
@@ -88,27 +114,25 @@ class FilesOfProcess final : public FileSystem {
   }
 
   StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
-    MS_RETURN_IF_ERROR(mode == OpenMode::kRead ? absl::OkStatus() : Refusal());
+    MS_RETURN_IF_ERROR(mode == OpenMode::kRead ? absl::OkStatus() : RefuseAccess());
     MS_ASSIGN_OR_RETURN(const int fd, OpenAsProcess(path));
-    auto file = PosixFileSystem().Open(fmt::format("/proc/self/fd/{}", fd), mode);
+    auto file = PosixFileSystem().Open(PathOfDescriptor(fd), mode);
     ::close(fd);
     return file;
   }
   bool Exists(const std::string& path) override { return Translate(path).ok(); }
 
-  Status Rename(const std::string&, const std::string&) override { return Refusal(); }
-  Status Remove(const std::string&) override { return Refusal(); }
-  Status RemoveTree(const std::string&) override { return Refusal(); }
-  Status MakeDirs(const std::string&) override { return Refusal(); }
-  StatusOr<std::vector<std::string>> List(const std::string&) override { return Refusal(); }
+  Status Rename(const std::string&, const std::string&) override { return RefuseAccess(); }
+  Status Remove(const std::string&) override { return RefuseAccess(); }
+  Status RemoveTree(const std::string&) override { return RefuseAccess(); }
+  Status MakeDirs(const std::string&) override { return RefuseAccess(); }
+  StatusOr<std::vector<std::string>> List(const std::string&) override { return RefuseAccess(); }
   std::optional<uint64_t> FreeBytes(const std::string&) override { return std::nullopt; }
-  StatusOr<std::vector<FileSize>> ListSizes(const std::string&) override { return Refusal(); }
-  Status SyncDir(const std::string&) override { return Refusal(); }
-  StatusOr<std::unique_ptr<FileLock>> Lock(const std::string&) override { return Refusal(); }
+  StatusOr<std::vector<FileSize>> ListSizes(const std::string&) override { return RefuseAccess(); }
+  Status SyncDir(const std::string&) override { return RefuseAccess(); }
+  StatusOr<std::unique_ptr<FileLock>> Lock(const std::string&) override { return RefuseAccess(); }
 
  private:
-  static Status Refusal() { return Internal("a member's files can only be read"); }
-
   // Gives the calling thread the real IDs of the process. Returns false and sets errno if it fails.
   // The C library's functions would change all threads.
   bool AdoptUser() const {
@@ -122,6 +146,25 @@ class FilesOfProcess final : public FileSystem {
              ::syscall(SYS_setgid, group[0]) == 0 && ::syscall(SYS_setuid, user[0]) == 0));
   }
 
+  // Takes from the calling thread the capabilities that the process lacks, as root in a container
+  // does. Returns false and sets errno if it fails.
+  bool DropCapabilities() const {
+    constexpr std::string_view kLine = "\nCapEff:";
+    uint64_t allowed = 0;
+    if (const size_t at = status_.find(kLine); at != std::string::npos) {
+      std::istringstream(status_.substr(at + kLine.size())) >> std::hex >> allowed;
+    }
+    __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
+    __user_cap_data_struct sets[2]{};
+    if (::syscall(SYS_capget, &header, sets) != 0) {
+      return false;
+    }
+    const uint64_t held = uint64_t{sets[1].effective} << 32 | sets[0].effective;
+    sets[0].effective &= static_cast<uint32_t>(allowed);
+    sets[1].effective &= static_cast<uint32_t>(allowed >> 32);
+    return (held & ~allowed) == 0 || ::syscall(SYS_capset, &header, sets) == 0;
+  }
+
   // Returns a descriptor, which the caller must close.
   StatusOr<int> OpenAsProcess(const std::string& path) const {
     constexpr int kFlags = O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC;
@@ -133,7 +176,7 @@ class FilesOfProcess final : public FileSystem {
     }
     int fd = -1, error = 0;
     std::thread([&] {
-      if (AdoptUser()) {
+      if (AdoptUser() && DropCapabilities()) {
         const open_how how{kFlags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS};
         fd = static_cast<int>(::syscall(SYS_openat2, root, absolute.c_str(), &how, sizeof(how)));
         // Kernels before 5.6 and old seccomp profiles lack openat2().
@@ -150,12 +193,51 @@ class FilesOfProcess final : public FileSystem {
   const std::string root_, working_dir_, status_;
 };
 
+// A read-only file:// target. Each file is opened as the member, whose user can put a link to
+// another cluster's backups into the directory.
+class DirectoryOfProcess final : public objstore::Target {
+ public:
+  DirectoryOfProcess(FilesOfProcess& files, const std::string& directory)
+      : files_(files), root_(directory + "/") {}
+
+  StatusOr<std::string> Get(const std::string& name, uint64_t offset, size_t length) override {
+    MS_ASSIGN_OR_RETURN(const auto file, files_.Open(root_ + name, OpenMode::kRead));
+    MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
+    std::string bytes;
+    MS_RETURN_IF_ERROR(
+        file->ReadAt(offset, std::min<uint64_t>(length, size - std::min(size, offset)), &bytes));
+    return bytes;
+  }
+  StatusOr<std::vector<std::string>> List(const std::string& directory,
+                                          const std::string& after) override {
+    MS_ASSIGN_OR_RETURN(std::string root, files_.Translate(root_));
+    return objstore::OpenDirectoryTarget(std::move(root), {})->List(directory, after);
+  }
+  std::string Describe() const override { return "directory " + root_; }
+
+  Status Put(const std::string&, std::string) override { return RefuseAccess(); }
+  StatusOr<std::unique_ptr<objstore::Upload>> BeginUpload(const std::string&, uint64_t) override {
+    return RefuseAccess();
+  }
+  Status Remove(const std::string&) override { return RefuseAccess(); }
+  Status AbortUploads(const std::string&) override { return RefuseAccess(); }
+
+ private:
+  FilesOfProcess& files_;
+  const std::string root_;
+};
+
 class FoundProcess final : public MemberProcess {
  public:
-  FoundProcess(const std::string& proc, std::vector<std::string> note)
-      : note_(std::move(note)),
-        variables_(Split(ReadProcFile(proc + "/environ"), '\0')),
-        files_(proc, note_[kWorkingDir]) {}
+  // Takes ownership of `proc`, the descriptor of the process's directory in /proc.
+  FoundProcess(int proc, std::string status, std::vector<std::string> note)
+      : proc_(proc),
+        note_(std::move(note)),
+        variables_(Split(ReadProcFile(PathOfDescriptor(proc) + "/environ"), '\0')),
+        files_(PathOfDescriptor(proc), note_[kWorkingDir], std::move(status)) {}
+  FoundProcess(const FoundProcess&) = delete;
+  FoundProcess& operator=(const FoundProcess&) = delete;
+  ~FoundProcess() override { ::close(proc_); }
 
   const std::string& url() const override { return note_[kUrl]; }
   StatusOr<FrameCodec> LoadCodec() override { return FrameCodec::Load(note_[kKeyFile], files_); }
@@ -163,8 +245,7 @@ class FoundProcess final : public MemberProcess {
   StatusOr<std::unique_ptr<objstore::Target>> OpenTarget() override {
     MS_ASSIGN_OR_RETURN(objstore::TargetUrl where, objstore::ParseTargetUrl(url()));
     if (!where.directory.empty()) {
-      MS_ASSIGN_OR_RETURN(std::string directory, files_.Translate(where.directory));
-      return objstore::OpenDirectoryTarget(std::move(directory), {});
+      return std::make_unique<DirectoryOfProcess>(files_, where.directory);
     }
     const objstore::AwsEnvironment env{SystemClock(), files_,
                                        [this](const std::string& name) { return Variable(name); }};
@@ -186,6 +267,7 @@ class FoundProcess final : public MemberProcess {
     return found == variables_.end() ? "" : found->substr(name.size() + 1);
   }
 
+  const int proc_;
   const std::vector<std::string> note_, variables_;
   FilesOfProcess files_;
 };
@@ -201,8 +283,9 @@ SettingsNote::SettingsNote(const Settings& settings) {
       {fmt::format("{:x}-{:x}", SystemRandom().Next64(), SystemRandom().Next64()), settings.url,
        settings.key_file, settings.credentials_file, std::filesystem::current_path(removed)},
       std::string(1, '\0'));
-  fd_ = ::memfd_create(kNoteName, MFD_CLOEXEC);
-  if (fd_ >= 0 && ::write(fd_, note.data(), note.size()) == std::ssize(note)) {
+  fd_ = ::memfd_create(kNoteName, MFD_CLOEXEC | MFD_ALLOW_SEALING);
+  if (fd_ >= 0 && ::write(fd_, note.data(), note.size()) == std::ssize(note) &&
+      ::fcntl(fd_, F_ADD_SEALS, kNoteSeals) == 0) {
     digest_ = Hex(Sha256Of(note));
     return;
   }
@@ -224,15 +307,25 @@ std::unique_ptr<MemberProcess> MemberProcess::Find(const std::vector<std::string
   };
   const std::string link = fmt::format("/memfd:{} (deleted)", kNoteName);
   for (const std::string& pid : list("/proc")) {
-    for (const std::string& fd : list(fmt::format("/proc/{}/fd", pid))) {
-      const std::string path = fmt::format("/proc/{}/fd/{}", pid, fd);
+    // Unlike the path, the descriptor never refers to a later process with the same ID.
+    const int proc =
+        ::open(("/proc/" + pid).c_str(), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (proc < 0) {
+      continue;
+    }
+    absl::Cleanup close_proc = [proc] { ::close(proc); };
+    const std::string dir = PathOfDescriptor(proc);
+    for (const std::string& fd : list(dir + "/fd")) {
+      const std::string path = fmt::format("{}/fd/{}", dir, fd);
       if (std::error_code closed; std::filesystem::read_symlink(path, closed).native() != link) {
         continue;
       }
-      const std::string note = ReadProcFile(path);
+      std::string status = ReadProcFile(dir + "/status");
+      const std::string note = ReadOwnNote(path, status);
       std::vector<std::string> fields = Split(note, '\0');
       if (fields.size() >= kNoteFields && std::ranges::count(digests, Hex(Sha256Of(note))) > 0) {
-        return std::make_unique<FoundProcess>("/proc/" + pid, std::move(fields));
+        std::move(close_proc).Cancel();
+        return std::make_unique<FoundProcess>(proc, std::move(status), std::move(fields));
       }
     }
   }

@@ -5,10 +5,11 @@
 // URL, and the paths of the key and the credentials. Admin.BackupStatus reports only its digest. The
 // tool looks in /proc for the process that has a file with this digest.
 //
-// Invariants  I1 Only root and the member's user can read the note, so no other user's process can
-//                pass for the member.
-//             I2 The key and the credentials are opened with the member's user, groups and root
-//                directory. A member cannot name a secret that it could not read itself.
+// Invariants  I1 Only root and the member's user can read the note. A process that holds it counts
+//                only if all its user and group IDs are those of the note's creator.
+//             I2 The key, the credentials and the backup files are opened with the member's user,
+//                groups, capabilities and root directory. A member cannot name a file that it could
+//                not read itself.
 // Threads     All const methods are thread-safe.
 // Sources     Decision D165.
 #pragma once

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_replace.h"
 #include "fmt/format.h"
 
 #include "base/common/text.h"
@@ -25,6 +26,24 @@ bool IsOneOf(std::string_view text, std::initializer_list<std::string_view> choi
 
 bool Mentions(std::string_view text, std::string_view part) {
   return text.find(part) != std::string_view::npos;
+}
+
+// Returns true if `text` seems to contain a Secret with data, in YAML or in JSON that may be quoted.
+bool HasSecretManifest(std::string_view text) {
+  if (!Mentions(text, "Secret")) {
+    return false;
+  }
+  const std::string bare = absl::StrReplaceAll(std::string(text), {{" ", ""},
+                                                                   {"\t", ""},
+                                                                   {"\r", ""},
+                                                                   {"\n", ""},
+                                                                   {"\"", ""},
+                                                                   {"'", ""},
+                                                                   {"\\", ""},
+                                                                   {"metadata", ""},
+                                                                   {"SecretStore", ""}});
+  return Mentions(bare, "kind:Secret") &&
+         (Mentions(bare, "data:") || Mentions(bare, "stringData:"));
 }
 
 // Returns true for ".../secrets/NAMESPACE/NAME", whatever the API server's prefix is.
@@ -72,7 +91,7 @@ void MarkEmbeddedSecrets(Field& field) {
   if (field["kind"].text == "Secret" && (field["data"].exists() || field["stringData"].exists())) {
     return MarkSecret(field);
   }
-  field.secret = field.name == kLastApplied && Mentions(field.text, R"("Secret")");
+  field.secret = HasSecretManifest(field.text);
   std::ranges::for_each(field.children, MarkEmbeddedSecrets);
 }
 
@@ -132,7 +151,8 @@ bool MayBeSecret(std::string_view key, std::string_view value) {
   const std::string_view bytes = plain.bytes();
   const bool is_binary =
       plain.encoding() != Encoding::kJson && plain.encoding() != Encoding::kOther;
-  return IsKeyOfSecret(key) || (is_binary && Mentions(bytes, "Secret")) ||
+  return IsKeyOfSecret(key) || HasSecretManifest(bytes) ||
+         (is_binary && Mentions(bytes, "Secret")) ||
          (Mentions(bytes, R"("kind")") && Mentions(bytes, R"("Secret")"));
 }
 

@@ -99,6 +99,25 @@ constexpr RevertRule kRevertRules[] = {
     {kRbacGroup, "Role", false},
     {kRbacGroup, "RoleBinding", false, {{{3, "roleRef"}}}}};
 
+// The custom resources that record who holds an address, an identity or a volume. An earlier version
+// would hand out what is in use. Each entry is a prefix of "GROUP/KIND/".
+constexpr std::string_view kAllocationRecords[] = {"acn.azure.com/NodeNetworkConfig",
+                                                   "cilium.io/CiliumEndpoint",
+                                                   "cilium.io/CiliumIdentity",
+                                                   "cilium.io/CiliumNode/",
+                                                   "crd.projectcalico.org/BlockAffinity",
+                                                   "crd.projectcalico.org/IPAM",
+                                                   "internal.linstor.linbit.com/",
+                                                   "ipam.cluster.x-k8s.io/IPAddress",
+                                                   "kubeovn.io/IP/",
+                                                   "longhorn.io/Engine/",
+                                                   "longhorn.io/Replica",
+                                                   "longhorn.io/Volume",
+                                                   "projectcalico.org/BlockAffinity",
+                                                   "projectcalico.org/IPAM",
+                                                   "snapshot.storage.k8s.io/VolumeSnapshotContent",
+                                                   "whereabouts.cni.cncf.io/"};
+
 Status Refuse(std::string_view reason, std::string_view advice = kUseKubectl) {
   return FailedPrecondition(fmt::format("{}; {}", reason, advice));
 }
@@ -170,6 +189,13 @@ StatusOr<RevertRule> FindRevertRule(const EditedObject& object, bool has_definit
     if (rule.group == group && rule.kind == object.kind) {
       return rule;
     }
+  }
+  const std::string type = fmt::format("{}/{}/", group, object.kind);
+  if (std::ranges::any_of(kAllocationRecords,
+                          [&](std::string_view prefix) { return type.starts_with(prefix); })) {
+    return Refuse(
+        fmt::format("the kind {} records allocations that may have changed since", object.kind),
+        "repair it with the tools of its controller");
   }
   const bool built_in = !absl::StrContains(group, '.') || group.ends_with(".k8s.io");
   if (object.body.is_json() && (has_definition || !built_in)) {
@@ -351,21 +377,20 @@ std::vector<Editor> RevertManagers(const EditedObject& current,
 
 }  // namespace
 
-std::string_view WithoutStrayNewline(std::string_view value) {
-  const auto is_sound = [](std::string_view bytes) {
-    const StatusOr<EditedObject> object = OpenObject(bytes, "");
-    return object.ok() && object->body.ok();
-  };
-  const std::string_view shorter = value.substr(0, value.size() - 1);
-  return value.ends_with('\n') && !is_sound(value) && is_sound(shorter) ? shorter : value;
+bool IsUndecodable(std::string_view value) {
+  if (const StatusOr<EditedObject> object = OpenObject(value, ""); object.ok()) {
+    return !object->body.ok() || object->api_version.empty();
+  }
+  // A newline after a frame makes its encoding unknown.
+  return PlainValue(value).encoding() == Encoding::kOther ||
+         (value.ends_with('\n') && OpenObject(value.substr(0, value.size() - 1), "").ok());
 }
 
 StatusOr<std::string> RevertObject(const RevertInput& input) {
-  const std::string_view stored = WithoutStrayNewline(input.current);
-  if (stored == input.earlier) {
-    return std::string(stored);
+  if (input.current == input.earlier) {
+    return std::string(input.current);
   }
-  MS_ASSIGN_OR_RETURN(EditedObject current, OpenObject(stored, "the current value"));
+  MS_ASSIGN_OR_RETURN(EditedObject current, OpenObject(input.current, "the current value"));
   MS_ASSIGN_OR_RETURN(const EditedObject earlier, OpenObject(input.earlier, "the earlier value"));
   MS_RETURN_IF_ERROR(CheckUndamaged(current, earlier));
   MS_RETURN_IF_ERROR(CheckSameObject(current, earlier));
@@ -379,7 +404,7 @@ StatusOr<std::string> RevertObject(const RevertInput& input) {
   RevertMap(id::kAnnotations, earlier.metadata, metadata);
   result.SetChild(id::kMetadata, metadata);
   if (result.Encode() == current.body.Encode()) {
-    return std::string(stored);
+    return std::string(input.current);
   }
   MS_RETURN_IF_ERROR(rule.kind.empty() ? CheckDefinition(input.definition, current, result)
                                        : CheckFixedFields(rule, current.body, result));

@@ -14,15 +14,14 @@
 
 namespace mainstay::kube {
 
-// Returns `value` without its last byte if that is a newline which makes an object undecodable, and
-// otherwise all of `value`. Piping `get` into `put` appends such a newline.
-std::string_view WithoutStrayNewline(std::string_view value);
-
 struct RevertInput {
   std::string_view current{}, earlier{};  // Two stored values of one key.
   std::string_view definition{};  // The stored CustomResourceDefinition, if the object has one.
   int64_t now_seconds = 0;        // Since the Unix epoch.
 };
+
+// Returns true if it is certain that no API server can decode `value`.
+bool IsUndecodable(std::string_view value);
 
 // Returns an object with the earlier content, labels and annotations, the current status and
 // remaining metadata, and the next generation. It has no frame. Returns the current value if that

@@ -358,7 +358,7 @@ class Rebuilder {
   Status ApplySegment(const ArchivedSegment& segment) {
     if (moment_.time && segment.label.time + kClockSkewMax < known_until_) {
       return FailedPrecondition(fmt::format(
-          "a clock went back after revision {}, so that time is ambiguous; use --revision",
+          "a clock went back after revision {}, so that time is ambiguous; give a revision",
           out_.revision));
     }
     for (const raft::Entry& entry : segment.entries) {
@@ -373,7 +373,7 @@ class Rebuilder {
         if (!stamp && *moment_.time - kTimeDoubtMax >
                           std::max({segment.not_before, known_until_, out_.time})) {
           return FailedPrecondition(fmt::format(
-              "the request after revision {} has no time and was saved late; use --revision",
+              "the request after revision {} has no time and was saved late; give a revision",
               out_.revision));
         }
         return absl::OkStatus();
@@ -493,7 +493,7 @@ class Rebuilder {
       return absl::OkStatus();
     }
     return absl::OutOfRangeError(
-        fmt::format("{}; the last state before that is --revision {}, of {}",
+        fmt::format("{}; the last state before that is revision {}, of {}",
                     obstacle_.ok() ? "the archived WAL ends too early" : Message(obstacle_),
                     out_.revision, TimeText(std::max(known_until_, out_.time))));
   }

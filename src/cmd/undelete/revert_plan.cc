@@ -4,17 +4,83 @@
 
 #include "fmt/format.h"
 
+#include "base/common/text.h"
+#include "kube/encoding.h"
+#include "kube/fields.h"
 #include "kube/objects.h"
 #include "kube/revert.h"
 
 namespace mainstay::undelete {
 namespace {
 
+constexpr int kDamagedVersionsMax = 10;
+
 // Returns true if an API server may have written `kv`. Other applications store JSON manifests too.
 bool MayBeStoredObject(const kube::Layout& layout, const mvccpb::KeyValue& kv) {
   const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(kv.value());
   return layout.ResourceOf(kv.key()).empty() ? metadata.is_object && !kv.value().starts_with('{')
                                              : metadata.is_object || metadata.opaque;
+}
+
+// Returns true if the current value is what `get | put` makes of an `earlier` value whose damage
+// cannot be seen otherwise, as under encryption.
+bool IsPipedCopy(const std::string& current, const std::string& earlier) {
+  return current == earlier + "\n" && kube::PlainValue(current).encoding() != kube::Encoding::kJson;
+}
+
+// Succeeds if `earlier` is the last version before the damage. No API server can have updated the
+// object since, so that version is safe for every kind.
+Status CheckRepair(PastReader& past,
+                   const mvccpb::KeyValue& current,
+                   const mvccpb::KeyValue& earlier) {
+  pb::RangeRequest request;
+  request.set_key(current.key());
+  mvccpb::KeyValue version = current;
+  for (int i = 0; i < kDamagedVersionsMax && version.version() > 1; ++i) {
+    const int64_t revision = version.mod_revision() - 1;
+    MS_ASSIGN_OR_RETURN(const PastRange before, past.Range(request, {.revision = revision}));
+    version = before.response.kvs().empty() ? mvccpb::KeyValue() : before.response.kvs(0);
+    if (!kube::IsUndecodable(version.value())) {
+      return version.value() == earlier.value()
+                 ? absl::OkStatus()
+                 : FailedPrecondition(fmt::format(
+                       "no API server can decode the current value; first repair it with --to {}",
+                       revision));
+    }
+  }
+  return FailedPrecondition(
+      "no API server can decode the current value; remove it with `mainstayctl del`, and run "
+      "`mainstayctl undelete --at` with a time before the damage");
+}
+
+// Notes how the planned object differs from `earlier`. Fails if the finalizers or the owners differ
+// and nothing else can be reverted.
+Status NoteKeptFields(const mvccpb::KeyValue& earlier, RevertPlan& plan) {
+  const kube::Field now = kube::DecodeObject(plan.value).value_or(kube::Field());
+  const kube::Field then = kube::DecodeObject(earlier.value()).value_or(kube::Field());
+  if (!now.exists() || !then.exists()) {
+    plan.notes.emplace_back("The finalizers and the owners are kept. They could not be compared.");
+    return absl::OkStatus();
+  }
+  const bool writes = plan.value != plan.current.value();
+  std::vector<std::string> kept;
+  for (const char* name : {"finalizers", "ownerReferences"}) {
+    if (now["metadata"][name].children != then["metadata"][name].children) {
+      kept.emplace_back(name);
+    }
+  }
+  if (!kept.empty() && !writes) {
+    return FailedPrecondition(
+        fmt::format("only its {} differ, which a revert keeps; change them with `kubectl edit`",
+                    Join(kept, " and ")));
+  }
+  if (!kept.empty()) {
+    plan.notes.push_back(fmt::format(
+        "The {} differ too, but are kept. Change them with `kubectl edit`.", Join(kept, " and ")));
+  } else if (!writes && plan.value != earlier.value()) {
+    plan.notes.emplace_back("The status and the metadata that Kubernetes maintains are kept.");
+  }
+  return absl::OkStatus();
 }
 
 Status PlanObjectRevert(const Cluster& cluster,
@@ -26,8 +92,26 @@ Status PlanObjectRevert(const Cluster& cluster,
                                                layout.ResourceOf(earlier.key()))));
   const mvccpb::KeyValue definition = found.value_or(mvccpb::KeyValue());
   MS_ASSIGN_OR_RETURN(const KeyHistoryResponse now, cluster.Describe());
-  MS_ASSIGN_OR_RETURN(plan.value, kube::RevertObject({plan.current.value(), earlier.value(),
-                                                      definition.value(), now.time_ms() / 1000}));
+  const std::string& current = plan.current.value();
+  const StatusOr<std::string> value =
+      kube::RevertObject({current, earlier.value(), definition.value(), now.time_ms() / 1000});
+  if (!value.ok() && current.ends_with('\n') && kube::ReadObjectMetadata(current).uid.empty()) {
+    return Annotate(
+        value.status().code(), value.status(), "",
+        "; if `get | put` wrote the current value, revert to the version that it copied");
+  }
+  MS_RETURN_IF_ERROR(value.status());
+  plan.value = *value;
+  plan.verbatim = false;
+  MS_RETURN_IF_ERROR(NoteKeptFields(earlier, plan));
+  if (plan.value == current) {
+    return absl::OkStatus();
+  }
+  if (found || layout.ResourceOf(earlier.key()).find('.') != std::string::npos) {
+    plan.notes.emplace_back(
+        "This bypasses the validation and the webhooks of the custom resource. Do not revert an "
+        "object in which a controller keeps its own state.");
+  }
   if (definition.mod_revision() > earlier.mod_revision()) {
     plan.notes.emplace_back(
         "The CustomResourceDefinition has changed since. Check that the result fits its schema.");
@@ -42,16 +126,31 @@ Status PlanObjectRevert(const Cluster& cluster,
 
 }  // namespace
 
-StatusOr<RevertPlan> PlanRevert(const Cluster& cluster,
+StatusOr<RevertPlan> PlanRevert(PastReader& past,
                                 const kube::Layout& layout,
                                 const mvccpb::KeyValue& earlier) {
-  MS_ASSIGN_OR_RETURN(const auto current, cluster.Get(earlier.key()));
+  MS_ASSIGN_OR_RETURN(const auto current, past.cluster().Get(earlier.key()));
   if (!current) {
     return FailedPrecondition("it has been deleted; bring it back with `mainstayctl undelete`");
   }
   RevertPlan plan{*current, earlier.value()};
-  if (MayBeStoredObject(layout, *current) || MayBeStoredObject(layout, earlier)) {
-    MS_RETURN_IF_ERROR(PlanObjectRevert(cluster, layout, earlier, plan));
+  const bool was_object = MayBeStoredObject(layout, earlier);
+  if (was_object && kube::IsUndecodable(current->value()) &&
+      kube::ReadObjectMetadata(earlier.value()).is_object) {
+    MS_RETURN_IF_ERROR(CheckRepair(past, *current, earlier));
+    plan.repair =
+        "No API server can decode the current value. This restores the last version before the "
+        "damage, byte for byte.";
+  } else if (was_object && IsPipedCopy(current->value(), earlier.value())) {
+    plan.repair =
+        "The current value is the earlier one with a newline appended. This removes the newline, "
+        "and cannot check the content.";
+  } else if (was_object || MayBeStoredObject(layout, *current)) {
+    MS_RETURN_IF_ERROR(PlanObjectRevert(past.cluster(), layout, earlier, plan));
+  } else if (!kube::ReadObjectMetadata(earlier.value()).uid.empty()) {
+    plan.notes.emplace_back(
+        "This looks like a Kubernetes object, but gets its exact earlier bytes, including its UID, "
+        "generation and status. If an API server owns the key, give its --etcd-prefix.");
   } else if (current->create_revision() != earlier.create_revision()) {
     plan.notes.emplace_back("The key has been deleted and created again since.");
   }

@@ -271,6 +271,7 @@ class WriteSearch {
     if (reached < until_) {
       MS_ASSIGN_OR_RETURN(const int64_t gap_end, FillGap(reached, next));
       if (gap_end > std::max(reached, after_)) {
+        out_.has_gap = true;
         out_.history.add_notes(
             base == nullptr
                 ? fmt::format("Earlier writes are unknown: {}.", backups_->DescribeStart())

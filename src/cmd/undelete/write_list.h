@@ -39,6 +39,7 @@ KeyRevision RowOf(const mvccpb::Event& write);
 struct WriteList {
   KeyHistoryResponse history{};  // The newest writes, and the notes.
   Status failure{};              // Why the search could not continue in the backups.
+  bool has_gap = false;          // True if the backups lack revisions. A note says which.
 };
 
 // Runs `query`. Returns the errors of the cluster, but reports those of the backups in the result.

@@ -115,7 +115,7 @@ def repair_piped_value(shop):
     shop.member.call('kv/put', {'key': stored['key'], 'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()})
     shop.check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
     done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--to', revision, '--yes')
-    shop.check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'final newline' in done.stdout, done)
+    shop.check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
 
 
 def revert_custom_resource(shop):

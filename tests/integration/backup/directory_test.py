@@ -82,7 +82,7 @@ class OneMemberTest(TestCase):
         self.assertIn(['hash', str(last[2]), str(last[2]), 'ok'], c.rows('drill', '--from', c.url))
         idle_time = now()
         wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
-        self.assertIn(f'ends too early; the last state before that is --revision {last[0]}',
+        self.assertIn(f'ends too early; the last state before that is revision {last[0]}',
                       c.restore_error('--at', '2199-01-01T00:00:00Z'))
         self.assertIn('ends too early', c.restore_error('--revision', last[0] + 1))
         self.assertIn('the oldest backup is', c.restore_error('--at', '2001-01-01T00:00:00+02:00'))
@@ -192,7 +192,7 @@ class OneMemberTest(TestCase):
                 with replaced(path, content):
                     self.assertIn(f'{path.name} is damaged', c.restore_error())
         with replaced(segments[1], None):
-            self.assertRegex(c.restore_error(), f'has a gap.*--revision {states[0][0]},')
+            self.assertRegex(c.restore_error(), f'has a gap.* revision {states[0][0]},')
             self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
         with replaced(segments[2], None):
             self.assertIn('were archived, but are gone', c.restore_error())
@@ -545,7 +545,7 @@ class ThreeMembersTest(TestCase):
         self.assertIn('a new timeline begins', saver.log())
         saver.put({'after': 'the gap'})
         self.assertEqual(c.wait_until_archived(saver), c.restored_state())
-        self.assertIn(f'the last state before that is --revision {before[0]},', c.restore_error('--revision', before[0] + 5))
+        self.assertIn(f'the last state before that is revision {before[0]},', c.restore_error('--revision', before[0] + 5))
         self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
 
 

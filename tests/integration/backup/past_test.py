@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find them."""
 import contextlib
+import glob
 import json
 import os
 import signal
@@ -83,7 +84,28 @@ class PastTest(TestCase):
         rows, notes = self.history(WEB)
         self.assertEqual([(row['revision'], 'time_ms' in row) for row in rows], [(7, True), (4, False), (2, False)])
         self.assertIn('lacks revisions 5 to 7', notes)
-        self.assertEqual(self.ctl('get', WEB, '--at=6', code=1).stdout, '')
+        self.assertEqual((done := self.ctl('get', WEB, '--at=6', code=1)).stdout, '')
+        self.assertNotIn('--revision', done.stderr)
+        for flags in (), ('--backup-url=file:///missing',):
+            self.assertIn('is incomplete', self.ctl('history', '-n', 'shop', '--from=4', *flags, code=1).stdout)
+
+    def test_what_a_person_may_have_done_is_listed(self):
+        self.start()
+        for manager in 'kube-controller-manager', 'k9s':
+            self.m.put({'/registry/pods/shop/p': stored('Pod', manager, {'image': manager}, ownerReferences=[{'uid': 'r'}])})
+        self.m.ctl('del', '/registry/pods/shop/p')
+        self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [4, 3])
+        self.assertIn('shopp does not exist', self.ctl('history', '-n', 'shopp', code=1).stderr)
+        self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
+        self.assertEqual(self.ctl('history', '-n', 'shop', '--from=5').stdout, 'No change was found.\n')
+
+    def test_a_secret_inside_a_string_is_hidden(self):
+        self.start()
+        manifest = json.dumps({'kind': 'Secret', 'data': {'p': 'hunter'}})
+        spec = {'yaml': 'kind: Secret\nstringData:\n  p: hunter\n', 'quoted': json.dumps(manifest), 'to': 'kind: Secret\nmetadata: shown'}
+        self.m.put({WEB: stored('Widget', 'kapp', spec, annotations={'kapp.k14s.io/original': manifest})})
+        self.assertNotIn('hunter', diff := self.ctl('history', WEB, '--diff').stdout)
+        self.assertIn('shown', diff)
 
     def test_the_listed_time_of_a_write_selects_that_write(self):
         self.start()
@@ -191,6 +213,9 @@ class PastTest(TestCase):
             path.chmod(0o777)
         os.chown(self.c.key_file, 0, 7)
         self.c.key_file.chmod(0o640)
+        # This stands for a set-user-ID program that inherits the note. It starts first, so that it is found first.
+        holder = self.enterContext(subprocess.Popen(['sh', '-c', 'read note && exec 7<$note && echo && read end'], text=True,
+                                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         self.m.binary = wrapper
         self.start('--backup-key-file', self.c.key_file)
         self.m.put({'k': 'old', 'other': ''})
@@ -202,6 +227,12 @@ class PastTest(TestCase):
         if not os.path.exists(f'/proc/{self.m.process.pid}/root'):
             self.skipTest('root lacks CAP_SYS_PTRACE')
         self.assertEqual((done := get()).stdout, 'k\nold\n', done)
+        note, = (path for path in glob.glob(f'/proc/{self.m.process.pid}/fd/*') if 'backup-settings' in os.path.realpath(path))
+        print(note, file=holder.stdin, flush=True)
+        self.assertEqual(holder.stdout.readline(), '\n')
+        for segment in self.c.target.glob('*/log/*'):
+            segment.chmod(0)
+        self.assertIn('permission denied', get().stderr.lower())
         os.chown(self.c.key_file, 0, 0)
         self.assertIn(f"open the member's {self.c.key_file}: permission denied", get().stderr.lower())
 

@@ -6,12 +6,16 @@ import pty
 import subprocess
 
 from harness import TIMEOUT_S, main, run
-from undelete_test import ENVIRONMENT, UndeleteTestCase, custom, encrypted, field
+from undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted, field
 
 
 def secret(password):
     return b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Secret')) + field(
         2, field(1, field(5, 'uid')) + field(2, field(1, 'password') + field(2, password)))
+
+
+def widget(**metadata):
+    return b'{"kind":"Widget",' + custom('u', **metadata)[1:]
 
 
 class RevertTest(UndeleteTestCase):
@@ -71,6 +75,35 @@ class RevertTest(UndeleteTestCase):
         self.assertIn('from the backups', output)
         self.assertNotRegex(output, 'swordfish|hunter2')
         self.assertEqual(self.values(), {key: secret('swordfish')})
+
+    def test_a_piped_value_is_repaired(self):
+        self.start()
+        key = '/registry/minions/a'
+        old, good = (b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Node')) + field(2, field(2, field(1, cidr))) for cidr in 'ab')
+        for damaged in old + b'\n', key.encode() + b'\n' + old + b'\n', b'', compressed(old) + b'\n':
+            older = self.edit(key, old, good)
+            last = self.revision()
+            self.edit(key, damaged, damaged)
+            self.assertIn(f'repair it with --to {last}', self.revert(*older, '--yes', code=1))
+            self.revert(key, '--to', last, '--yes')
+            self.assertEqual(self.values()[key], good)
+        target = self.edit(key, encrypted(old), encrypted(old) + b'\n')
+        self.revert(*target, '--yes')
+        self.assertEqual(self.values()[key], encrypted(old))
+        self.delete(key)
+        self.put({key: b''})
+        self.assertIn('undelete --at', self.revert(*target, '--yes', code=1))
+
+    def test_the_output_says_what_is_kept_and_what_is_not_checked(self):
+        self.start()
+        key, guarded = '/registry/example.com/widgets/shop/a', widget(finalizers=['f'])
+        self.assertIn('only its finalizers differ', self.revert(*self.edit(key, guarded, widget()), '--yes', code=1))
+        self.assertRegex(self.revert(*self.edit(key, guarded, widget(labels={'a': 'b'})), '--yes'),
+                         'finalizers differ too.*bypasses the validation')
+        blocks = [b'{"apiVersion":"crd.projectcalico.org/v1","kind":"IPAMBlock","metadata":{"uid":"u","generation":%d},"spec":%d}' % (n, n)
+                  for n in (1, 2)]
+        self.assertIn('records allocations', self.revert(*self.edit(key, *blocks), '--yes', code=1))
+        self.assertRegex(self.revert(*self.edit('/other/a', *blocks), '--dry-run'), 'generation: 2.*--etcd-prefix')
 
     def test_a_dry_run_refuses_what_the_real_run_refuses(self):
         self.start()

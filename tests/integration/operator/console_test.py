@@ -104,14 +104,15 @@ class ConsoleTest(FastTestCase):
 
     def test_diffs_show_only_what_the_flag_allows_and_never_a_secret(self):
         for kind in ('ConfigMap', 'Secret'):
-            self.server.ctl('put', kind, json.dumps({'apiVersion': 'v1', 'kind': kind, 'data': {'a': 'hunter'}}))
+            self.server.ctl('put', kind, json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u'}, 'data': {'a': 'hunter'}}))
+        self.server.ctl('put', 'kubeconfig', json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'}))
         self.server.ctl('put', 'plain', 'hunter')
-        for flags, expected in ((['--diffs=none'], []), ([], ['ConfigMap']), (['--diffs=all'], ['ConfigMap', 'plain'])):
+        for flags, expected in ((['--diffs=none'], []), ([], ['ConfigMap']), (['--diffs=all'], ['ConfigMap', 'plain', 'kubeconfig'])):
             console = Console(self.server, *flags)
             secret = open_session(console)
             self.assertEqual(call(console, None, 'KeyChange').status, 401)
             texts = {key: call(console, secret, 'KeyChange', json.dumps({'key': encode(key)})).text
-                     for key in ('ConfigMap', 'Secret', 'plain')}
+                     for key in ('ConfigMap', 'Secret', 'plain', 'kubeconfig')}
             self.assertEqual([key for key, text in texts.items() if 'hunter' in text], expected)
         self.assertIn('a: (hidden)', texts['Secret'])
 

@@ -108,7 +108,8 @@ class HistoryTest(FastTestCase):
         self.assertIn('"web"', member.ctl('get', 'app/a', '--at', second))
         self.assertIn('+  "image": "db"', member.ctl('history', 'app/a', '--diff'))
         self.assertIn('revision 2 has been compacted', error_of(member, 'history', 'app/a', '--from=2'))
-        self.assertRegex(member.ctl('history', 'nothing'), '^No change was found.\nNote: .* revision 5 has been compacted; backups would')
+        self.assertRegex(member.ctl('history', 'nothing'),
+                         '^The search is incomplete.*\nNote: .* revision 5 has been compacted; backups would')
         self.assertIn('backups would have had the answer', error_of(member, 'get', 'app/a', '--at', first))
 
     def test_a_member_without_records_asks_the_others_and_never_guesses(self):

@@ -72,8 +72,8 @@ TEST(RevertObjectTest, ContentIsEarlierAndStateIsCurrent) {
   EXPECT_EQ(Revert(now, then), result);
   EXPECT_EQ(Revert(testing::KubeCompressed(now), testing::KubeFrame(0, then)), result);
   EXPECT_EQ(Revert(result, then), result);
-  EXPECT_EQ(Revert(now + "\n", then), result);
-  EXPECT_EQ(Revert(then + "\n", then), then);
+  EXPECT_TRUE(IsUndecodable(now + "\n"));
+  EXPECT_FALSE(IsUndecodable(now));
   EXPECT_THAT(Revert(now, then + "\n"), HasSubstr("earlier value is malformed"));
   EXPECT_THAT(Revert(now.substr(0, 40), then), HasSubstr("current value is malformed"));
 }

@@ -38,9 +38,10 @@ StatusOr<std::string> ValueLeftBy(const ConnectedSession& cluster,
   return response.kvs(0).value();
 }
 
+// A kubeconfig or a manifest has a kind too, but only an API server assigns a UID.
 bool IsObjectOrEmpty(std::string_view value) {
   return value.empty() || kube::PlainValue(value).encoding() == kube::Encoding::kEncrypted ||
-         kube::DecodeObject(value);
+         !kube::DecodeObject(value).value_or(kube::Field())["metadata"]["uid"].text.empty();
 }
 
 }  // namespace

@@ -39,6 +39,8 @@ constexpr size_t kManagerColumns = 24;
 // Controllers rewrite these resources in response to almost any other change.
 constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoints",
                                                   "endpointslices", "pods", "replicasets"};
+constexpr std::string_view kControllerManagers[] = {
+    "calico", "k3s", "kube-controller-manager", "kube-scheduler", "kubelet", "kubelite", "multus"};
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
 
 std::string WriteTimeText(const KeyRevision& write) {
@@ -196,6 +198,27 @@ std::string DiffHeader(std::string_view mark, const KeyRevision& write) {
   return (line.size() > kOutputColumns ? line.substr(0, kOutputColumns - 2) + ".." : line) + "\n";
 }
 
+// Returns true if a controller is known to have made `write`. A delete records no manager.
+bool IsByController(const mvccpb::Event& write,
+                    std::string_view resource,
+                    const std::string& managers) {
+  if (write.type() == mvccpb::Event::DELETE) {
+    return false;
+  }
+  if (!managers.empty()) {
+    return std::ranges::all_of(Split(managers, ','), [](const std::string& manager) {
+      return std::ranges::count(kControllerManagers, manager) > 0;
+    });
+  }
+  // Neither does the scheduler's binding, or the kubelet's end of a grace period.
+  const auto node_of = [](const mvccpb::KeyValue& pod) {
+    return kube::ObjectFieldAt(pod.value(), {2, 10});
+  };
+  return resource == "pods" && write.has_prev_kv() &&
+         (node_of(write.prev_kv()) != node_of(write.kv()) ||
+          kube::ReadObjectMetadata(write.prev_kv().value()).terminating);
+}
+
 // Decides which writes are listed, and fills in what they changed.
 struct WriteDescriber {
   // Implements WriteQuery::describe.
@@ -215,9 +238,11 @@ struct WriteDescriber {
     if (change.routine && !flags.Bool("all") && !view.all_fields) {
       return Hide("status updates");
     }
+    // A rollout deletes many Pods, whose diffs would bury the edit that caused it.
+    const bool buries = (row.deleted() || metadata.terminating) && !metadata.owners.empty() &&
+                        flags.Bool("diff") && !flags.Bool("deletes");
     if (std::ranges::count(kDerivedResources, resource) > 0 &&
-        !change.manager.starts_with("kubectl") &&
-        (!metadata.owners.empty() || change.manager == "kube-controller-manager")) {
+        (buries || IsByController(write, resource, change.manager))) {
       return Hide("controlled " + resource);
     }
     row.set_manager(change.manager);
@@ -316,9 +341,13 @@ StatusOr<KeyDiff> DiffLastChange(const undelete::PastReader& past,
 
 std::string HistoryText(const Session& session,
                         const KeyHistoryResponse& history,
+                        bool complete,
                         const WriteDescriber& describer) {
   const undelete::Selection& selection = describer.selection;
   const std::string notes = RenderHistoryNotes(history);
+  if (history.revisions().empty() && !complete) {
+    return "The search is incomplete, so there may have been changes.\n" + notes;
+  }
   if (history.revisions().empty()) {
     return fmt::format("No {} was found.\n{}",
                        describer.flags.Bool("deletes") ? "delete" : "change", notes);
@@ -373,13 +402,18 @@ int PrintWriteList(const Session& session,
     history.add_notes(fmt::format("Hidden without --all: {}.",
                                   Join({describer.hidden.begin(), describer.hidden.end()}, ", ")));
   }
+  const bool complete = list.failure.ok() && !list.has_gap && !history.more();
+  if (list.failure.ok() && list.has_gap && describer.flags.Changed("from")) {
+    list.failure =
+        FailedPrecondition("the backups lack a part of that period; choose a later --from");
+  }
   // Without --from, the operator has asked only for as much as can be found.
   if (!list.failure.ok() && !describer.flags.Changed("from")) {
     history.add_notes(fmt::format("Note: {}.", Message(list.failure)));
     list.failure = absl::OkStatus();
   }
   MS_RETURN_IF_FAILED(
-      PrintAdminResponse(session, history, HistoryText(session, history, describer)));
+      PrintAdminResponse(session, history, HistoryText(session, history, complete, describer)));
   return session.ExitCode(ExitAfterReadingPast(list.failure), history.revisions().empty());
 }
 
@@ -427,6 +461,17 @@ Status SelectForHistory(const Invocation& in,
   return absl::OkStatus();
 }
 
+// Tells a mistyped namespace from a quiet one.
+Status CheckNamespaceExists(const undelete::Cluster& cluster,
+                            const undelete::Selection& selection) {
+  MS_ASSIGN_OR_RETURN(const auto found,
+                      cluster.Get(selection.layout.KeyOf("namespaces", selection.name)));
+  return found ? absl::OkStatus()
+               : NotFound(fmt::format("the namespace {} does not exist; check its name, or give a "
+                                      "--from before its deletion",
+                                      HistoryCell(selection.name, kObjectColumns)));
+}
+
 int RunHistory(Invocation& in) {
   undelete::WriteQuery query;
   MS_RETURN_IF_FAILED(ReadWriteQuery(in, query));
@@ -446,6 +491,14 @@ int RunHistory(Invocation& in) {
   query.describe = std::ref(describer);
   StatusOr<undelete::WriteList> list = undelete::ListWrites(past, query);
   MS_RETURN_IF_FAILED(ExitAfterReadingPast(list.status()));
+  if (in.args.empty() && list->history.revisions().empty() && describer.hidden.empty()) {
+    const Status exists = CheckNamespaceExists(cluster, query.selection);
+    if (list->failure.ok() && list->history.notes().empty()) {
+      MS_RETURN_IF_FAILED(ExitAfterReadingPast(exists));
+    } else if (!exists.ok()) {  // Its writes may be in the part that was not searched.
+      list->history.add_notes(fmt::format("Note: {}.", Message(exists)));
+    }
+  }
   return !in.args.empty() && !in.flags.Changed("from") && in.flags.Bool("diff")
              ? PrintKeyDiff(to.session, DiffLastChange(past, *list, describer))
              : PrintWriteList(to.session, *std::move(list), describer);

@@ -15,7 +15,6 @@
 #include "cmd/undelete/revert_plan.h"
 #include "cmd/undelete/room.h"
 #include "cmd/undelete/writer.h"
-#include "kube/revert.h"
 
 namespace mainstay::cli {
 namespace {
@@ -50,19 +49,17 @@ StatusOr<RevertProposal> ProposeRevert(const Invocation& in,
                  "it did not exist at revision {}; `mainstayctl history` lists its versions",
                  out.earlier.revision)));
   }
-  const auto plan = undelete::PlanRevert(cluster, layout, out.earlier.response.kvs(0));
+  const auto plan = undelete::PlanRevert(past, layout, out.earlier.response.kvs(0));
   if (!plan.ok()) {
     return CannotRevert(key, plan.status());
   }
   out.plan = *plan;
-  const std::string& stored = plan->current.value();
-  const std::string_view readable = kube::WithoutStrayNewline(stored);
-  if (plan->value != readable) {
-    out.diff = DiffValues(readable, plan->value, ValueViewOf(in.flags, key));
-  }
-  if (readable != stored) {
-    out.diff +=
-        "The revert removes a final newline, which keeps API servers from reading the object.\n";
+  if (!plan->repair.empty()) {
+    out.diff = LabeledParagraph("Repair:", plan->repair);
+  } else if (plan->value != plan->current.value()) {
+    ValueView view = ValueViewOf(in.flags, key);
+    view.all_fields = view.all_fields || plan->verbatim;
+    out.diff = DiffValues(plan->current.value(), plan->value, view);
   }
   return out;
 }
@@ -73,10 +70,7 @@ std::string RevertText(const RevertProposal& proposal) {
       {{"Key", EscapedText(plan.current.key())},
        {"Current", fmt::format("revision {}", plan.current.mod_revision())},
        {"Revert to", fmt::format("revision {}, from {}", earlier.revision, earlier.source)}});
-  if (diff.empty()) {
-    return text + "\nNothing to revert: the key already has that content.\n";
-  }
-  text += "\n" + diff;
+  text += "\n" + (diff.empty() ? "Nothing to revert: the key already has that content.\n" : diff);
   for (const std::string& note : plan.notes) {
     text += "\n" + LabeledParagraph("Note:", EscapedText(note));
   }
