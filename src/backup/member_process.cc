@@ -313,7 +313,6 @@ std::unique_ptr<MemberProcess> MemberProcess::Find(const std::vector<std::string
     if (proc < 0) {
       continue;
     }
-    absl::Cleanup close_proc = [proc] { ::close(proc); };
     const std::string dir = PathOfDescriptor(proc);
     for (const std::string& fd : list(dir + "/fd")) {
       const std::string path = fmt::format("{}/fd/{}", dir, fd);
@@ -324,10 +323,10 @@ std::unique_ptr<MemberProcess> MemberProcess::Find(const std::vector<std::string
       const std::string note = ReadOwnNote(path, status);
       std::vector<std::string> fields = Split(note, '\0');
       if (fields.size() >= kNoteFields && std::ranges::count(digests, Hex(Sha256Of(note))) > 0) {
-        std::move(close_proc).Cancel();
         return std::make_unique<FoundProcess>(proc, std::move(status), std::move(fields));
       }
     }
+    ::close(proc);
   }
   return nullptr;
 }
