@@ -25,8 +25,10 @@ class RecipesTest(TestCase):
         cluster = self.cluster(1)
         member, = cluster.members
         pem = self_signed_certificate(cluster.work, 'member')  # The TLS metrics exist only if a listener has a certificate.
+        (cluster.work / 'backups').mkdir()
         member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem,
-                     '--audit-log-file', cluster.work / 'audit.log')
+                     '--audit-log-file', cluster.work / 'audit.log', '--backup-to', f'file://{cluster.work}/backups')
+        member.ctl('backup', 'now')
         member.ctl('quota', 'set', '/a/', '--keys=1')
         wait_until(lambda: 'mainstay_prefix_quota_used_ratio' in member.metrics())
         served = set(re.findall(r'mainstay_\w+', member.metrics()))
