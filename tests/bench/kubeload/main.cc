@@ -104,11 +104,16 @@ std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
   return valid ? std::optional(o) : std::nullopt;
 }
 
-// Calls `write` for each write of the preload and of the history.
-void ForEachEarlierWrite(const Options& o, Mix& mix, const std::function<void(Request)>& write) {
+// Calls `write` for each write of the preload and of the history, and `between` after the preload.
+void ForEachEarlierWrite(
+    const Options& o,
+    Mix& mix,
+    const std::function<void(Request)>& write,
+    const std::function<void()>& between = [] {}) {
   while (std::optional<Request> request = o.preload ? mix.NextInitial() : std::nullopt) {
     write(std::move(*request));
   }
+  between();
   Random random(o.mix.seed);
   for (int64_t i = 0; i < o.updates; ++i) {
     write(mix.FlipReadiness(random.Index(static_cast<size_t>(o.mix.pods))));
@@ -199,15 +204,18 @@ class Run {
   }
 
   void Preload() {
-    ForEachEarlierWrite(o_, mix_, [this](Request request) {
-      store_.Send(std::move(request), Clock::now());
-      if (!Await(kPreloadInFlight)) {
+    const auto await = [this](int64_t in_flight) {
+      if (!Await(in_flight)) {
         Die("the preload failed or timed out");
       }
-    });
-    if (!Await(0)) {
-      Die("the preload failed or timed out");
-    }
+    };
+    const auto write = [&](Request request) {
+      store_.Send(std::move(request), Clock::now());
+      await(kPreloadInFlight);
+    };
+    // Connections overtake each other, but the updates must have the last revisions.
+    ForEachEarlierWrite(o_, mix_, write, [&] { await(0); });
+    await(0);
     store_.TakeResults();
   }
 
