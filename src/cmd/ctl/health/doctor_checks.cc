@@ -639,7 +639,7 @@ void CheckClientCertificates(const ClusterFacts& facts, Findings& out) {
       const std::string& address = connection.client().address();
       const int64_t due =
           ClientRenewalDue(connection.certificate_start(), connection.certificate_expiry(),
-                           now - static_cast<int64_t>(connection.age_seconds()));
+                           now - connection.age_seconds());
       // Any client can present an old certificate, so that is never a failure of the cluster.
       hosts.try_emplace({VerdictOf(false, now > due), connection.certificate_expiry(),
                          connection.certificate_name()},
