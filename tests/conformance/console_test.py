@@ -190,7 +190,7 @@ class ConsolePageTest(FastTestCase):
     def test_the_history_shows_the_diff_of_each_write_as_text(self):
         member = self.member()
         for image in ('web:1', 'web:2', '<img src>'):
-            member.ctl('put', 'key', json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'spec': {'image': image}}))
+            member.ctl('put', 'key', json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'uid': 'u1'}, 'spec': {'image': image}}))
         tab = self.open_console(member)
         tab.click('nav a', 'Key history')
         tab.wait_for_text('Enter a key')
