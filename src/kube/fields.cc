@@ -12,6 +12,7 @@
 
 #include "base/common/text.h"
 #include "kube/encoding.h"
+#include "kube/revert.h"
 
 namespace mainstay::kube {
 namespace {
@@ -213,6 +214,10 @@ std::string ManagerOfChange(const Field& before,
     } else if (!changed.empty() && OwnsField(entry["fieldsV1"], changed)) {
       owners.insert(manager);
     }
+  }
+  // A revert also brings back earlier entries, which can have the same second as its own.
+  if (renewed.contains(kRevertManager)) {
+    return kRevertManager;
   }
   const std::set<std::string>& found = renewed.empty() ? owners : renewed;
   return Join(std::vector(found.begin(), found.end()), ",");

@@ -37,7 +37,6 @@ constexpr FieldId kPorts{1, "ports"}, kNodePort{5, "nodePort"}, kDaemonTemplate{
     kWhenScaled{2, "whenScaled"}, kOrdinals{11, "ordinals"};
 }  // namespace id
 
-constexpr char kRevertManager[] = "mainstayctl-revert";
 constexpr char kUseKubectl[] =
     "see the change with `mainstayctl history --diff`, and undo it with `kubectl edit`";
 constexpr char kTemplateGeneration[] = "deprecated.daemonset.template.generation";

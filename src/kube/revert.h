@@ -14,6 +14,9 @@
 
 namespace mainstay::kube {
 
+// The name under which a revert appears in managedFields.
+inline constexpr char kRevertManager[] = "mainstayctl-revert";
+
 struct RevertInput {
   std::string_view current{}, earlier{};  // Two stored values of one key.
   std::string_view definition{};  // The stored CustomResourceDefinition, if the object has one.

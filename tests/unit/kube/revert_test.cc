@@ -10,6 +10,7 @@
 
 #include "base/common/coding.h"
 #include "kube/encoding.h"
+#include "kube/fields.h"
 #include "kube/objects.h"
 #include "tests/support/kube_frames.h"
 
@@ -163,6 +164,15 @@ TEST(RevertObjectTest, ATransitionRuleProtectsOnlyItsField) {
   EXPECT_EQ(Revert(Widget(R"("spec":{"color":2,"size":1})"), then, kDefinition), then);
   EXPECT_THAT(Revert(Widget(R"("spec":{"size":2})"), then, kDefinition), HasSubstr("of spec.size"));
   EXPECT_THAT(Revert(Widget(R"("spec":{})"), then, "{"), HasSubstr("cannot be read"));
+}
+
+TEST(RevertManagerTest, RestoredEntriesOfTheSameSecondAreNotTheWriter) {
+  const auto before = DecodeObject(R"({"apiVersion":"v1","kind":"ConfigMap","metadata":{}})");
+  const auto after = DecodeObject(R"({"apiVersion":"v1","kind":"ConfigMap","metadata":{
+      "managedFields":[{"manager":"pipeline","time":"2026-01-01T00:00:00Z"},
+                       {"manager":"mainstayctl-revert","time":"2026-01-01T00:00:00Z"}]}})");
+  ASSERT_TRUE(before && after);
+  EXPECT_EQ(ManagerOfChange(*before, *after, {}), "mainstayctl-revert");
 }
 
 }  // namespace
