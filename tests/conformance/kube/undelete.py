@@ -153,7 +153,8 @@ def lose_and_undelete(plane, c, name, replicas, compact=False, recreate=False):
         if not c.check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused):
             return
         moment = ('--revision', advice[1])
-        refused = plane.undelete('--namespace', name, *moment, '--wait=0s')
+        # This run saves its plan elsewhere, so that the next run must read the backups.
+        refused = plane.undelete('--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work)
         c.check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout
                 and len(plane.objects(name)) == 2, refused)
         plane.manager.kill()
