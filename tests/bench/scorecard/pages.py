@@ -69,7 +69,7 @@ def render(results):
     headlines = [by_name.get(name, Row(*name, runs={}, planned_runs=1)) for name in HEADLINES]
     blocks = {name: part_block(part) for name, part in results.items()} | {
         'headlines': table(headlines), 'tally': tally(rows), 'conditions': conditions(results),
-        'losses': table([row for row in rows if row.verdict() == BEHIND]), 'ties': table([row for row in rows if row.verdict() == TIE])}
+        'losses': table([row for row in rows if row.verdict() == BEHIND])}
 
     def fill(marked):
         return f'{marked[1]}\n\n{blocks.get(marked[2], "This part has not been measured.")}\n\n'
