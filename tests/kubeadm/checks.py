@@ -127,8 +127,16 @@ class Checks:
         eventually(lambda: first.kubectl(f'-n kube-system wait --timeout 20s --for condition=Ready {names}'))
         # The image of etcd in these tests has no etcdctl.
         if self.stores[first.name] == 'mainstay':
-            health, = section_blocks(STACKED, '5. Check the members')
-            eventually(lambda: first.sh(substitute(health, 'etcd-node1', f'etcd-{first.name}')))
+            status, = section_blocks(STACKED, '5. Check the members')
+            self.wait_for_healthy_voters(first, substitute(status, 'etcd-node1', f'etcd-{first.name}'))
+
+    def wait_for_healthy_voters(self, node, command='mainstayctl status'):
+        """Repeats the status `command` on the node until it reports a healthy voter for each joined node."""
+        def attempt():
+            # The exit status also reflects other findings, such as a slow disk or a missing backup key.
+            output, count = node.sh(f'{command.strip()} 2>&1 || true'), len(self.cluster.joined)
+            require(f'{count} of {count} voters healthy' in output, output)
+        eventually(attempt)
 
     def _check_controllers(self):
         """Runs a Job, which needs the controller manager, the scheduler and a kubelet."""

@@ -219,7 +219,7 @@ def _edit_cluster_configuration(node, edit):
 
 def takeover(cluster, checks):
     """Replaces etcd with Mainstay, one node at a time. All IDs, records and resource versions must stay."""
-    switch, wait = section_blocks(REPLACE, '2. Switch each node')
+    switch, = section_blocks(REPLACE, '2. Switch each node')
     cluster.nodes[0].sh(section_blocks(REPLACE, '1. Prepare')[1])
     for node in cluster.nodes:
         if node is cluster.nodes[-1]:
@@ -228,7 +228,7 @@ def takeover(cluster, checks):
             switch = switch[:switch.index('sed ')] + change_image
         node.sh(switch)
         checks.write_record(cluster.others(node)[0])
-        eventually(lambda: node.sh(wait))
+        checks.wait_for_healthy_voters(node)
         _wait_for_switch(cluster, checks, node, 'mainstay')
         assert node.path('/var/lib/etcd/member/snap.etcd').exists(), f"{node.name} has not taken over etcd's files"
     image = yaml.safe_load(*section_blocks(REPLACE, '3. Tell kubeadm', 'yaml'))
