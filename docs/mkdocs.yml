@@ -154,6 +154,7 @@ nav:
       - internals/partial-failures.md
       - internals/kubeadm-tests.md
       - internals/scorecard.md
+      - internals/endurance.md
       - internals/rejoin-model.md
       - internals/repeated-proposals.md
       - internals/dependencies.md

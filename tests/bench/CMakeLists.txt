@@ -20,6 +20,7 @@ endforeach()
 
 mainstay_script_test(bench_generators generators_test.py)
 mainstay_script_test(bench_scorecard scorecard_test.py)
+mainstay_script_test(bench_endurance endurance_test.py)
 
 # The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
 if(MAINSTAY_BENCH)

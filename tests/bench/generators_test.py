@@ -63,6 +63,14 @@ def check_a_wrong_compare_result_is_reported(bench, binary):
     assert result['wrong'] > 0 and result['lost'] > 0, result
 
 
+def check_an_enduring_load_verifies_the_store(bench, binary):
+    for unexpected in {}, {'/registry/pods/stray': 'pod'}:
+        with bench.start(binary) as server:
+            server.leader.put(unexpected)
+            result = run_generator(server, nodes=1000, pods=20, history=2, seconds=0.4, endure=0.05)
+        assert result['wrong'] == len(unexpected) and bool(result['lost']) == bool(unexpected), result
+
+
 def check_reads_return_the_pods(bench, binary):
     with bench.start(binary) as server:
         run_generator(server, nodes=1, pods=50, pod_bytes=8000, updates=300, seconds=0)
@@ -85,6 +93,7 @@ def main():
         check_every_event_arrives(bench, binaries / 'mainstay')
         check_a_wrong_compare_result_is_reported(bench, binaries / 'mainstay')
         check_a_refused_certificate_is_reported(bench, binaries / 'mainstay')
+        check_an_enduring_load_verifies_the_store(bench, binaries / 'mainstay')
         check_reads_return_the_pods(bench, binaries / 'mainstay')
 
 

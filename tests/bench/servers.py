@@ -35,7 +35,7 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def _cpu_seconds(pid):
+def cpu_seconds_of(pid):
     """Returns the user and system time of all threads of a process, in seconds.
 
     This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that have ended.
@@ -43,7 +43,7 @@ def _cpu_seconds(pid):
     return time.clock_gettime(~pid << 3 | 2)  # This is the clock that clock_getcpuclockid() returns on Linux.
 
 
-def _proc_number(pid, file, name):
+def proc_number(pid, file, name):
     """Returns the number that follows `name` in /proc/PID/FILE."""
     for line in pathlib.Path(f'/proc/{pid}/{file}').read_text().splitlines():
         if line.startswith(name):
@@ -51,7 +51,7 @@ def _proc_number(pid, file, name):
     raise ProcessLookupError(f'process {pid} has ended: /proc/{pid}/{file} has no {name}')
 
 
-def _space_bytes(directory):
+def space_bytes_of(directory):
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:
@@ -221,20 +221,20 @@ class Server:
 
     def cpu_seconds(self):
         """Returns the CPU time that all members have used."""
-        return sum(_cpu_seconds(member.process.pid) for member in self.members)
+        return sum(cpu_seconds_of(member.process.pid) for member in self.members)
 
     def written_bytes(self):
         """Returns the bytes that all members have written to files, as the kernel charges them to the processes."""
-        return sum(_proc_number(member.process.pid, 'io', 'write_bytes:') for member in self.members)
+        return sum(proc_number(member.process.pid, 'io', 'write_bytes:') for member in self.members)
 
     def anonymous_bytes(self):
         """Returns the resident memory that is not backed by a file, as the mean of the members."""
-        return 1024 * statistics.mean(_proc_number(member.process.pid, 'status', 'RssAnon:') for member in self.members)
+        return 1024 * statistics.mean(proc_number(member.process.pid, 'status', 'RssAnon:') for member in self.members)
 
     def space_bytes(self):
         """Returns the disk space of a data directory without its WAL, and that of the WAL, as the means of the members."""
-        total = statistics.mean(_space_bytes(member.dir) for member in self.members)
-        wal = statistics.mean(_space_bytes(member.wal) for member in self.members)
+        total = statistics.mean(space_bytes_of(member.dir) for member in self.members)
+        wal = statistics.mean(space_bytes_of(member.wal) for member in self.members)
         return total - wal, wal
 
     def settle(self, seconds_max=60):
@@ -248,9 +248,10 @@ class Server:
 
     def peak_bytes(self):
         """Returns the most resident memory that the leader has had, including mapped files."""
-        return 1024 * _proc_number(self.pid, 'status', 'VmHWM:')
+        return 1024 * proc_number(self.pid, 'status', 'VmHWM:')
 
-    def _start_generator(self, name, flags, **options):
+    def start_generator(self, name, flags, **options):
+        """Starts the program `name` with the dict `flags`, and returns its Popen. `options` are passed to Popen()."""
         if self.leader.tls:
             directory = self.bench.certificates()
             flags.update(ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key')
@@ -261,12 +262,12 @@ class Server:
     def start_load(self, **options):
         """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""
         pids = ','.join(str(member.process.pid) for member in self._leader_first())
-        return self._start_generator('load', {'port': self.leader.port, 'pid': pids, **options})
+        return self.start_generator('load', {'port': self.leader.port, 'pid': pids, **options})
 
     def start_kubeload(self, **options):
         """Like start_load(), but starts the generator of Kubernetes' load, which uses all members."""
         ports = ','.join(str(member.port) for member in self._leader_first())
-        return self._start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
+        return self.start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
 
     def load(self, may_fail=False, **options):
         return finish(self.start_load(**options), may_fail)

@@ -36,6 +36,7 @@ STEPS = {
     'tsan': ReleaseStep('tools/sanitize thread', minutes=45),
     'coverage': ReleaseStep('tools/coverage', minutes=45),
     'faults': ReleaseStep(f'{SUITE} faults', minutes=45),
+    'endurance': ReleaseStep('tools/endurance', minutes=65),
     'power_cuts': ReleaseStep('tools/soak --power-cuts 10000', minutes=20),
     'drills': ReleaseStep('tools/soak --drills', minutes=60),
     'mutations': ReleaseStep('tools/soak --mutations', minutes=45),

@@ -33,6 +33,9 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --seconds=10             then measures the load at its real rate for this long
   --compact=1              1 compacts the history after a third of the measurement
   --updaters=0             if not 0, measures this many clients that update pods back to back
+  --endure=0               if not 0, prints a JSON object at this interval in seconds, compacts at
+                           every sixth one, repeats requests that fail because of a fault, lets
+                           Events expire after 15 seconds, and verifies all objects at the end
   --dump=                  sends nothing, and writes the preload and the history to this file, as
                            records of key size and value size (32 bits, little-endian), key, value
 The command prints "ready" before the measurement and a JSON object after it. Each time, it then
@@ -43,6 +46,7 @@ constexpr int kSomeFailed = 3;
 constexpr int kPreloadInFlight = 128;
 // The longest wait for a response or an event after the last request has been sent.
 constexpr auto kPatience = 30s;
+constexpr int kReportsPerCompaction = 6;
 
 struct Options {
   MixOptions mix;
@@ -54,15 +58,16 @@ struct Options {
   double seconds = 0;
   bool compact = true;
   int64_t updaters = 0;
+  double endure = 0;
   std::string dump;
 };
 
 std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
   StringMap texts = {{"ports", "2379"}, {"ca", ""}, {"cert", ""}, {"key", ""}, {"dump", ""}};
-  std::map<std::string, double> numbers = {{"nodes", 500},   {"pods", 1000},  {"pod-bytes", 0},
-                                           {"encrypted", 0}, {"seed", 1},     {"preload", 1},
-                                           {"history", 0},   {"seconds", 10}, {"compact", 1},
-                                           {"updaters", 0},  {"updates", 0},  {"compressed", 0}};
+  std::map<std::string, double> numbers = {
+      {"nodes", 500}, {"pods", 1000},    {"pod-bytes", 0}, {"encrypted", 0}, {"seed", 1},
+      {"preload", 1}, {"history", 0},    {"seconds", 10},  {"compact", 1},   {"updaters", 0},
+      {"updates", 0}, {"compressed", 0}, {"endure", 0}};
   for (const std::string& argument : arguments) {
     const size_t equals = argument.find('=');
     if (!argument.starts_with("--") || equals == std::string::npos) {
@@ -94,6 +99,7 @@ std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
             .seconds = numbers["seconds"],
             .compact = numbers["compact"] != 0,
             .updaters = static_cast<int64_t>(numbers["updaters"]),
+            .endure = numbers["endure"],
             .dump = texts["dump"]};
   std::istringstream ports(texts["ports"]);
   for (std::string port; std::getline(ports, port, ',');) {
@@ -160,7 +166,8 @@ std::string LatencyFields(std::string_view name, const LatencyHistogram& latenci
 
 class Run {
  public:
-  explicit Run(const Options& options) : o_(options), mix_(o_.mix), store_(o_.ports, o_.tls) {}
+  explicit Run(const Options& options)
+      : o_(options), mix_(o_.mix), store_(o_.ports, o_.tls, o_.endure > 0) {}
 
   // Returns the exit status.
   int Execute() {
@@ -169,7 +176,7 @@ class Run {
       store_.Watch();
     }
     PrintAndPause("ready");
-    const std::clock_t cpu_before = std::clock();
+    cpu_before_ = std::clock();
     begin_ = Clock::now();
     if (o_.updaters == 0) {
       OpenLoop();
@@ -179,17 +186,32 @@ class Run {
     const Results results = store_.TakeResults();
     const uint64_t lost = results.failed + results.wrong +
                           static_cast<uint64_t>(store_.in_flight()) + store_.undelivered();
-    PrintAndPause(fmt::format(
-        R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, "conflicts": {}, )"
-        R"("compactions": {}, "value_bytes": {}, "logical_bytes": {}, "generator_cpu_us": {}}})",
-        std::chrono::duration<double>(Clock::now() - begin_).count(), lost, results.failed,
-        results.wrong, LatencyFields("write", results.writes), LatencyFields("read", results.reads),
-        LatencyFields("event", results.events), results.conflicts, results.compactions,
-        results.value_bytes, store_.logical_bytes(), std::clock() - cpu_before));
+    PrintAndPause(Report(results, lost));
     return lost == 0 ? 0 : kSomeFailed;
   }
 
  private:
+  std::string Report(const Results& results, uint64_t lost) const {
+    return fmt::format(
+        R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, "conflicts": {}, )"
+        R"("retries": {}, "compactions": {}, )"
+        R"("value_bytes": {}, "logical_bytes": {}, "generator_cpu_us": {}}})",
+        std::chrono::duration<double>(Clock::now() - begin_).count(), lost, results.failed,
+        results.wrong, LatencyFields("write", results.writes), LatencyFields("read", results.reads),
+        LatencyFields("event", results.events), results.conflicts, results.retries,
+        results.compactions, results.value_bytes, store_.logical_bytes(),
+        std::clock() - cpu_before_);
+  }
+
+  // Prints the results since the previous report. Sometimes also compacts to the revision that the
+  // store had at the previous compaction.
+  void ReportInterval() {
+    std::cout << Report(store_.TakeResults(), 0) << '\n' << std::flush;
+    if (++reports_ % kReportsPerCompaction == 0 && store_.revision() > next_compaction_) {
+      store_.Compact(std::exchange(next_compaction_, store_.revision()));
+    }
+  }
+
   // Polls until at most `in_flight` requests are unfinished. If that is 0, also waits for all
   // events. Returns false if it takes too long or if anything has failed.
   bool Await(int64_t in_flight) {
@@ -222,9 +244,10 @@ class Run {
   // Sends each request when it is due, whether or not earlier ones have finished. Gives up when the
   // store is several seconds behind, which leaves requests in flight.
   void OpenLoop() {
-    const auto backlog_max = static_cast<size_t>(5000 + o_.mix.nodes / 2);
+    const auto backlog_max =
+        static_cast<size_t>(5000 + (o_.endure > 0 ? o_.mix.nodes * 5 : o_.mix.nodes / 2));
     const int64_t first_revision = store_.revision();
-    bool compacts = o_.compact && first_revision > 0;
+    bool compacts = o_.compact && first_revision > 0 && o_.endure == 0;
     for (int sent = 1; mix_.NextTime() < o_.history + o_.seconds; ++sent) {
       const double at = mix_.NextTime() - o_.history;
       const Clock::time_point due = begin_ + Seconds(at);
@@ -236,6 +259,12 @@ class Run {
         store_.Compact(first_revision);
         compacts = false;
       }
+      if (o_.endure > 0 && at >= o_.endure * (reports_ + 1)) {
+        if (store_.has_failed()) {
+          return;
+        }
+        ReportInterval();
+      }
       // When the generator is behind its schedule, it must still send and receive.
       if (sent % 32 == 0) {
         store_.Poll({});
@@ -244,7 +273,10 @@ class Run {
         return;
       }
     }
-    Await(0);
+    if (Await(0) && o_.endure > 0) {
+      store_.Verify();
+      Await(0);
+    }
   }
 
   void ClosedLoop() {
@@ -259,6 +291,9 @@ class Run {
   Mix mix_;
   StoreClient store_;
   Clock::time_point begin_;
+  std::clock_t cpu_before_ = 0;
+  int reports_ = 0;
+  int64_t next_compaction_ = 1;
 };
 
 }  // namespace

@@ -15,16 +15,39 @@ constexpr int kWatchesPerApiServer = 56;
 // An API server attaches up to 1,000 Events to one lease, for up to a minute.
 constexpr int kEventsPerLease = 1000;
 constexpr double kLeaseReuseSeconds = 60;
+constexpr double kShortLeaseReuseSeconds = 5;
+constexpr auto kRetryPause = std::chrono::milliseconds(100);
 
 constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
+constexpr std::string_view kCompact = "/etcdserverpb.KV/Compact";
+
+// Returns whether a fault can explain the gRPC status. NotFound means that a lease has expired.
+bool IsTransient(int status) {
+  constexpr int kDeadlineExceeded = 4, kNotFound = 5, kResourceExhausted = 8, kUnavailable = 14;
+  return status == kDeadlineExceeded || status == kNotFound || status == kResourceExhausted ||
+         status == kUnavailable;
+}
+
+std::string PrefixEnd(const std::string& prefix) {
+  return prefix.substr(0, prefix.size() - 1) + "0";
+}
+
+// Returns the key-value that a transaction read after its compare failed, or "" if there is none.
+std::string_view CurrentKeyValue(std::string_view response) {
+  const std::string_view operation = Find(response, field::txn_response::kResponses).bytes();
+  return Find(Find(operation, field::op::kRange).bytes(), field::range_response::kKvs).bytes();
+}
 
 Proto GetOperation(std::string_view key) {
   return Proto().Message(field::op::kRange, Proto().Text(field::range::kKey, key));
 }
 
 // Returns the transaction by which an API server creates, updates or deletes an object.
-Proto GuardedWrite(const Request& request, int64_t expected_revision, int64_t lease) {
+Proto GuardedWrite(const Request& request,
+                   int64_t expected_revision,
+                   int64_t lease,
+                   bool repeated) {
   constexpr int kTargetMod = 2;
   Proto compare;
   compare.Int(field::compare::kTarget, kTargetMod).Text(field::compare::kKey, request.key);
@@ -40,7 +63,7 @@ Proto GuardedWrite(const Request& request, int64_t expected_revision, int64_t le
   }
   const uint32_t kind = request.type == Request::kWrite ? field::op::kPut : field::op::kDeleteRange;
   txn.Message(field::txn::kSuccess, Proto().Message(kind, change));
-  if (expected_revision != 0) {
+  if (expected_revision != 0 || repeated) {
     txn.Message(field::txn::kFailure, GetOperation(request.key));
   }
   return txn;
@@ -48,8 +71,9 @@ Proto GuardedWrite(const Request& request, int64_t expected_revision, int64_t le
 
 }  // namespace
 
-StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls)
+StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls, bool endures)
     : members_(static_cast<int>(ports.size())),
+      endures_(endures),
       client_("127.0.0.1", ports[0], tls, 0),
       turns_(size_t{kApiServers} * kClientsPerApiServer) {
   for (size_t i = 0; i < turns_.size(); ++i) {
@@ -61,9 +85,17 @@ StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls)
   for (int server = 0; server < kApiServers; ++server) {
     Grant(server, kEvents, [this, server](int64_t id) { event_leases_[server].id = id; });
   }
-  while (in_flight_ > 0) {
+  while (in_flight() > 0) {
     Poll(std::chrono::seconds(1));
   }
+}
+
+void StoreClient::Poll(Clock::duration timeout) {
+  while (!retries_.empty() && retries_.front().first <= Clock::now()) {
+    retries_.front().second();
+    retries_.pop_front();
+  }
+  client_.RunOnce(timeout);
 }
 
 int StoreClient::ConnectionOf(int api_server, int resource, int member) const {
@@ -75,15 +107,23 @@ void StoreClient::Invoke(int api_server,
                          std::string_view method,
                          const Proto& message,
                          OnResponse on_response,
-                         std::function<void()> on_failure) {
+                         std::function<void()> on_failure,
+                         std::function<void()> retry) {
+  if (endures_ && !retry) {
+    retry = [=, this] { Invoke(api_server, resource, method, message, on_response, on_failure); };
+  }
   int& turn = turns_[static_cast<size_t>(api_server * kClientsPerApiServer + resource)];
   turn = (turn + 1) % members_;
   ++in_flight_;
   Call& call = client_.Start(ConnectionOf(api_server, resource, turn), method, message.bytes());
   call.on_message = std::move(on_response);
-  call.on_done = [this, method, on_failure = std::move(on_failure)](Call& ended) {
+  call.on_done = [this, method, on_failure = std::move(on_failure),
+                  retry = std::move(retry)](Call& ended) {
     --in_flight_;
-    if (ended.grpc_status != 0) {
+    if (endures_ && IsTransient(ended.grpc_status)) {
+      ++results_.retries;
+      retries_.emplace_back(Clock::now() + kRetryPause, retry);
+    } else if (ended.grpc_status != 0) {
       Fail(results_.failed, std::string(method) + " failed: " + ended.grpc_message);
       if (on_failure) {
         on_failure();
@@ -93,7 +133,7 @@ void StoreClient::Invoke(int api_server,
 }
 
 void StoreClient::Grant(int api_server, Resource resource, std::function<void(int64_t)> then) {
-  const int64_t seconds_to_live = resource == kEvents ? 3660 : 15;
+  const int64_t seconds_to_live = resource == kEvents && !endures_ ? 3660 : 15;
   Invoke(
       api_server, resource, "/etcdserverpb.Lease/LeaseGrant", Proto().Int(1, seconds_to_live),
       [then](std::string_view response) { then(Find(response, field::lease_response::kId).i64()); },
@@ -127,7 +167,9 @@ void StoreClient::Begin(Key& key) {
   bool needs_grant = request.resource == kMasterLeases;
   if (request.resource == kEvents) {
     write.lease = shared.id;
-    if (++shared.uses > kEventsPerLease || request.at - shared.granted_at > kLeaseReuseSeconds) {
+    const double reuse = endures_ ? kShortLeaseReuseSeconds : kLeaseReuseSeconds;
+    if (++shared.uses > kEventsPerLease || request.at - shared.granted_at > reuse ||
+        write.repeated) {
       shared = {.id = shared.id, .uses = 1, .granted_at = request.at};
       needs_grant = true;
     }
@@ -151,15 +193,28 @@ void StoreClient::Commit(Key& key) {
   request.stale = request.stale && key.revision != 0;
   Invoke(
       request.api_server, request.resource, kTxn,
-      GuardedWrite(request, key.revision - (request.stale ? 1 : 0), write.lease),
+      GuardedWrite(request, key.revision - (request.stale ? 1 : 0), write.lease, write.repeated),
       [this, &key](std::string_view response) { OnCommit(key, response); },
-      [this, &key] { Finish(key); });
+      [this, &key] { Finish(key); },
+      [this, &key] {
+        key.writes.front().repeated = true;
+        Begin(key);
+      });
 }
 
 void StoreClient::OnCommit(Key& key, std::string_view response) {
   Write& write = key.writes.front();
   Request& request = write.request;
-  const bool succeeded = Find(response, field::txn_response::kSucceeded).varint() != 0;
+  const bool deleted = request.type == Request::kDelete;
+  bool succeeded = Find(response, field::txn_response::kSucceeded).varint() != 0;
+  int64_t revision = HeaderRevision(response);
+  if (!succeeded && write.repeated && !request.stale) {
+    // Each key has one writer, so a newer version must come from an earlier attempt of this write.
+    const std::string_view current = CurrentKeyValue(response);
+    revision = deleted ? revision : ModRevision(current);
+    succeeded =
+        revision > key.revision && Find(current, field::key_value::kValue).bytes() == request.value;
+  }
   // The key of a master lease expires if the run pauses between the preload and the measurement.
   const bool expired = !succeeded && request.resource == kMasterLeases && key.revision != 0;
   if (!succeeded && (request.stale || expired)) {
@@ -174,14 +229,12 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
     Finish(key);
     return;
   }
-  const int64_t revision = HeaderRevision(response);
   revision_ = std::max(revision_, revision);
   results_.writes.Record(Microseconds(Clock::now() - write.due));
   results_.value_bytes += request.value.size();
   if (watches_ > 0 && IsWatched(request.resource)) {
     Match(revision, {request.value.size(), key.revision}, write.due);
   }
-  const bool deleted = request.type == Request::kDelete;
   const size_t bytes = request.key.size() + request.value.size();
   logical_bytes_ += bytes;
   replaced_.emplace_back(revision, key.bytes + (deleted ? bytes : 0));
@@ -206,8 +259,9 @@ void StoreClient::Compact(int64_t revision) {
   Proto put;
   put.Text(field::put::kKey, kKey).Text(field::put::kValue, std::to_string(revision));
   Proto txn;
-  txn.Message(field::txn::kCompare,
-              Proto().Text(field::compare::kKey, kKey).Int(field::compare::kVersion, 0));
+  txn.Message(
+      field::txn::kCompare,
+      Proto().Text(field::compare::kKey, kKey).Int(field::compare::kVersion, compactions_begun_++));
   txn.Message(field::txn::kSuccess, Proto().Message(field::op::kPut, put));
   txn.Message(field::txn::kFailure, GetOperation(kKey));
   const OnResponse on_compacted = [this, revision](std::string_view) {
@@ -215,10 +269,37 @@ void StoreClient::Compact(int64_t revision) {
     for (const auto& [replaced_at, bytes] : replaced_) {
       logical_bytes_ -= replaced_at <= revision ? bytes : 0;
     }
+    std::erase_if(replaced_, [revision](const auto& version) { return version.first <= revision; });
   };
   Invoke(0, kMasterLeases, kTxn, txn, [this, revision, on_compacted](std::string_view) {
-    Invoke(0, kMasterLeases, "/etcdserverpb.KV/Compact", Proto().Int(1, revision), on_compacted);
+    // As in an API server, a compaction that fails is left to the next one.
+    Invoke(0, kMasterLeases, kCompact, Proto().Int(1, revision), on_compacted, nullptr, [] {});
   });
+}
+
+void StoreClient::Verify() {
+  for (int resource = 0; IsWatched(static_cast<Resource>(resource)); ++resource) {
+    const std::string prefix = Prefix(static_cast<Resource>(resource));
+    Proto list;
+    list.Text(field::range::kKey, prefix).Text(field::range::kRangeEnd, PrefixEnd(prefix));
+    Invoke(0, resource, kRange, list, [this, prefix](std::string_view response) {
+      std::map<std::string_view, int64_t> stored, acknowledged;
+      for (WireReader reader(response); reader.Next();) {
+        if (reader.field() == field::range_response::kKvs) {
+          stored[Find(reader.bytes(), field::key_value::kKey).bytes()] =
+              ModRevision(reader.bytes());
+        }
+      }
+      for (const auto& [name, key] : keys_) {
+        if (key.revision != 0 && name.starts_with(prefix)) {
+          acknowledged[name] = key.revision;
+        }
+      }
+      if (stored != acknowledged) {
+        Fail(results_.wrong, "the keys in " + prefix + " differ from the acknowledged writes");
+      }
+    });
+  }
 }
 
 void StoreClient::Watch() {
@@ -240,7 +321,7 @@ void StoreClient::OpenWatch(int api_server, int resource) {
                                  : "/registry/resource" + std::to_string(resource) + "/";
   // The fields are key, range_end, start_revision, progress_notify and prev_kv.
   Proto create;
-  create.Text(1, prefix).Text(2, prefix.substr(0, prefix.size() - 1) + "0");
+  create.Text(1, prefix).Text(2, PrefixEnd(prefix));
   create.Int(3, revision_ == 0 ? 0 : revision_ + 1).Int(4, 1).Int(6, 1);
   Call& call = client_.Start(ConnectionOf(api_server, resource, api_server + resource),
                              "/etcdserverpb.Watch/Watch", Proto().Message(1, create).bytes());
@@ -280,7 +361,9 @@ void StoreClient::OnEvent(std::string_view event, int64_t* watch_revision) {
 }
 
 void StoreClient::Match(int64_t revision, Change change, std::optional<Clock::time_point> due) {
-  Delivery& delivery = deliveries_.try_emplace(revision, Delivery{change}).first->second;
+  // A repeated delete cannot learn its own revision, so it goes by the revision that it deleted.
+  const int64_t id = endures_ && change.first == 0 ? -change.second : revision;
+  Delivery& delivery = deliveries_.try_emplace(id, Delivery{change}).first->second;
   if (delivery.change != change) {
     Fail(results_.wrong,
          "an event at revision " + std::to_string(revision) + " differs from its write");
@@ -294,7 +377,7 @@ void StoreClient::Match(int64_t revision, Change change, std::optional<Clock::ti
     for (const Clock::time_point arrival : delivery.arrivals) {
       results_.events.Record(Microseconds(arrival - *delivery.due));
     }
-    deliveries_.erase(revision);
+    deliveries_.erase(id);
   }
 }
 

@@ -23,31 +23,36 @@ struct Results {
   uint64_t failed = 0;     // The number of requests that ended with an error.
   uint64_t wrong = 0;      // The number of wrong compare results and wrong events.
   uint64_t conflicts = 0;  // The number of compares that failed as intended.
+  uint64_t retries = 0;    // The number of requests that were repeated after an error.
   uint64_t compactions = 0;
   uint64_t value_bytes = 0;  // The size of all written values.
 };
 
 class StoreClient {
  public:
-  // Connects to the members that listen on the loopback `ports`.
-  StoreClient(const std::vector<int>& ports, const TlsFiles& tls);
+  // Connects to the members that listen on the loopback `ports`. If `endures` is true, the client
+  // repeats requests that fail because of a fault, and Events expire after seconds, not an hour.
+  StoreClient(const std::vector<int>& ports, const TlsFiles& tls, bool endures);
 
   // Opens all watches at the current revision, and waits until they exist. No request may be in
   // flight.
   void Watch();
   // Sends `request`. A write first waits for earlier writes of its key. `done` may be null.
   void Send(Request request, Clock::time_point due, std::function<void()> done = nullptr);
-  // Records `revision` in compact_rev_key, and then compacts to it. Call it at most once.
+  // Records `revision` in compact_rev_key, and then compacts to it.
   void Compact(int64_t revision);
+  // Lists the watched resources, and counts a result as wrong unless it has exactly the keys and
+  // revisions of the acknowledged writes. No request may be in flight.
+  void Verify();
   // Sends and receives, and waits up to `timeout` if nothing has arrived.
-  void Poll(Clock::duration timeout) { client_.RunOnce(timeout); }
+  void Poll(Clock::duration timeout);
 
   // Returns the results since the previous call.
   Results TakeResults() { return std::exchange(results_, {}); }
   // Returns whether the current results include an error or a wrong response.
   bool has_failed() const { return results_.failed + results_.wrong > 0; }
   // Returns the number of unfinished requests.
-  int64_t in_flight() const { return in_flight_; }
+  int64_t in_flight() const { return in_flight_ + std::ssize(retries_); }
   // Returns the number of revisions whose write or events have not all been seen.
   size_t undelivered() const { return deliveries_.size(); }
   int64_t revision() const { return revision_; }
@@ -60,6 +65,7 @@ class StoreClient {
     Clock::time_point due;
     std::function<void()> done;
     int64_t lease = 0;
+    bool repeated = false;  // If true, an earlier attempt failed, but may have been applied.
   };
   struct Key {
     int64_t revision = 0;     // The mod revision, or 0 if the key does not exist.
@@ -83,12 +89,15 @@ class StoreClient {
 
   int ConnectionOf(int api_server, int resource, int member) const;
   // Calls `on_response` with the response, or `on_failure`, which may be null, after an error.
+  // If the error is one to endure, calls `retry` a little later instead. By default, that sends the
+  // same message again.
   void Invoke(int api_server,
               int resource,
               std::string_view method,
               const Proto& message,
               OnResponse on_response,
-              std::function<void()> on_failure = nullptr);
+              std::function<void()> on_failure = nullptr,
+              std::function<void()> retry = nullptr);
   void Grant(int api_server, Resource resource, std::function<void(int64_t)> then);
   void Begin(Key& key);
   void Commit(Key& key);
@@ -102,6 +111,7 @@ class StoreClient {
   void Fail(uint64_t& counter, const std::string& reason);
 
   const int members_;
+  const bool endures_;
   Client client_;
   std::vector<int> turns_;  // For each etcd client, the member that got its last request.
   SharedLease event_leases_[kApiServers];
@@ -109,7 +119,9 @@ class StoreClient {
   std::unordered_map<int64_t, Delivery> deliveries_;
   // For each replaced version, the revision that replaced it, and its size.
   std::deque<std::pair<int64_t, size_t>> replaced_;
+  std::deque<std::pair<Clock::time_point, std::function<void()>>> retries_;
   Results results_;
+  int64_t compactions_begun_ = 0;
   int watches_ = 0;
   int64_t in_flight_ = 0;
   int64_t revision_ = 0;

@@ -1,0 +1,4 @@
+"""The endurance run. See docs/internals/endurance.md.
+
+run.py drives the cluster and writes records. verdict.py and chart.py need only those records.
+"""

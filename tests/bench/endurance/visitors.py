@@ -1,0 +1,64 @@
+"""Short-lived clients that connect to any member, and leave without cleaning up."""
+import collections
+import contextlib
+import http.client
+import json
+import subprocess
+
+from harness import encode
+
+LEDGER = '/ledger/'
+PATIENCE_S = 3
+
+
+class Visitors:
+    """Each visit returns whether it succeeded. A fault may make it fail."""
+
+    def __init__(self, server):
+        self.server = server
+        self.tried, self.succeeded = collections.Counter(), collections.Counter()
+        self.acknowledged = set()  # The encoded keys of the ledger, each of which is written once.
+
+    def visit(self, random, ended):
+        """Makes visits until the event `ended` is set."""
+        while not ended.wait(0.3):
+            kind, = random.choices([self.write, self.lease, self.watch, self.list_pods], weights=[8, 4, 4, 1])
+            self.tried[kind.__name__] += 1
+            with contextlib.suppress(OSError, http.client.HTTPException, subprocess.TimeoutExpired):
+                self.succeeded[kind.__name__] += kind(random.choice(self.server.members))
+
+    def write(self, member):
+        key = encode(f'{LEDGER}{self.tried["write"]}')
+        if member.post('kv/put', {'key': key, 'value': key}, PATIENCE_S)[0] == 200:
+            self.acknowledged.add(key)
+        return key in self.acknowledged
+
+    def lease(self, member):
+        """Attaches a key to a new lease and renews the lease. Revokes every second lease, and lets the others expire."""
+        status, body = member.post('lease/grant', {'TTL': 5}, PATIENCE_S)
+        if status != 200:
+            return False
+        lease = json.loads(body)['ID']
+        calls = [('kv/put', {'key': encode(f'/sessions/{lease}'), 'lease': lease}), ('lease/keepalive', {'ID': lease})]
+        if self.tried['lease'] % 2:
+            calls.append(('lease/revoke', {'ID': lease}))
+        return all(member.post(*call, PATIENCE_S)[0] == 200 for call in calls)
+
+    def watch(self, member):
+        return self._load(member, work='watch', prefix='/watched/', keys=10, watchers=50, watch_streams=2, rate=20, seconds=0.2)
+
+    def list_pods(self, member):
+        return self._load(member, work='paged-list', prefix='/registry/pods/', limit=500, seconds=0)
+
+    def _load(self, member, **flags):
+        flags.update(port=member.port, connections=1, streams=1, fill=0)
+        with open(self.server.dir / 'visitors.log', 'a') as log, self.server.start_generator('load', flags, stderr=log) as load:
+            try:
+                return load.wait(PATIENCE_S) == 0
+            finally:
+                load.kill()
+
+    def lost_writes(self, member):
+        """Returns the number of acknowledged writes to the ledger that the member lacks."""
+        stored = member.call('kv/range', {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}).get('kvs', [])
+        return len(self.acknowledged - {pair['key'] for pair in stored if pair['value'] == pair['key']})
