@@ -5,6 +5,7 @@ if(NOT MAINSTAY_TOOLS)
   set(programs mainstay)
 endif()
 add_custom_target(programs DEPENDS ${programs})
+include(${CMAKE_SOURCE_DIR}/tools/cmake/static.cmake)
 
 install(TARGETS ${programs})
 foreach(program ${programs})

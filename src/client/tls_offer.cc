@@ -1,4 +1,4 @@
-// Widens the TLS offer of gRPC's connections in mainstayctl and mainstay-proxy. This file replaces
+// Widens the TLS offer of gRPC's connections in the command-line tools and the proxy. This file replaces
 // a function of OpenSSL for the whole process, so it must never be part of the client library. It
 // has no part in verifying certificates.
 #include <dlfcn.h>
@@ -41,6 +41,16 @@ extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) 
   static const auto create = reinterpret_cast<decltype(&SSL_new)>(::dlsym(RTLD_NEXT, "SSL_new"));
   SSL* const ssl = create(ctx);
   if (ssl != nullptr && mainstay::client::IsInGrpcLibrary(__builtin_return_address(0))) {
+    mainstay::client::OfferWhatGoOffers(ssl);
+  }
+  return ssl;
+}
+
+// In a static binary, OpenSSL's own SSL_new() overrides the one above. tools/cmake/link_static
+// therefore makes gRPC call this function instead.
+extern "C" SSL* MainstayNewGrpcConnection(SSL_CTX* ctx) {
+  SSL* const ssl = SSL_new(ctx);
+  if (ssl != nullptr) {
     mainstay::client::OfferWhatGoOffers(ssl);
   }
   return ssl;

@@ -36,9 +36,13 @@ def symbols(path):
     return re.findall(r'(?m)^ *\d+: (\w+) +\w+ (\w+) +(\w+) +\w+ +\d+ (\S+)', output('readelf', '-Ws', path))
 
 
+def build_dir():
+    return next(parent for parent in binary('').parents if (parent / 'CMakeCache.txt').exists())
+
+
 def compile_commands():
     """Returns the words of each command that compiles code of the shipped programs."""
-    entries = json.loads((binary('').parent / 'compile_commands.json').read_text())
+    entries = json.loads((build_dir() / 'compile_commands.json').read_text())
     return [shlex.split(entry['command']) for entry in entries if re.search(' -o (src|proto)/', entry['command'])]
 
 
@@ -52,7 +56,7 @@ def skips_guard_page(prologue, arm):
 
 def protections(path):
     """Returns, for each protection, whether the program has it."""
-    elf = output('readelf', '-Whld', '--dyn-syms', path, env={'LC_ALL': 'C'})
+    elf = output('readelf', '-Whlds', path, env={'LC_ALL': 'C'})
     offset, address = (int(number, 16) for number in re.search(r'LOAD +(\w+) (\w+) .* R E ', elf).groups())
     with open(path, 'rb') as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as image:
         starts = {name: int(at, 16) - address + offset for at, kind, _, name in symbols(path)
@@ -72,7 +76,7 @@ class HardeningTest(TestCase):
     def setUp(self):
         self.commands = compile_commands()
         self.instrumented = bool(re.search(r'(?m)^MAINSTAY_SANITIZER:\w+=\w',
-                                           (binary('').parent / 'CMakeCache.txt').read_text()))
+                                           (build_dir() / 'CMakeCache.txt').read_text()))
 
     def test_every_program_is_hardened(self):
         optimized = any(re.fullmatch('-O[123s]', word) for word in self.commands[0])
@@ -105,7 +109,7 @@ class HardeningTest(TestCase):
 
     def test_the_client_library_replaces_no_function_of_another_library(self):
         for name in re.search(r'install\(TARGETS (ms_client.*) EXPORT', (ROOT / 'deploy/CMakeLists.txt').read_text())[1].split():
-            archive, = (path for top in ('src', 'proto') for path in (binary('').parent / top).rglob(f'lib{name}.a'))
+            archive, = (path for top in ('src', 'proto') for path in (build_dir() / top).rglob(f'lib{name}.a'))
             functions = [symbol for _, kind, binding, symbol in symbols(archive) if kind == 'FUNC' and binding != 'LOCAL']
             self.assertTrue(functions)
             # A function with a C name, or the global operator new or delete, would replace the application's.

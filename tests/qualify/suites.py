@@ -115,6 +115,32 @@ def packages():
     print('The Debian packages, the archive and the image pass their tests.')
 
 
+def unpack_archive(preset):
+    """Builds the archive with a CMake preset and unpacks it. Returns the directory of its programs."""
+    run('tools/package', '--only', 'archive', preset)
+    archive, = (ROOT / 'build/package').glob('*.tar.gz')
+    directory = ROOT / 'build/qualify' / f'archive-{preset}'
+    run('rm', '-rf', directory)
+    directory.mkdir(parents=True)
+    run('tar', '-xf', archive, '-C', directory, '--strip-components=1')
+    return directory
+
+
+def shipped():
+    run('tools/install_dependencies', 'test')
+    prepare('building the tests', lambda: build_preset('release', 'all'))
+    run('tests/package/shipped.py', unpack_archive('release'), '-j', os.cpu_count() + 1)
+
+
+def other_host(preset):
+    require_root('chroot and namespaces')
+    run('tools/install_dependencies', 'namespaces')
+    libc = '../x86_64-conda-linux-gnu/sysroot/lib64/libc-2.28.so'
+    libraries = (conda.install('glibc-2.28', ['sysroot_linux-64=2.28'], [libc]) / libc).parent
+    run('tests/integration/backup/other_host_test.py', unpack_archive(preset), libraries)
+    print('The copied binaries form a cluster with mutual TLS by host name, back up to S3 and restore.')
+
+
 def follow_readme(version):
     require_root('debootstrap and chroot')
     run('tools/install_dependencies', 'debootstrap')
@@ -151,6 +177,7 @@ def faults():
 
 
 SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, scorecard, seaweedfs, packages, conda_forge, faults)} | {
+    'shipped': shipped, 'old_glibc': lambda: other_host('release'), 'arm64': lambda: other_host('arm64'),
     'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13)}
 
 if __name__ == '__main__':

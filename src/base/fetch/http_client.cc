@@ -17,6 +17,7 @@
 #include "absl/strings/ascii.h"
 #include "fmt/format.h"
 
+#include "base/common/ca_bundle.h"
 #include "base/common/check.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
@@ -45,15 +46,11 @@ std::string Variable(const char* name) {
   return value == nullptr ? "" : value;
 }
 
-// Returns the CAs that the environment names, or else the system's CA bundle. libcurl knows only
-// Debian's location, but Mainstay's archive also runs on other distributions.
+// Returns the CAs that the environment names, or else the system's CA bundle.
 TrustedCas SystemCas() {
   TrustedCas cas{Variable("SSL_CERT_FILE"), Variable("SSL_CERT_DIR")};
-  for (const char* bundle : {"/etc/ssl/certs/ca-certificates.crt",
-                             "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"}) {
-    if (cas.file.empty() && ::access(bundle, R_OK) == 0) {
-      cas.file = bundle;
-    }
+  if (cas.file.empty()) {
+    cas.file = SystemCaBundle();
   }
   return cas;
 }

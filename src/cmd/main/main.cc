@@ -17,6 +17,10 @@
 #include "cmd/main/log_output.h"
 #include "cmd/main/process.h"
 
+// This is null in builds without jemalloc.
+// NOLINTNEXTLINE(readability-identifier-naming)
+extern "C" __attribute__((weak)) int mallctl(const char*, void*, size_t*, void*, size_t);
+
 namespace mainstay::main {
 namespace {
 
@@ -59,6 +63,15 @@ int RunWithFailpoints(const Config& config, const std::vector<std::string>& comm
   return RunProcess(config, command_line);
 }
 
+// Starts jemalloc's background thread. In a static binary, the option "background_thread" would
+// start it before glibc is initialized, and the thread's stack would be executable.
+void StartAllocatorThread() {
+  bool on = true;
+  if (mallctl != nullptr && mallctl("background_thread", nullptr, nullptr, &on, sizeof on) != 0) {
+    MS_LOG(kWarn, "failed to start the thread that frees idle memory; check the limit on threads");
+  }
+}
+
 int Main(int argc, char** argv) {
   std::vector<std::string> args(argv + 1, argv + argc);
   std::vector<std::string> environment;
@@ -92,6 +105,7 @@ int Main(int argc, char** argv) {
   SetLogSink(sink->get());
   LogNotes(outcome);
   LimitRepeatedLogLines();
+  StartAllocatorThread();
   std::vector<std::string> command_line(argv, argv + argc);
   // Hide the discovery credentials, because /debug/vars shows the command line.
   for (int i = 1; i < argc; ++i) {
@@ -126,7 +140,7 @@ const char* malloc_conf =
     "prof:true,prof_active:false,"
 #endif
     "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"
-    "background_thread:true,max_background_threads:1";
+    "max_background_threads:1";
 }
 
 int main(int argc, char** argv) {

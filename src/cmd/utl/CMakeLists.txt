@@ -10,4 +10,4 @@ mainstay_library(utl
   LIBS PkgConfig::LIBZIP PkgConfig::LIBZSTD ZLIB::ZLIB)
 
 add_executable(mainstayutl main.cc)
-target_link_libraries(mainstayutl PRIVATE ms_utl)
+target_link_libraries(mainstayutl PRIVATE ms_utl ms_tls_offer)

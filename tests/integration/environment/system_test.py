@@ -10,15 +10,12 @@ import re
 import shutil
 import signal
 import socket
-import socketserver
 import struct
 import subprocess
 import sys
-import threading
 
 from harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
-
-PTR, SRV = 12, 33
+from harness.dns import PTR, SRV, dns_name, dns_server
 
 
 def odd(**settings):
@@ -28,10 +25,6 @@ def odd(**settings):
 
 def peer_port(member):
     return int(member.peer_url.rpartition(':')[2])
-
-
-def dns_name(name):
-    return b''.join(bytes([len(label)]) + label.encode() for label in name.split('.')) + b'\0'
 
 
 def use_peer_tls(cluster, *extensions):
@@ -47,20 +40,11 @@ def use_peer_tls(cluster, *extensions):
 class NetworkTest(FastTestCase):
     def name_members(self, cluster, host='two.test', hosts='', records=()):
         """Makes the members advertise `host`. `records` has the name, type and data of each DNS record."""
-        def respond(request, client, _):
-            query, connection = request
-            end = query.index(0, 12) + 1
-            found = [struct.pack('>3HIH', 0xc00c, kind, 1, 1, len(data)) + data for name, kind, data in records
-                     if (dns_name(name), kind) == (query[12:end].lower(), query[end + 1])]
-            head = query[:2] + struct.pack('>5H', 0x8580 if found else 0x8583, 1, len(found), 0, 0)
-            connection.sendto(head + query[12:end + 4] + b''.join(found), client)
-        server = self.enterContext(socketserver.UDPServer(('127.0.0.1', 0), respond))
-        threading.Thread(target=server.serve_forever, args=[0.02]).start()
-        self.addCleanup(server.shutdown)
+        dns_port = self.enterContext(dns_server(records))
         (cluster.work / 'hosts').write_text(hosts)
         (cluster.work / 'resolv.conf').write_text('nameserver 127.0.0.1\nsearch cluster.test\n')
         for member in cluster.members:
-            member.environment = odd(etc=cluster.work, dns_port=server.server_address[1])
+            member.environment = odd(etc=cluster.work, dns_port=dns_port)
             member.flags += ['--listen-peer-urls', member.peer_url]
             member.peer_url = member.peer_url.replace('127.0.0.1', host)
 

@@ -2,7 +2,6 @@
 import concurrent.futures
 import gzip
 import os
-import pathlib
 import pty
 import re
 import select
@@ -108,8 +107,8 @@ class ProfileTest(FastTestCase):
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        if 'jemalloc' not in pathlib.Path(f'/proc/{member.process.pid}/maps').read_text():
-            self.skipTest('this build does not load jemalloc')
+        if not re.search(b'libjemalloc|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
+            self.skipTest('this build does not use jemalloc')
         wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
 
 
