@@ -30,6 +30,8 @@ nav:
       - kubernetes/kubeadm-external.md
       - kubernetes/replace-etcd.md
       - kubernetes/kubeadm-maintenance.md
+      - kubernetes/installers.md
+      - kubernetes/talos-recovery.md
       - kubernetes/sizing.md
       - kubernetes/failures.md
   - Migration:
@@ -37,6 +39,7 @@ nav:
       - migration/takeover.md
       - migration/rolling.md
       - migration/live.md
+      - migration/newer-etcd.md
       - migration/rollback.md
   - Operations:
       - operations/index.md

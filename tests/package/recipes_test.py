@@ -11,14 +11,17 @@ from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_c
 
 
 class RecipesTest(TestCase):
-    def test_a_member_serves_when_it_reports_readiness_to_systemd(self):
+    def test_a_member_tells_systemd_why_it_waits_and_when_it_serves(self):
         systemd = self.enterContext(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
         systemd.bind('')  # The kernel chooses an abstract name.
         systemd.settimeout(TIMEOUT_S)
-        member, = self.cluster(1).members
+        member, other = self.cluster(2).members
         member.environment = {'NOTIFY_SOCKET': '@' + systemd.getsockname()[1:].decode()}
         member.launch()
-        self.assertEqual(systemd.recv(100), b'READY=1')
+        while b'quorum' not in (message := systemd.recv(200)):
+            self.assertRegex(message, b'^STATUS=.')
+        other.launch()
+        self.assertEqual([systemd.recv(200), systemd.recv(200)], [b'STATUS=', b'READY=1'])
         self.assertEqual(member.post('kv/put', {'key': 'aw=='})[0], 200)
 
     def test_a_member_has_every_metric_that_the_dashboard_and_alerts_use(self):

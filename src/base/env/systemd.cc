@@ -44,12 +44,28 @@ Status SendDatagram(std::string_view path, std::string_view bytes) {
   return status;
 }
 
-}  // namespace
-
-void NotifySystemd() {
+// Returns $NOTIFY_SOCKET, or an empty string.
+std::string_view NotifySocket() {
   // NOLINTNEXTLINE(concurrency-mt-unsafe): Only main() changes the environment, at startup.
   const char* const path = std::getenv("NOTIFY_SOCKET");
-  if (path == nullptr || *path == '\0') {
+  return path != nullptr ? path : "";
+}
+
+}  // namespace
+
+void SetSystemdStatus(std::string_view text) {
+  const std::string_view path = NotifySocket();
+  if (path.empty()) {
+    return;
+  }
+  if (const Status sent = SendDatagram(path, "STATUS=" + std::string(text)); !sent.ok()) {
+    MS_LOG(kWarn, "failed to send the status text to systemd").Error(Message(sent));
+  }
+}
+
+void NotifySystemd() {
+  const std::string_view path = NotifySocket();
+  if (path.empty()) {
     return;
   }
   MS_LOG(kInfo, "notifying init daemon");

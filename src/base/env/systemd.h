@@ -1,4 +1,4 @@
-// Sends the readiness notification and journal entries to systemd. Each message is one datagram on
+// Sends notifications and journal entries to systemd. Each message is one datagram on
 // a Unix socket.
 //
 // Threads     All functions are thread-safe. They block for up to five seconds if systemd's receive
@@ -15,6 +15,10 @@ namespace mainstay {
 
 // Tells systemd that the server is ready, if $NOTIFY_SOCKET is set. Logs the same messages as etcd.
 void NotifySystemd();
+
+// Sets the line of text that `systemctl status` shows, if $NOTIFY_SOCKET is set. An empty `text`
+// removes the line. Logs a warning if that fails.
+void SetSystemdStatus(std::string_view text);
 
 // Writes one line to the systemd journal. `priority` is a syslog priority, from 0 to 7.
 Status SendToJournal(int priority, std::string_view line);

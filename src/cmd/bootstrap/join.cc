@@ -296,7 +296,12 @@ class Joiner {
   // Checks that the voters accept this member's peer certificate and version.
   Status CheckPeerPorts(Members others) {
     std::erase_if(others, [](const membership::Member& member) { return member.is_learner; });
-    compatible_ = compatible_ || IsCompatible(others, tools_.call_peer, kJoinProbeTimeout);
+    const Status checked =
+        compatible_ ? Status() : CheckCompatible(others, tools_.call_peer, kJoinProbeTimeout);
+    if (const std::string advice = AdviceOf(checked); !advice.empty()) {
+      return Annotate(absl::StatusCode::kUnavailable, checked, "", "; " + advice);
+    }
+    compatible_ = checked.ok();
     return compatible_ ? absl::OkStatus()
                        : Unavailable(
                              "no peer URL of the cluster responds with a compatible version; check "

@@ -11,6 +11,7 @@
 #include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
+#include "base/common/newer_etcd.h"
 #include "base/common/semver.h"
 
 namespace mainstay::main {
@@ -187,9 +188,9 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
 
 }  // namespace
 
-bool IsCompatible(const std::vector<membership::Member>& others,
-                  const UrlCaller& call_url,
-                  std::chrono::nanoseconds timeout) {
+Status CheckCompatible(const std::vector<membership::Member>& others,
+                       const UrlCaller& call_url,
+                       std::chrono::nanoseconds timeout) {
   std::vector<std::pair<MemberId, Version>> versions;
   for (const membership::Member& member : others) {
     if (const auto version = ClusterVersionOf(member, call_url, timeout)) {
@@ -203,6 +204,7 @@ bool IsCompatible(const std::vector<membership::Member>& others,
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
+  const Status incompatible = FailedPrecondition("incompatible with current running cluster");
   for (const auto& [id, version] : versions) {
     if (version < lowest || version > highest) {
       MS_LOG(kWarn, version < lowest
@@ -210,10 +212,10 @@ bool IsCompatible(const std::vector<membership::Member>& others,
                         : "cluster version of remote member is not compatible; too high")
           .Hex("remote-member-id", id.value())
           .Str("remote-member-cluster-version", version.Short());
-      return false;
+      return version > highest ? WithAdvice(incompatible, kNewerEtcdAdvice) : incompatible;
     }
   }
-  return !versions.empty();
+  return versions.empty() ? incompatible : absl::OkStatus();
 }
 
 StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
@@ -254,9 +256,7 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
       out.served_before = !member.client_urls.empty();
     }
   }
-  if (!IsCompatible(others, call_url, params.timeout)) {
-    return FailedPrecondition("incompatible with current running cluster");
-  }
+  MS_RETURN_IF_ERROR(CheckCompatible(others, call_url, params.timeout));
   if (learners > params.learners_max) {
     return FailedPrecondition(InternalErrorText(Error::kTooManyLearners));
   }

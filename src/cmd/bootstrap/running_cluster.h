@@ -24,11 +24,11 @@ namespace mainstay::main {
 using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
-// Returns true if at least one other member reports a cluster version that this member can join,
-// and none reports an incompatible version.
-bool IsCompatible(const std::vector<membership::Member>& others,
-                  const UrlCaller& call_url,
-                  std::chrono::nanoseconds timeout);
+// Returns OK if at least one other member reports a cluster version that this member can join,
+// and none reports an incompatible version. The error has advice if the cluster is too new.
+Status CheckCompatible(const std::vector<membership::Member>& others,
+                       const UrlCaller& call_url,
+                       std::chrono::nanoseconds timeout);
 
 struct JoinParams {
   const std::string& name;            // The name of this member.

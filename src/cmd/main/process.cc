@@ -110,6 +110,8 @@ constexpr StartStep kClaimOpenFiles{"failed to start", "raise the limit on open 
 constexpr StartStep kOpenDataDir{"failed to open the data directory",
                                  "check --data-dir and --wal-dir, and see "
                                  "docs/operations/troubleshooting.md"};
+constexpr StartStep kCheckDistribution{"refused to replace the etcd of a Kubernetes distribution",
+                                       "see docs/kubernetes/installers.md"};
 constexpr StartStep kLoadTls{
     "failed to set up TLS", "check the certificate, key, CA and CRL files and the other TLS flags"};
 constexpr StartStep kLoadTokenKeys{"failed to set up authentication tokens",
@@ -190,6 +192,8 @@ class Process {
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
     server::Options options = ServerOptions(config_);
     MS_RETURN_IF_ERROR(AwaitDataDir(options));
+    step_ = kCheckDistribution;
+    MS_RETURN_IF_ERROR(CheckDistribution(DataFileSystem(), options));
     MS_RETURN_IF_ERROR(LoadFiles(&options));
     step_ = kOpenAuditLog;
     MS_ASSIGN_OR_RETURN(rpc::CallRecorders recorders, OpenCallRecorders(config_, *metrics_));
@@ -197,6 +201,7 @@ class Process {
     MS_RETURN_IF_ERROR(BindClientPorts());
     MS_RETURN_IF_ERROR(CheckTakeover(options));
     MS_RETURN_IF_ERROR(SetBootstrapOptions(&options));
+    SetSystemdStatus("Loading the data directory");
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
     MS_RETURN_IF_ERROR(OpenBackups());
     services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
@@ -265,6 +270,7 @@ class Process {
       cannot_serve_.store(true);
       WakeMainThread();
     });
+    SetSystemdStatus("Waiting to reach a quorum and catch up; see `mainstayctl status`");
     server_->Start();
     if (config_.bootstrap_defrag_threshold_mib > 0) {
       DefragmentIfWorthIt(*server_, uint64_t{config_.bootstrap_defrag_threshold_mib} << 20);
@@ -308,6 +314,7 @@ class Process {
   // kClientHoldPeriod, and is then closed.
   void HoldClients() {
     net_->Hold(kClientHoldPeriod);
+    SetSystemdStatus("Waiting for `mainstayctl migrate` to hand over");
     MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
   }
 
@@ -318,6 +325,8 @@ class Process {
     observers_.push_back(executor_->Start("usage", admin_->samples()));
     services_->set_starting(false);
     net_->Accept();
+    // A text such as "Serving" would become wrong when the member loses its quorum.
+    SetSystemdStatus("");
     const std::string traffic = config_.listen_client_http_urls.empty() ? "grpc+http" : "grpc";
     for (const std::string& url : config_.listen_client_urls) {
       MS_LOG(kInfo, "ready to serve client requests").Str("address", url);
@@ -529,6 +538,7 @@ class Process {
   // to a running cluster.
   Status SetBootstrapOptions(server::Options* options) {
     if (!server::HasMember(DataFileSystem(), *options)) {
+      SetSystemdStatus("Looking for the other members");
       if (!config_.join_urls.empty()) {
         step_ = kJoin;
         MS_ASSIGN_OR_RETURN(
@@ -633,6 +643,7 @@ class Process {
         return result;
       }
       if (waiting_lines.Allow(SystemClock().Now())) {
+        SetSystemdStatus("Waiting for another process to release the data directory");
         MS_LOG(kInfo, "another process holds the data directory; waiting for it to exit")
             .Str("data-dir", config_.data_dir)
             .Error(Message(result.status()));

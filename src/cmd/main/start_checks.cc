@@ -17,6 +17,7 @@
 #include "base/env/file_system.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/initial_cluster.h"
+#include "member/takeover/takeover.h"
 
 namespace mainstay::main {
 namespace {
@@ -34,7 +35,62 @@ void WarnOfIgnoredFlag(const Config& config,
       .Str("advice", advice);
 }
 
+// A Kubernetes distribution that uses etcd's files directly. Its root directory is configurable, so
+// both paths are relative to that directory.
+struct Distribution {
+  std::string_view name;
+  std::string_view data_dir;
+  std::string_view marker;   // A file that the distribution writes before it starts etcd.
+  std::string_view setting;  // The setting that selects an external datastore.
+};
+constexpr Distribution kDistributions[] = {
+    {"k0s", "/etcd/", "/pki/k0s-api.crt", "spec.storage.etcd.externalCluster"},
+    // RKE2's pod mounts no directory but the data directory, so the marker must be inside it.
+    {"RKE2 or k3s", "/server/db/etcd/", "/server/db/etcd/config", "datastore-endpoint"},
+};
+
+// Returns the distribution that keeps its etcd in `data_dir`, or null.
+const Distribution* FindDistribution(FileSystem& files, const std::string& data_dir) {
+  // A symbolic link can lead into a layout or out of it, so try the path both as given and resolved.
+  // After an error, a path is empty and matches nothing.
+  std::error_code error;
+  for (const std::filesystem::path& path : {std::filesystem::absolute(data_dir, error),
+                                            std::filesystem::weakly_canonical(data_dir, error)}) {
+    const std::string dir = (path / "").lexically_normal();
+    for (const Distribution& one : kDistributions) {
+      if (dir.ends_with(one.data_dir) &&
+          files.Exists(dir.substr(0, dir.size() - one.data_dir.size()).append(one.marker))) {
+        return &one;
+      }
+    }
+  }
+  return nullptr;
+}
+
 }  // namespace
+
+Status CheckDistribution(FileSystem& files, const server::Options& options) {
+  const Distribution* const owner = FindDistribution(files, options.data_dir);
+  if (owner == nullptr) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(files, options));
+  // An interrupted takeover must continue once its fence keeps etcd from starting.
+  if (dir.is_new || (dir.made_by_etcd && !files.Exists(dir.wal + takeover::kLogFence))) {
+    return FailedPrecondition(
+        fmt::format("{} belongs to {}, which needs etcd's file member/snap/db when it restarts, "
+                    "and Mainstay has no such file. Nothing was changed. Keep etcd here, or run "
+                    "Mainstay in another directory as an external datastore, with the setting {}",
+                    options.data_dir, owner->name, owner->setting));
+  }
+  MS_LOG(kWarn, "the Kubernetes distribution may fail to restart without etcd's member/snap/db")
+      .Str("distribution", owner->name)
+      .Str("data-dir", options.data_dir)
+      .Str("advice",
+           fmt::format("go back to etcd, or use the setting {}; see docs/kubernetes/installers.md",
+                       owner->setting));
+  return absl::OkStatus();
+}
 
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path) {
   std::filesystem::path existing = path;

@@ -10,7 +10,9 @@
 #include <vector>
 
 #include "base/common/status.h"
+#include "base/env/file_system.h"
 #include "cmd/config/config.h"
+#include "member/state/options.h"
 #include "store/membership/cluster.h"
 
 namespace mainstay::main {
@@ -18,6 +20,12 @@ namespace mainstay::main {
 // Returns FailedPrecondition unless this process can write to or create the directory `path`. The
 // error names `flag` and the directory's owner. Does not create anything.
 Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
+
+// Returns FailedPrecondition if the member would be created or converted in the directory where k0s,
+// RKE2 or k3s keeps its own etcd. These distributions need etcd's database file when they restart.
+// Only logs a warning if etcd can no longer use the directory, because a refusal would then stop a
+// working member. Does not change anything. See decision D177.
+Status CheckDistribution(FileSystem& files, const server::Options& options);
 
 // Removes the leftovers of a startup that failed before it created a member on disk. These are the
 // new empty directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. A

@@ -12,6 +12,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/log.h"
+#include "base/common/newer_etcd.h"
 #include "base/wire/parse.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_v2.h"
@@ -228,9 +229,9 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   // only a placeholder, which a new cluster uses until the versions of all members are known.
   if (version && cluster.cluster_version != server::kClusterVersionMin &&
       (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion))) {
-    return FailedPrecondition(
-        fmt::format("the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7",
-                    version->Short()));
+    return FailedPrecondition(fmt::format(
+        "the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7; {}",
+        version->Short(), version < server::kEtcd35 ? "upgrade etcd first" : kNewerEtcdAdvice));
   }
   if (log.identity.instance != 0) {
     return FailedPrecondition("the WAL in " + log.dir +

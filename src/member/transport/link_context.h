@@ -52,7 +52,12 @@ struct LinkTimes {
                        std::chrono::nanoseconds write) {
     const auto election =
         std::max<std::chrono::nanoseconds>(election_timeout, std::chrono::milliseconds(200));
-    return {.heartbeat = election / 8, .silence = election * 7 / 8, .read = read, .write = write};
+    // etcd 3.7.5 closes a stream that is silent for its read timeout. Up to two intervals pass between
+    // a message and the next keepalive frame, so a stream is silent for a third of `read` at most.
+    return {.heartbeat = std::min(election / 8, read / 6),
+            .silence = election * 7 / 8,
+            .read = read,
+            .write = write};
   }
 
   // An idle outgoing Raft stream sends a keepalive frame at this interval. Incoming streams are

@@ -9,6 +9,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
+#include "base/common/newer_etcd.h"
 #include "base/common/semver.h"
 #include "base/env/spooled_file.h"
 #include "store/mvcc/entries.h"
@@ -58,8 +59,8 @@ class Importer {
     } else if (bucket == "meta") {
       MS_RETURN_IF_ERROR(ImportMeta(key, value));
     } else if (bucket == "cluster" && key == "clusterVersion" && IsNewer(value)) {
-      return FailedPrecondition(
-          fmt::format("snapshot: the cluster's version \"{}\" is not supported", value));
+      return FailedPrecondition(fmt::format(
+          "snapshot: the cluster's version \"{}\" is not supported; {}", value, kNewerEtcdAdvice));
     } else if (options_.with_membership || (bucket != "members" && bucket != "members_removed")) {
       backend::PutBucketEntry(batch_, bucket, key, value);
     }
@@ -149,7 +150,8 @@ class Importer {
       out_.compact_revision = std::max(out_.compact_revision, id->revision.main);
     } else if (key == "storageVersion") {
       if (IsNewer(value)) {
-        return FailedPrecondition(fmt::format("snapshot: version \"{}\" is not supported", value));
+        return FailedPrecondition(
+            fmt::format("snapshot: version \"{}\" is not supported; {}", value, kNewerEtcdAdvice));
       }
       out_.storage_version = value;
     } else if (key == "confState" && !options_.with_membership) {

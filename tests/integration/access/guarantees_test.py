@@ -105,6 +105,21 @@ class LeaseTest(FastTestCase):
         self.assert_deadlines_survive(lambda leader, _: leader.stop())
 
 
+class RangeEndTest(FastTestCase):
+    def test_an_explicitly_empty_range_end_selects_one_key(self):
+        """Generated clients omit an empty field. Before 3.7.5, etcd could take one that is present for an unbounded range."""
+        member = self.member()
+        only_a = b'\x0a\x01a\x12\x00'
+        for method, request, deletes in (('Range', only_a, False), ('Txn', b'\x12\x07\x0a\x05' + only_a, False),
+                                         ('DeleteRange', only_a, True), ('Txn', b'\x12\x07\x1a\x05' + only_a, True)):
+            member.put({'a': 'requested', 'b': 'unrelated'})
+            with socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection, connection.makefile('rb') as file:
+                connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request))
+                response = next(body for kind, _, _, body in iter(lambda: http2.read_frame(file), None) if kind == http2.DATA)
+            self.assertEqual((b'requested' in response, b'unrelated' in response), (not deletes, False), request)
+            self.assertEqual(list(member.contents()), ['b'] if deletes else ['a', 'b'], request)
+
+
 class LoginTest(FastTestCase):
     def test_a_new_login_overtakes_a_backlog_without_starving_it(self):
         member = self.member('--bcrypt-cost=9')

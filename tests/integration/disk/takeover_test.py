@@ -6,12 +6,18 @@ contains such a directory and the last state that etcd reported. `tests/conforma
 archives.
 """
 import fcntl
+import shutil
 import socket
 import subprocess
 import time
 
 from harness import TestCase, check_output, main, wait_until
 from harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
+
+# For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an external datastore.
+DISTRIBUTIONS = (('etcd', 'pki/k0s-api.crt', 'spec.storage.etcd.externalCluster'),
+                 ('server/db/etcd', 'server/db/etcd/config', 'datastore-endpoint'))
+DISTRIBUTION_WARNING = "the Kubernetes distribution may fail to restart without etcd's member/snap/db"
 
 
 class TakeoverTest(TestCase):
@@ -77,6 +83,54 @@ class TakeoverTest(TestCase):
                             ('has expired', tls('expired'))):
             self.assertIn(text, member.startup_error(*flags))
             self.assertEqual(files(member.dir), before, text)
+
+    def unpack_in_layout(self, data_dir, marker):
+        """Like unpack(), but moves the data directory to `data_dir` and creates the file `marker`."""
+        member, state = self.unpack('3.6')
+        work = member.cluster.work
+        (work / data_dir).parent.mkdir(parents=True, exist_ok=True)
+        member.dir = member.dir.rename(work / data_dir)
+        (work / marker).parent.mkdir(exist_ok=True)
+        (work / marker).touch()
+        return member, state
+
+    def test_the_directory_of_a_distribution_is_neither_converted_nor_initialized(self):
+        for data_dir, marker, setting in DISTRIBUTIONS:
+            member, _ = self.unpack_in_layout(data_dir, marker)
+            work, before = member.cluster.work, files(member.dir)
+            (work / 'link').symlink_to(member.dir)
+            for path in member.dir, f'{member.dir}/./', work / 'link':
+                self.assertIn(setting, member.startup_error('--data-dir', path))
+            member.dir.symlink_to(member.dir.rename(work / 'other-disk'))
+            self.assertIn(setting, member.startup_error())
+            self.assertEqual(files(work / 'other-disk'), before)
+            shutil.rmtree(member.dir / 'member')
+            self.assertIn(setting, member.startup_error())
+            self.assertFalse((member.dir / 'member').exists())
+
+    def test_a_member_that_already_runs_under_a_distribution_only_warns(self):
+        for data_dir, marker, setting in DISTRIBUTIONS:
+            member, state = self.unpack_in_layout(data_dir, marker + '.other')
+            member.start()  # The path alone does not identify a distribution.
+            self.assertNotIn(DISTRIBUTION_WARNING, member.log())
+            member.stop()
+            (member.cluster.work / marker).touch()
+            member.start()
+            self.assertIn(setting, member.log_entries(DISTRIBUTION_WARNING)[0]['advice'])
+            self.assertEqual(describe(member), state)
+
+    def test_a_directory_that_was_moved_out_of_a_distribution_is_taken_over(self):
+        for data_dir, marker, _ in DISTRIBUTIONS:
+            member, state = self.unpack_in_layout(data_dir, marker)
+            member.dir = member.dir.rename(member.dir.with_name('external-etcd'))
+            member.start()
+            self.assertEqual(describe(member), state)
+
+    def test_an_interrupted_takeover_under_a_distribution_continues_if_etcd_is_fenced_out(self):
+        member, state = self.unpack_in_layout(*DISTRIBUTIONS[0][:2])
+        (member.dir / 'member/wal/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal').mkdir()
+        member.start()
+        self.assertEqual(describe(member), state)
 
     def test_both_file_locks_of_etcd_are_respected(self):
         member, _ = self.unpack('3.7')

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and secrets."""
 import base64
+import io
 import json
 import re
+import subprocess
 import tarfile
 
 from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until
@@ -10,9 +12,10 @@ from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certific
 EXIT_CODES = {'ok': 0, 'unknown': 0, 'warning': 8, 'failure': 9}
 
 
-def ctl(member, *arguments):
+def ctl(member, *arguments, **options):
     endpoint = f'{"https" if member.tls else "http"}://{member.address}'
-    return run('mainstayctl', '--endpoints', endpoint, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', *arguments)
+    return run('mainstayctl', '--endpoints', endpoint, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', *arguments,
+               **options)
 
 
 class DoctorTest(TestCase):
@@ -44,6 +47,19 @@ class DoctorTest(TestCase):
         self.assertEqual(path.stat().st_mode & 0o777, 0o600)
         with tarfile.open(path) as archive:
             return done.stdout, {entry.name.partition('/')[2]: archive.extractfile(entry).read().decode() for entry in archive}
+
+    def test_a_bundle_goes_to_standard_output_but_not_into_a_data_directory(self):
+        member = self.member()
+        self.assertIn('is a data directory', ctl(member, 'support-bundle', cwd=member.dir).stderr)
+        done = ctl(member, 'support-bundle', '-', cwd=member.dir, text=False)
+        self.assertIn(b'data of 1 of 1 members', done.stderr)
+        with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
+            self.assertIn('doctor.txt', [name.partition('/')[2] for name in archive.getnames()])
+        self.assertEqual([path.name for path in member.dir.iterdir()], ['member'])
+        with open('/dev/full', 'wb') as full:
+            done = ctl(member, 'support-bundle', '-', capture_output=False, stdout=full, stderr=subprocess.PIPE)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertIn('cannot write the bundle', done.stderr)
 
     def test_doctor_finds_planted_faults_and_works_without_a_quorum(self):
         cluster = self.cluster(3)

@@ -8,10 +8,11 @@ import os
 import pathlib
 import shutil
 import struct
+import subprocess
 import unittest.mock
 import zipfile
 
-from harness import FastTestCase, check_output, main, run
+from harness import FastTestCase, binary, check_output, docs, main, run
 from harness.member_state import describe, files, revision
 
 
@@ -53,6 +54,21 @@ class DeadMemberTest(SnapshotTest):
         self.assertEqual(files(dead.dir), before)
         for path in dead.dir.rglob('*'):
             path.chmod(0o700)
+
+    def test_the_talos_guide_rescues_a_copy_of_a_member_without_a_quorum(self):
+        leader, survivor = self.cluster(2).start()
+        written = leader.put({'only in the WAL': 'acknowledged'})
+        leader.kill()
+        survivor.kill()
+        work = survivor.cluster.work
+        shutil.copytree(survivor.dir, work / 'copied')
+        commands, = docs.section_blocks('kubernetes/talos-recovery.md', '2. Convert the copy')
+        path = f'{pathlib.Path(binary("mainstayutl")).absolute().parent}:{os.environ["PATH"]}'
+        done = subprocess.run(['sh', '-ec', commands], cwd=work, env=os.environ | {'PATH': path}, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        member = self.restored(work / 'rescued.db', '--skip-hash-check')
+        self.assertEqual(member.contents(), written)
+        self.assertGreater(revision(member), 1000000000)
 
     def test_a_follower_restores_writes_that_it_does_not_know_to_be_committed(self):
         leader, follower, third = self.cluster(3).start()

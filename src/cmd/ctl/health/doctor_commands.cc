@@ -1,7 +1,10 @@
 // Implements `doctor` and `support-bundle`, which etcdctl does not have.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <cstdio>
 #include <map>
 
 #include "absl/strings/ascii.h"
@@ -159,6 +162,18 @@ int RunSupportBundle(Invocation& in) {
     return Fail(kExitBadArguments,
                 "support-bundle accepts at most one argument, the file to write");
   }
+  const bool to_stdout = !in.args.empty() && in.args[0] == "-";
+  if (to_stdout && ::isatty(STDOUT_FILENO) != 0) {
+    return Fail(
+        kExitBadArguments,
+        "standard output is a terminal; redirect it to a file, and run `kubectl exec` without -t");
+  }
+  // Under kubeadm, the working directory of the container image is the data directory.
+  if (in.args.empty() && PosixFileSystem().Exists("member/snap")) {
+    return Fail(kExitBadArguments,
+                "the current directory is a data directory; name a file elsewhere, or - for "
+                "standard output");
+  }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   DiagnosticsRequest everything;
@@ -176,6 +191,18 @@ int RunSupportBundle(Invocation& in) {
     files[name + "/" + path] = HideUrlCredentials(content);
   }
   const std::string archive = net::GzipCompress(TarArchive(files, time));
+  const std::string summary =
+      fmt::format("({}) with the data of {} of {} members.\n{}{}", SizeText(std::ssize(archive)),
+                  bundle.report.members_size(), facts->status.members_size(),
+                  OmissionsText(bundle.report), kBundleNotice);
+  if (to_stdout) {
+    Out(archive);
+    if (std::ferror(stdout) != 0) {
+      return Fail(kExitError, Message(ErrnoStatus("cannot write the bundle", errno)));
+    }
+    Err("Wrote the bundle " + summary);
+    return kExitOk;
+  }
   const std::string path = in.args.empty() ? name + ".tar.gz" : in.args[0];
   if (const Status written = WriteNewFile(path, archive); !written.ok()) {
     return Fail(kExitError,
@@ -184,11 +211,7 @@ int RunSupportBundle(Invocation& in) {
   }
   bundle.report.set_path(path);
   bundle.report.set_size_bytes(std::ssize(archive));
-  return PrintAdminResponse(
-      to.session, bundle.report,
-      fmt::format("Wrote {} ({}) with the data of {} of {} members.\n{}{}", path,
-                  SizeText(std::ssize(archive)), bundle.report.members_size(),
-                  facts->status.members_size(), OmissionsText(bundle.report), kBundleNotice));
+  return PrintAdminResponse(to.session, bundle.report, fmt::format("Wrote {} {}", path, summary));
 }
 
 }  // namespace
@@ -218,7 +241,7 @@ Command SupportBundleCommand() {
           "server log and host, the findings of `doctor`, and the output of the other inspection\n"
           "commands. The file contains no values, passwords, tokens or private keys, but it\n"
           "does contain key names. The default name is mainstay-DATE-TIME.tar.gz. One endpoint\n"
-          "is enough, and no quorum is needed.",
+          "is enough, and no quorum is needed. The name - selects standard output.",
       .group = kInspectionGroup,
       .run = RunSupportBundle};
 }

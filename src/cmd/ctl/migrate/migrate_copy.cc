@@ -9,6 +9,8 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
+#include "base/common/newer_etcd.h"
+#include "base/common/semver.h"
 #include "base/common/sha256.h"
 #include "cmd/cli/command.h"
 #include "store/membership/buckets.h"
@@ -275,6 +277,10 @@ Status ClusterCopy::CopySnapshot(const File& file, int64_t head) {
   StepRequest users;
   users.set_source_cluster_version(p_.source.version());
   MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadSideBuckets(file, &users));
+  if (ParseServerVersion(users.source_cluster_version()) > ParseServerVersion(kEtcdVersion)) {
+    return FailedPrecondition(fmt::format("the source's cluster version {} is not supported; {}",
+                                          users.source_cluster_version(), kNewerEtcdAdvice));
+  }
   MS_RETURN_IF_ERROR(Send(StepRequest::USERS, std::move(users)));
   MS_RETURN_IF_ERROR(p_.target.Login(p_.budget.Next()));
 

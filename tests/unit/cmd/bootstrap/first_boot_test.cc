@@ -156,6 +156,8 @@ TEST_F(FirstBootTest, JoinFailsInTheSameCasesAsInEtcd) {
     SetResponse("http://10.0.0.1:2380/version",
                 std::string(R"({"etcdserver":"3.8.0","etcdcluster":")") + version + "\"}");
     EXPECT_EQ(BootError(), "incompatible with current running cluster") << version;
+    EXPECT_EQ(AdviceOf(Boot()).find("downgrade enable 3.7") != std::string::npos,
+              version == std::string("3.8.0"));
   }
   // While the cluster is being downgraded from 3.8 to 3.7, a 3.7 member may join.
   SetResponse("http://10.0.0.1:2380/version", R"({"etcdcluster":"3.8.0"})");

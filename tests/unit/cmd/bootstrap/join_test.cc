@@ -78,7 +78,7 @@ class JoinTest : public ::testing::Test {
     if (!reachable_.contains(url)) {
       return Unavailable("connection refused");
     }
-    return Body(R"({"etcdcluster":"3.7.0"})");
+    return Body(version_);
   }
   StatusOr<transport::UrlResponse> Client(const std::string& url, const transport::Call& call) {
     if (url == unreachable_client_url_) {
@@ -119,6 +119,7 @@ class JoinTest : public ::testing::Test {
   std::vector<std::string> changes_;
   std::set<std::string> reachable_{PeerUrl(1), PeerUrl(2)};
   std::string unreachable_client_url_ = "http://10.0.0.3:2379";
+  std::string version_ = R"({"etcdcluster":"3.7.0"})";
   bool m2_sees_m3_ = false;
   // Counts down before and after each membership request. The join ends when it reaches 0.
   int steps_until_crash_ = -1;
@@ -130,6 +131,12 @@ class JoinTest : public ::testing::Test {
 TEST_F(JoinTest, NeverRemovesADeadVoterWithoutReplace) {
   EXPECT_EQ(JoinError(), "");
   EXPECT_THAT(changes_, ElementsAre("add learner"));
+}
+
+TEST_F(JoinTest, ANewerClusterStaysUnchangedAndTheErrorNamesTheDowngrade) {
+  version_ = R"({"etcdcluster":"3.8.0"})";
+  EXPECT_THAT(JoinError(), HasSubstr("downgrade enable 3.7"));
+  EXPECT_THAT(changes_, IsEmpty());
 }
 
 TEST_F(JoinTest, AReplacementContinuesAfterACrashAtAnyStep) {

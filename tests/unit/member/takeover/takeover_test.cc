@@ -411,6 +411,8 @@ TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   ExpectRejected("\"3.8.0\" is not supported");
   AppendEntry("\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\0053.4.0");
   ExpectRejected("the cluster runs etcd 3.4");
+  AppendEntry("\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\0053.8.0");
+  ExpectRejected("downgrade enable 3.7");
   AppendEntry("\x08\x01\x12\x03PUT\x1a\x04/1/k\x22\x01v");
   ExpectRejected("v2 data, such as the key /1/k");
   AppendEntry("\x7a\x01x");  // This entry holds a request of an unknown type (field 15).

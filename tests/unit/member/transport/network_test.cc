@@ -176,6 +176,10 @@ TEST(NetworkTest, ASilentStreamTimesOutBeforeAnElectionWouldStart) {
   }
 }
 
+TEST(NetworkTest, KeepalivesComeWithinEtcdsReadTimeoutAtTheLongestElectionTimeout) {
+  EXPECT_LT(2 * LinkTimes::For(seconds(50), seconds(5), seconds(5)).heartbeat, seconds(5));
+}
+
 TEST(NetworkTest, EveryUrlOfAMemberIsTried) {
   Node a(1), b(2);
   int dead_port = 0;

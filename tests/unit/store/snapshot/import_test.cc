@@ -8,6 +8,7 @@
 #include <map>
 
 #include "base/common/coding.h"
+#include "base/common/newer_etcd.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_writer.h"
@@ -199,11 +200,13 @@ TEST_F(ImportTest, UnknownBucketWithDataIsRejected) {
 
 TEST_F(ImportTest, NewerVersionsAreRejected) {
   buckets_["meta"]["storageVersion"] = "3.8.0";
-  EXPECT_EQ(ImportError(), "snapshot: version \"3.8.0\" is not supported");
+  EXPECT_EQ(ImportError(),
+            "snapshot: version \"3.8.0\" is not supported; " + std::string(kNewerEtcdAdvice));
   buckets_["meta"].erase("storageVersion");
   EXPECT_TRUE(Import().ok());  // etcd 3.5 writes no storage version.
   buckets_["cluster"]["clusterVersion"] = "4.0.0";
-  EXPECT_EQ(ImportError(), "snapshot: the cluster's version \"4.0.0\" is not supported");
+  EXPECT_EQ(ImportError(), "snapshot: the cluster's version \"4.0.0\" is not supported; " +
+                               std::string(kNewerEtcdAdvice));
 }
 
 TEST_F(ImportTest, MalformedKeyValuesAreRejected) {
