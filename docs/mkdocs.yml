@@ -34,6 +34,9 @@ nav:
       - kubernetes/talos-recovery.md
       - kubernetes/sizing.md
       - kubernetes/failures.md
+      - kubernetes/helm.md
+      - kubernetes/helm-operations.md
+      - kubernetes/helm-bitnami.md
   - Migration:
       - migration/index.md
       - migration/takeover.md
@@ -156,6 +159,7 @@ nav:
       - internals/fault-testing.md
       - internals/partial-failures.md
       - internals/kubeadm-tests.md
+      - internals/helm-chart.md
       - internals/scorecard.md
       - internals/endurance.md
       - internals/rejoin-model.md

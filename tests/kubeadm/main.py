@@ -4,11 +4,8 @@ A stage also runs the stages that it builds on. The logs are in build/kubeadm/lo
 """
 import argparse
 import dataclasses
-import fcntl
 import pathlib
 import shutil
-import signal
-import subprocess
 import sys
 import time
 import traceback
@@ -17,8 +14,8 @@ import stages
 from checks import Checks, Split
 from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
 from harness import ROOT, conda, golang, releases
-from harness.prepare import cannot_run, prepare, run_or_exit
-from nodes import stop_nodes
+from harness.prepare import prepare, run_or_exit
+from nodes import claim_nodes, stop_nodes
 
 OUT = ROOT / 'build/kubeadm'
 WORK = OUT / 'nodes'
@@ -54,19 +51,6 @@ def select_stages(names):
         if name in selected:
             selected.add(STAGES[name].needs)
     return [name for name in STAGES if name in selected]
-
-
-def check_machine():
-    """Exits with an explanation if the machine cannot run the nodes. tools/kubeadm has checked the user and the cgroups."""
-    tools = ('busybox', 'containerd', 'ctr', 'curl', 'ip', 'iptables', 'nsenter', 'openssl', 'pgrep', 'runc', 'umoci', 'unshare')
-    if missing := [tool for tool in tools if not shutil.which(tool, path='/usr/sbin:/usr/bin')]:
-        cannot_run(f'/usr/bin and /usr/sbin lack these programs: {" ".join(missing)}; install them')
-    if 'overlay' not in pathlib.Path('/proc/filesystems').read_text():
-        cannot_run('containerd needs the overlay file system; run `modprobe overlay`')
-    probe = 'ip link add type bridge && ip link add type veth'
-    done = subprocess.run(['unshare', '-m', '-p', '-n', '-u', '-i', '-C', '--fork', 'sh', '-c', probe], capture_output=True, text=True)
-    if done.returncode != 0:
-        cannot_run(f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine')
 
 
 def build_package(args):
@@ -148,17 +132,7 @@ def report(names, results, expect_split):
 
 def main():
     args = parse_arguments()
-    sys.stdout.reconfigure(line_buffering=True)
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, lambda *_: sys.exit('interrupted'))
-    check_machine()
-    OUT.mkdir(parents=True, exist_ok=True)
-    with open(OUT / 'lock', 'w') as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            sys.exit(f'another run of tools/kubeadm is using {OUT}')
-        stop_nodes(WORK)  # A run that ended with SIGKILL has left its nodes behind.
+    with claim_nodes(WORK):
         names, results = select_stages(args.stages), {}
         stores = list(dict.fromkeys(STAGES[name].store for name in names))
         software = prepare_software(args, stores)

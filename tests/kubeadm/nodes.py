@@ -1,14 +1,19 @@
 """Starts the isolated nodes of nodes.sh, and runs commands on them."""
 import concurrent.futures
+import contextlib
+import fcntl
 import json
 import pathlib
 import shlex
 import shutil
+import signal
 import subprocess
+import sys
 import time
 
 from harness import wait_until
 from harness.docs import section_blocks
+from harness.prepare import cannot_run
 
 SCRIPT = pathlib.Path(__file__).with_name('nodes.sh')
 # The limit of every command and every wait. Most of them take a few seconds, but test machines are often overloaded.
@@ -85,11 +90,11 @@ class Node:
         """Makes kubeadm, kubectl and the kubelet those of `version`. A running kubelet is not restarted."""
         self.sh(f'ln -sf /opt/kube/{version}/bin/{{kubeadm,kubectl,kubelet}} /usr/local/bin/')
 
-    def import_image(self, layout, names):
-        """Imports the OCI layout, whose only tag must be "latest", and gives the image the full `names`."""
+    def import_image(self, layout, names, tag='latest'):
+        """Imports the OCI layout, whose only tag must be `tag`, and gives the image the full `names`."""
         shutil.copytree(layout, self.path(f'/root/images/{layout.name}'))
         self.sh(f"""tar -c -C images/{layout.name} . | ctr -n k8s.io images import --base-name localhost/{layout.name} -
-                    ctr -n k8s.io images tag localhost/{layout.name}:latest {shlex.join(names)}""")
+                    ctr -n k8s.io images tag localhost/{layout.name}:{tag} {shlex.join(names)}""")
 
     def kill_member(self):
         """Sends SIGKILL to the member's container, and waits until its process is gone."""
@@ -125,3 +130,33 @@ def stop_nodes(work, logs=None):
     finally:
         # A session of its own keeps a second Ctrl-C from interrupting the script.
         subprocess.run([SCRIPT, work, 'down'], check=True, start_new_session=True)
+
+
+def _check_machine():
+    """Exits with an explanation if the machine cannot run the nodes. requirements.sh has checked the user and the cgroups."""
+    tools = ('busybox', 'containerd', 'ctr', 'curl', 'ip', 'iptables', 'nsenter', 'openssl', 'pgrep', 'runc', 'umoci', 'unshare')
+    if missing := [tool for tool in tools if not shutil.which(tool, path='/usr/sbin:/usr/bin')]:
+        cannot_run(f'/usr/bin and /usr/sbin lack these programs: {" ".join(missing)}; install them')
+    if 'overlay' not in pathlib.Path('/proc/filesystems').read_text():
+        cannot_run('containerd needs the overlay file system; run `modprobe overlay`')
+    probe = 'ip link add type bridge && ip link add type veth'
+    done = subprocess.run(['unshare', '-m', '-p', '-n', '-u', '-i', '-C', '--fork', 'sh', '-c', probe], capture_output=True, text=True)
+    if done.returncode != 0:
+        cannot_run(f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine')
+
+
+@contextlib.contextmanager
+def claim_nodes(work):
+    """Exits unless this process can run nodes in `work` and is the only one to do so. Turns stop signals into SystemExit."""
+    sys.stdout.reconfigure(line_buffering=True)
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit('interrupted'))
+    _check_machine()
+    work.parent.mkdir(parents=True, exist_ok=True)
+    with open(work.parent / 'lock', 'w') as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f'another run is using {work.parent}')
+        stop_nodes(work)  # A run that ended with SIGKILL has left its nodes behind.
+        yield

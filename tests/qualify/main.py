@@ -22,6 +22,7 @@ STEPS = {
     'partial': ReleaseStep('tools/partial_failures', minutes=20),
     'kubeadm': ReleaseStep('tools/kubeadm', minutes=40),
     'planted_split': ReleaseStep('tools/kubeadm --release 0.2.0 --expect-split lost-disk founder-window', minutes=10),
+    'chart': ReleaseStep('tools/chart_tests --quick && tools/chart_tests', minutes=25),
     'interop': ReleaseStep('tools/interop --full', minutes=30),
     'old_etcd': ReleaseStep(f'{SUITE} old_etcd', minutes=10),
     'clients': ReleaseStep(f'{SUITE} clients', minutes=10),

@@ -85,7 +85,7 @@ endif()
 # -O1 saves about 30% of the compile time. -Og saves 40%, and suffices for the command-line tools.
 # All other libraries are appended to the global property MAINSTAY_HOT_LIBRARIES.
 function(mainstay_choose_optimization target)
-  if(target MATCHES "^ms_(cli|ctl|session|undelete|utl)$")
+  if(target MATCHES "^ms_(cli|ctl|pod|session|undelete|utl)$")
     target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-Og>)
   elseif(target MATCHES "^ms_(admin|backup|bootstrap|config|fetch|main|objstore|profile|proto.*|repair|takeover|x509)$")
     target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-O1>)

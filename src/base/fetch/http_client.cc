@@ -219,7 +219,7 @@ class CurlClient : public HttpClient {
     Set(CURLOPT_PATH_AS_IS, 1L);
     Set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
     Set(CURLOPT_NOBODY, request.method == "HEAD" ? 1L : 0L);
-    if (request.method == "PUT" || request.method == "POST") {
+    if (request.method == "PUT" || request.method == "PATCH" || request.method == "POST") {
       Set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));
       // A null pointer would make libcurl read the body from standard input.
       Set(CURLOPT_POSTFIELDS, request.body.empty() ? "" : request.body.data());

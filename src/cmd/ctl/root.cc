@@ -1,6 +1,7 @@
 // Builds the command tree of mainstayctl.
 #include "cmd/cli/standard_commands.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/pod/pod_command.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cli {
@@ -41,6 +42,7 @@ Command MainstayctlRoot() {
   add_extension(LeasesCommand());
   add_extension(LocksCommand());
   add_extension(SlowCommand());
+  add_extension(RunPodCommand());
   for (const std::string name : {"restore", "drill", "cert", "export"}) {
     root.elsewhere[name] = "use `mainstayutl " + name + "`";
   }

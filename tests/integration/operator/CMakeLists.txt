@@ -25,6 +25,7 @@ foreach(name
   mainstay_script_test(operator_${name} ${name}_test.py)
 endforeach()
 mainstay_script_test(operator_console console_test.py)
+mainstay_script_test(operator_pod pod_test.py TIMEOUT 900)
 if(MAINSTAY_SANITIZER)
   set(rss_flags --no-rss)
   set(memory_flags --no-rss --puts=3000)

@@ -1,0 +1,92 @@
+{{- define "mainstay.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end }}
+
+{{/* The name of the StatefulSet, with which the names of all other objects begin. */}}
+{{- define "mainstay.fullname" -}}
+{{- $name := include "mainstay.name" . }}
+{{- $default := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) }}
+{{- .Values.fullnameOverride | default $default | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{/* The labels that select the pods, as JSON. */}}
+{{- define "mainstay.selector" -}}
+{{- $own := dict "app.kubernetes.io/name" (include "mainstay.name" .) "app.kubernetes.io/instance" .Release.Name }}
+{{- merge $own .Values.extraSelectorLabels | toJson }}
+{{- end }}
+
+{{/* The name, namespace and labels of an object. Takes a list of the context, a suffix for the name, and further labels. */}}
+{{- define "mainstay.metadata" -}}
+{{- $top := first . }}
+{{- $labels := include "mainstay.selector" $top | fromJson }}
+{{- $_ := set $labels "app.kubernetes.io/managed-by" $top.Release.Service }}
+{{- range slice . 2 }}{{ $labels = merge $labels . }}{{ end -}}
+name: {{ include "mainstay.fullname" $top }}{{ index . 1 }}
+namespace: {{ $top.Release.Namespace | quote }}
+labels: {{- toYaml $labels | nindent 2 }}
+{{- end }}
+
+{{/* The DNS domain in which each pod has its name. */}}
+{{- define "mainstay.podDomain" -}}
+{{ include "mainstay.fullname" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "mainstay.peerCommonName" -}}
+{{ .Values.tls.peerCommonName | default (printf "peer.%s.%s" (include "mainstay.fullname" .) .Release.Namespace | trunc 64) }}
+{{- end }}
+
+{{/*
+The certificates to issue, by role. Only the peer certificate has a common name. The others can therefore neither connect
+to the peer port nor act as a user.
+*/}}
+{{- define "mainstay.certificates" -}}
+{{- $name := include "mainstay.fullname" . }}
+{{- if .Values.tls.peers }}
+peer:
+  commonName: {{ include "mainstay.peerCommonName" . | quote }}
+  dnsNames: ["*.{{ include "mainstay.podDomain" . }}"]
+{{- end }}
+{{- if .Values.tls.clients }}
+server:
+  dnsNames:
+  - "*.{{ include "mainstay.podDomain" . }}"
+  - {{ $name }}
+  - {{ $name }}.{{ .Release.Namespace }}
+  - {{ $name }}.{{ .Release.Namespace }}.svc
+  - {{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+  - localhost
+  {{- range .Values.tls.extraDnsNames }}
+  - {{ quote . }}
+  {{- end }}
+client:
+  dnsNames: [client.invalid]
+{{- end }}
+{{- end }}
+
+{{/* The name of a certificate's Secret. Takes a list of the context and the role. */}}
+{{- define "mainstay.tlsSecret" -}}
+{{- $top := first . }}
+{{- if eq $top.Values.tls.source "secret" }}
+{{- $key := printf "%sSecret" (last .) }}
+{{- get $top.Values.tls $key | required (printf "tls.source is secret, so set tls.%s" $key) }}
+{{- else }}
+{{- include "mainstay.fullname" $top }}-{{ last . }}-tls
+{{- end }}
+{{- end }}
+
+{{/*
+A Secret with generated data. Takes a list of the context, a suffix for the name, and the data to use if the Secret does
+not exist. `helm template` cannot see an existing Secret. The Secret is immutable, so that such output cannot replace it.
+*/}}
+{{- define "mainstay.generatedSecret" -}}
+{{- $top := first . }}
+{{- $existing := lookup "v1" "Secret" $top.Release.Namespace (print (include "mainstay.fullname" $top) (index . 1)) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "mainstay.metadata" (initial .) | nindent 2 }}
+  annotations: {helm.sh/resource-policy: keep}
+immutable: true
+data: {{- $existing.data | default (last .) | toYaml | nindent 2 }}
+{{- end }}

@@ -1,0 +1,22 @@
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "mainstay.metadata" (list . "") | nindent 2 }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{ include "mainstay.selector" . }}
+  ports:
+  - {name: client, port: 2379, targetPort: client}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "mainstay.metadata" (list . "-headless") | nindent 2 }}
+spec:
+  clusterIP: None
+  # Members must find each other before they are ready, and while they terminate.
+  publishNotReadyAddresses: true
+  selector: {{ include "mainstay.selector" . }}
+  ports:
+  - {name: client, port: 2379, targetPort: client}
+  - {name: peer, port: 2380, targetPort: peer}

@@ -1,0 +1,125 @@
+# The settings of the chart. docs/kubernetes/helm.md explains how to use them.
+
+image:
+  # Required. The repository to which you have pushed Mainstay's image.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # For example: [{name: my-registry}]
+  pullSecrets: []
+
+# The number of members. 0 stops the cluster, and keeps its members and their data.
+replicas: 3
+
+# These four values cannot change after the installation.
+nameOverride: ""
+fullnameOverride: ""
+extraSelectorLabels: {}
+clusterDomain: cluster.local
+
+# The volume of each member. Kubernetes does not let an upgrade change these values.
+persistence:
+  size: 8Gi
+  # If this is empty, the default storage class is used.
+  storageClass: ""
+
+tls:
+  # Whether the client port uses mutual TLS.
+  clients: true
+  # Whether the peer port uses mutual TLS. This cannot change after the installation.
+  peers: true
+  # Where the certificates come from: generated, secret or certManager.
+  source: generated
+  # With the source "secret", the Secrets that have tls.crt, tls.key and ca.crt.
+  serverSecret: ""
+  peerSecret: ""
+  # With the source "certManager", the issuer. For example: {kind: Issuer, name: my-ca}
+  issuerRef: {}
+  # The only common name that the peer port accepts. The default is peer.FULLNAME.NAMESPACE.
+  peerCommonName: ""
+  # Further names for the server certificate.
+  extraDnsNames: []
+
+auth:
+  # Creates the user root and enables authentication.
+  enabled: true
+  # A Secret with the password of root. If this is empty, the chart generates one.
+  existingSecret: ""
+  passwordKey: password
+
+backup:
+  # The backup target, such as s3://my-bucket/etcd?region=eu-west-1. Empty turns backups off.
+  to: ""
+  # A PersistentVolumeClaim that all pods mount at /backups, for the target file:///backups.
+  existingClaim: ""
+  # A Secret with the encryption key in the entry "key".
+  keySecret: ""
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. A role needs none.
+  credentialsSecret: ""
+
+# These values apply only when the cluster is created. They never change an existing cluster.
+restore:
+  # The backup target from which a new cluster gets its data.
+  from: ""
+  # Further flags of `mainstayutl restore`. For example: ["--at=2026-12-27T11:11:30Z"]
+  args: []
+
+monitoring:
+  # A PodMonitor and a PrometheusRule for the Prometheus Operator.
+  podMonitor: false
+  rules: false
+  # A ConfigMap that Grafana's sidecar loads.
+  dashboard: false
+  # Labels for these three objects.
+  labels: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceAccount:
+  annotations: {}
+
+# Lets only the members connect to the peer port.
+networkPolicy: true
+# Lets a drain evict only one member at a time.
+podDisruptionBudget: true
+
+# How strictly the pods are spread: ScheduleAnyway or DoNotSchedule.
+spread:
+  zones: ScheduleAnyway
+  nodes: ScheduleAnyway
+
+# A member sizes its caches to fit a memory limit. See docs/operations/memory.md.
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+# How long a pod may take to restore, convert or open its data, or to wait for the cluster.
+startupSeconds: 3600
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# Further flags of the server. For example: ["--auto-compaction-retention=1h"]
+extraArgs: []
+
+# These values are copied into the pods.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+affinity: {}
+tolerations: []
+priorityClassName: ""

@@ -1,0 +1,42 @@
+// Runs a program as a child process that does not outlive its parent.
+//
+// Threads     Only the main thread may use a ChildProcess.
+#pragma once
+
+#include <sys/types.h>
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/common/status.h"
+
+namespace mainstay::cli {
+
+class ChildProcess {
+ public:
+  ChildProcess() = default;
+  ChildProcess(const ChildProcess&) = delete;
+  ChildProcess& operator=(const ChildProcess&) = delete;
+  // Calls Stop().
+  ~ChildProcess() { Stop(); }
+
+  // Starts `command`, whose program is searched in PATH. The child inherits all variables except
+  // those that begin with a nonempty `hidden_prefix`. It exits with 127 if the program is missing.
+  Status Start(std::vector<std::string> command, std::string_view hidden_prefix = {});
+  // Returns true if the child has been started and has not ended.
+  bool IsRunning();
+  // Waits until the child has ended. Returns its exit code, or 128 plus the number of its signal.
+  int Wait();
+  // Sends SIGTERM to the child if it runs, and returns Wait().
+  int Stop();
+
+ private:
+  void Reap(int options);
+
+  std::optional<pid_t> pid_;
+  int exit_code_ = 0;
+};
+
+}  // namespace mainstay::cli

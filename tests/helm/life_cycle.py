@@ -1,0 +1,140 @@
+"""The stages of the chart's life cycle. Each begins and ends with three members."""
+import datetime
+
+import yaml
+from harness.docs import section_blocks
+
+from kubeadm.nodes import eventually, require
+from kubernetes_cluster import CHART
+from release import Release
+
+INSTALL, OPERATE, BITNAMI = (f'kubernetes/helm{suffix}.md' for suffix in ('', '-operations', '-bitnami'))
+BACKUPS = 'file:///backups'
+
+
+def _pod_ids(store):
+    return {pod['metadata']['uid'] for pod in store.list_pods()}
+
+
+def install(store):
+    """Installs the chart with backups, and starts the client."""
+    values = yaml.safe_load(*section_blocks(INSTALL, 'Install', 'yaml'))
+    values['backup'] = {'to': BACKUPS, 'existingClaim': 'backups', 'keySecret': 'backup-key'}
+    values['spread'] = {'zones': 'DoNotSchedule'}
+    store.node.path('/root/values.yaml').write_text(yaml.safe_dump(values))
+    store.sh(*section_blocks(INSTALL, 'Turn on backups'))
+    store.sh(*section_blocks(INSTALL, 'Install'))
+    store.start_writer('store-mainstay-root', 'store-mainstay-client-tls')
+    store.check()
+    assert len({pod['spec']['nodeName'] for pod in store.list_pods()}) == 2, 'the pods are in one zone'
+
+
+def access(store):
+    """Checks what a client's certificate and a pod's service account cannot do."""
+    host, certificate = 'store-mainstay-0.store-mainstay-headless.default.svc.cluster.local', '--cert store/tls.crt --key store/tls.key'
+
+    def curl(arguments):
+        return store.sh(f'curl -sS --max-time 60 --cacert store/ca.crt {arguments} 2>&1 || true')
+    assert 'etcdserver' in curl(f'{certificate} https://{host}:2379/version')
+    assert 'etcdserver' not in curl(f'https://{host}:2379/version')
+    assert 'etcdserver' not in curl(f'{certificate} https://{host}:2380/version')
+    eventually(lambda: require('none of the allowed names' in store.sh('kubectl logs store-mainstay-0'), 'no peer was rejected'))
+    assert 'user name is empty' in curl(f'''{certificate} https://{host}:2379/v3/kv/range -d '{{"key": "YQ=="}}' ''')
+    assert 'etcd_server_has_leader 1' in curl(f'http://{host}:2381/metrics')
+    assert 'forbidden' in store.sh('kubectl --as system:serviceaccount:default:store-mainstay create configmap other 2>&1 || true')
+
+
+def scale(store):
+    """Scales to 5, 3, 5, 1 and 3 members. Pods return with the volumes of removed members."""
+    pods = _pod_ids(store)
+    store.sh(*section_blocks(OPERATE, 'Scale'))
+    store.check(5)
+    store.upgrade()
+    store.check(3)
+    assert _pod_ids(store) == pods, 'scaling has restarted pods'
+    for replicas in (5, 1, 3):
+        store.scale(replicas)
+        store.check(replicas)
+
+
+def upgrade(store):
+    """Changes the image's tag, and rolls back. The client keeps its certificate and its password."""
+    members, pods = store.check(), _pod_ids(store)
+    store.upgrade('--set image.tag=next')
+    assert store.check() == members and not _pod_ids(store) & pods
+    store.sh('helm rollback store --wait --timeout 15m')
+    rendered = store.sh(f'helm template store {CHART} -f values.yaml -s templates/secrets.yaml')
+    assert store.sh('kubectl apply -f - 2>&1 || true', rendered).count('field is immutable') == 5
+    assert 'peer URLs cannot change' in store.sh(f'helm upgrade store {CHART} -f values.yaml --set tls.peers=false 2>&1 || true')
+    assert store.check() == members
+
+
+def lost_volume(store):
+    """Deletes the volume of pod 0: first while the others serve, and then while they are down."""
+    members = store.check()
+    store.sh(*section_blocks(OPERATE, 'Replace a volume'))
+    assert store.check() == members
+    store.scale(0)
+    store.sh('kubectl delete pvc data-store-mainstay-0')
+    store.scale(1)
+    eventually(lambda: require('no new cluster is created' in store.sh('kubectl logs store-mainstay-0'), 'pod 0 does not wait'))
+    store.scale(3)
+    assert store.check() == members
+
+
+def lost_quorum(store):
+    """Deletes two volumes, and continues with the third."""
+    store.stop_writer()
+    eventually(lambda: store.ctl(1, 'get key'))  # The survivor now has all writes.
+    store.scale(0)
+    store.sh('kubectl delete pvc data-store-mainstay-{0,2}')
+    store.scale(3)
+    eventually(lambda: require(store.get('pod store-mainstay-1')['status'].get('containerStatuses', [{}])[0].get('started'),
+                               'the survivor does not pass its startup probe'))
+    store.sh(*section_blocks(OPERATE, 'Recover from the loss of most volumes'))
+    store.start_writer()
+    store.check()
+
+
+def restore(store):
+    """Restores to a point in time. Then deletes the volume of pod 0 while the restore values are still set."""
+    eventually(lambda: store.ctl(0, 'backup now'))
+    store.await_writes()
+    store.stop_writer()
+    time = datetime.datetime.now(datetime.timezone.utc).isoformat()
+    late = store.ctl(0, 'put too-late value')['header']['revision']
+    eventually(lambda: store.sh(f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --revision {late}'))
+    store.sh(f'URL={BACKUPS} TIME={time}\n' + section_blocks(OPERATE, 'Restore from backups')[0])
+    store.cluster_id = None
+    store.start_writer()
+    members = store.check()
+    response = store.ctl(0, 'get too-late')
+    assert 'kvs' not in response and response['header']['revision'] > 10**9, response
+    store.sh(*section_blocks(OPERATE, 'Replace a volume'))
+    assert store.check() == members
+    eventually(lambda: store.ctl(0, 'backup now'))
+
+
+def bitnami(store):
+    """Upgrades a second release from etcd with Bitnami's layout, while a client writes to it."""
+    old = Release(store.node, 'old', 'old-etcd')
+    old.sh('helm install old ./bitnami-layout --wait --timeout 15m')
+    post = 'curl -fsS http://old-etcd-0.old-etcd-headless.default.svc.cluster.local:2379/v3'
+    before = yaml.safe_load(eventually(lambda: old.sh(f'{post}/cluster/member/list -d {{}}')))
+    old.sh(f"""{post}/auth/user/add -d '{{"name": "root", "password": "old-secret"}}'
+               {post}/auth/user/grant -d '{{"user": "root", "role": "root"}}'
+               {post}/auth/enable -d {{}}""")
+    old.sh(*section_blocks(BITNAMI, '1. Prepare'))
+    old.start_writer('old-root')
+    old.await_writes()
+    old.node.path('/root/from-bitnami.yaml').write_text(*section_blocks(BITNAMI, '2. Write the values', 'yaml'))
+    old.sh(*section_blocks(BITNAMI, '3. Upgrade'))
+    members = {int(member['ID']) for member in before['members']}
+    assert old.check() == members
+    assert 'took over the data directory of etcd' in old.sh('kubectl logs old-etcd-0')
+    old.sh(section_blocks(OPERATE, 'Replace a volume')[0].replace(store.pods, old.pods))
+    assert old.check() == members
+
+
+STAGES = {stage.__name__.replace('_', '-'): stage
+          for stage in (install, access, scale, upgrade, lost_volume, lost_quorum, restore, bitnami)}

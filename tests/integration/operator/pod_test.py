@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Tests `mainstayctl run-pod` with real members. The test plays the kubelet and the Kubernetes API."""
+import http.server
+import json
+import os
+import shutil
+import signal
+import ssl
+import threading
+
+from harness import READY, Process, TestCase, binary, main, run, self_signed_certificate, wait_until
+
+LIMIT_S = 180
+
+
+class KubernetesApi(http.server.BaseHTTPRequestHandler):
+    """Serves the attributes `replicas` and `record` of its server, unless `down` is true."""
+
+    def respond(self, status, document):
+        self.send_response(status)
+        body = json.dumps(document).encode()
+        self.send_header('Content-Length', len(body))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_GET(self):
+        if self.server.down:
+            self.respond(503, {'message': 'the API is down'})
+        elif self.path.endswith('/scale'):
+            self.respond(200, {'spec': {'replicas': self.server.replicas}})
+        elif record := self.server.record:
+            self.respond(200, record)
+        else:
+            self.respond(404, {'reason': 'NotFound'})
+
+    def do_PATCH(self):
+        patch = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
+        self.server.record = {'data': patch.get('data') or self.server.record['data']}
+        self.respond(504 if self.server.loses_responses else 200, {})
+
+    def log_message(self, *_):
+        pass
+
+
+class ApiServer(http.server.ThreadingHTTPServer):
+    replicas, record, down, loses_responses = 1, None, False, False
+
+    def __init__(self, tls):
+        super().__init__(('127.0.0.1', 0), KubernetesApi)
+        self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        threading.Thread(target=self.serve_forever).start()
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+class PodTest(TestCase):
+    def setUp(self):
+        cluster = self.cluster(0)
+        self.work = cluster.work
+        # Pod N is 127.0.0.1N, so that all pods can have the same ports.
+        self.client_url, self.peer_url = (f'http://127.0.0.1{{}}:{cluster.reserve_port()}' for _ in range(2))
+        self.pods = [cluster.close_later(Process(self.work / f'{n}.log')) for n in range(3)]
+        self.addCleanup(self.stop_all)
+        for name in ('token', 'namespace'):
+            (self.work / name).write_text('test')
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(self_signed_certificate(self.work, 'api').rename(self.work / 'ca.crt'))
+        self.api = cluster.close_later(ApiServer(tls))
+        self.flags, self.variables = [], {}
+
+    def launch(self, n):
+        (self.work / str(n)).mkdir(exist_ok=True)
+        return self.pods[n].spawn(
+            binary('mainstayctl'), 'run-pod', f'--name=store-{n}', f'--volume={self.work}/{n}', '--client-url', self.client_url,
+            '--peer-url', self.peer_url, f'--kubernetes-url=https://127.0.0.1:{self.api.server_port}', '--service-account-dir', self.work,
+            '--user=root:secret', '--check-every=1s', '--command-timeout=2s', *self.flags, '--', binary('mainstay'), '--unsafe-no-fsync',
+            '--bcrypt-cost=4', '--socket-reuse-address', '--listen-client-urls', self.client_url.format(n),
+            '--listen-peer-urls', self.peer_url.format(n), env=os.environ | self.variables)
+
+    def wait(self, condition, running=()):
+        """Returns the first true result of `condition`. Until then, starts each pod in `running` whenever it does not run."""
+        def attempt():
+            for n in running:
+                if not self.pods[n].is_running():
+                    self.launch(n)
+            return condition()
+        return wait_until(attempt, lambda: '\n\n'.join(pod.log_tail() for pod in self.pods if pod.process), LIMIT_S, interval=0.3)
+
+    def wait_for_log(self, n, text):
+        self.wait(lambda: text in self.pods[n].log(), [n])
+
+    def try_ctl(self, n, *arguments):
+        done = run('mainstayctl', '--endpoints', self.client_url.format(n), '--user=root:secret', *arguments)
+        return done.stdout if done.returncode == 0 else ''
+
+    def ctl(self, n, *arguments):
+        return self.wait(lambda: self.try_ctl(n, *arguments))
+
+    def scale(self, replicas):
+        """Scales like a StatefulSet, and waits until exactly its pods are voters. Returns the member list."""
+        def settled():
+            members = self.try_ctl(0, 'member', 'list')
+            return (members.count('\n') == members.count(', false') == replicas
+                    and all(self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas)) and members)
+        self.api.replicas = replicas
+        surplus = [pod for pod in self.pods[replicas:] if pod.is_running()]
+        for pod in surplus:
+            pod.process.send_signal(signal.SIGTERM)
+        self.wait(lambda: not any(pod.is_running() for pod in surplus))
+        return replicas and self.wait(settled, range(replicas))
+
+    def stop_all(self):
+        self.api.down = False
+        self.scale(0)
+
+    def erase(self, *ordinals):
+        for n in ordinals:
+            shutil.rmtree(self.work / str(n))
+
+    def assert_value(self, n, value):
+        self.assertEqual(self.ctl(n, 'get', 'key', '--print-value-only'), value + '\n')
+
+    def test_scaling_and_lost_volumes_keep_one_cluster(self):
+        members = self.scale(3)
+        self.ctl(0, 'put', 'key', 'kept')
+
+        # Pod 0 has lost its volume, and is alone.
+        self.stop_all()
+        self.erase(0)
+        self.api.replicas = 3
+        self.wait_for_log(0, 'no new cluster is created while the ConfigMap store-cluster exists')
+        self.assertEqual(self.scale(3), members)
+        self.assert_value(0, 'kept')
+        self.wait(lambda: not (self.work / '0/data/member/log.incomplete').exists())  # It may vote again.
+
+        # Pod 2 is down while the StatefulSet shrinks, and later returns with the volume of a removed member.
+        self.pods[2].kill()
+        self.scale(1)
+        self.scale(3)
+        self.assert_value(2, 'kept')
+        self.assertTrue((self.work / '2/data.removed/member').exists())
+
+        # Only pod 1 survives.
+        self.stop_all()
+        self.erase(0, 2)
+        self.api.record = self.api.record | {'metadata': {'annotations': {'force-new-cluster': 'store-1'}}}
+        self.flags = ['--command-timeout=30s']  # The pod reads the annotation only once.
+        self.scale(2)
+        self.assert_value(0, 'kept')
+        self.assertNotIn('metadata', self.api.record)
+
+    def test_only_a_pod_without_data_needs_the_api(self):
+        self.api.down = True
+        self.wait_for_log(0, 'the API is down')
+        self.assertEqual(list((self.work / '0').iterdir()), [])
+
+        self.api.down, self.api.loses_responses = False, True
+        record = self.wait(lambda: self.api.record, [0])
+        self.scale(1)
+        self.assertEqual(self.api.record, record)
+        self.assertIn('Status: true', self.ctl(0, 'auth', 'status'))
+
+        self.stop_all()
+        self.api.down = True
+        self.wait_for_log(0, READY)
+        self.api.record, self.api.down = None, False
+        self.assertEqual(self.wait(lambda: self.api.record), record)
+
+    def test_a_restore_happens_once_and_shuts_out_old_volumes(self):
+        (self.work / 'backups').mkdir()
+        self.variables = {'MAINSTAY_BACKUP_TO': f'file://{self.work}/backups'}
+        self.scale(1)
+        self.ctl(0, 'put', 'key', 'saved')
+        self.ctl(0, 'backup', 'now')
+        self.stop_all()
+        (self.work / '0').rename(self.work / '1')
+        self.api.record = None
+        self.flags = [f'--restore-command={binary("mainstayutl")},restore,--at=latest']
+        self.variables['TMPDIR'] = str(self.work)
+        self.scale(1)
+        self.assert_value(0, 'saved')
+
+        self.launch(1).expect_log('this volume belongs to cluster')
+        self.assertTrue((self.work / '1/data/member').exists())
+        self.stop_all()
+        self.erase(0)
+        self.api.replicas = 1
+        self.wait_for_log(0, 'no new cluster is created')
+
+
+if __name__ == '__main__':
+    main()
