@@ -106,6 +106,7 @@ nav:
   - Concepts:
       - concepts/data-model.md
       - concepts/guarantees.md
+      - concepts/versions.md
       - concepts/compression.md
       - concepts/how-it-is-tested.md
       - concepts/failure-handling.md
@@ -145,6 +146,7 @@ nav:
       - internals/relay.md
       - internals/testing.md
       - internals/qualify.md
+      - internals/release.md
       - internals/interoperability.md
       - internals/fuzzing.md
       - internals/storage-tests.md

@@ -46,9 +46,9 @@ def substitute(text, example, actual):
 
 
 def published_image():
-    """Returns the version of Mainstay that the documentation publishes, and the name that the image gets."""
+    """Returns the name under which the documentation publishes the image."""
     command, = section_blocks(STACKED, '1. Publish the image')
-    return re.search(r'oci:build/package/image:(\S+)[\s\\]+docker://(\S+)', command).groups()
+    return re.search(r'docker://(\S+)', command)[1]
 
 
 class Cluster:
@@ -69,14 +69,18 @@ class Cluster:
         self._prepare_backups_and_patch()
 
     def _install_mainstay(self, node, package):
-        shutil.copytree(package, node.path('/root/build/package'), ignore=shutil.ignore_patterns('*.deb'))
-        node.sh(section_blocks('operations/install.md', 'Archive')[0])
-        documented_version, name = published_image()
-        # The package of an earlier release has another version than the documentation shows.
-        version = re.search(r'Mainstay Version: (\S+)', node.sh('mainstay --version'))[1]
+        shutil.copytree(package, node.path('/root/build/package'), ignore=shutil.ignore_patterns('*.deb', '*.rpm', '*-debug-*'))
+        unpack = section_blocks('operations/install.md', 'Archive')[0]
         import_image = section_blocks('operations/install.md', 'Static pod')[0]
-        node.sh(substitute(import_image, f'localhost/mainstay:{documented_version}', f'localhost/mainstay:{version}'))
-        node.sh(f'ctr -n k8s.io images tag localhost/mainstay:{version} {name}')  # This stands for a pull.
+        local_name, name = re.search(r'--base-name (\S+)', import_image)[1], published_image()
+        documented_tag, tag = name.rpartition(':')[2], images.tag_of(package / 'image')
+        if tag == '0.2.0':  # That release's archive has another layout.
+            unpack = 'tar -xzf build/package/mainstay-*.tar.gz -C /usr/local --strip-components=1'
+        node.sh(unpack.replace(documented_tag, tag))
+        node.sh(import_image)
+        # The published name stands for a pull. The image of an earlier release also needs the documented tag.
+        for alias in {name, f'{local_name}:{documented_tag}'} - {f'{local_name}:{tag}'}:
+            node.sh(f'ctr -n k8s.io images tag {local_name}:{tag} {alias}')
 
     def _import_images(self, software, work):
         layouts = {}

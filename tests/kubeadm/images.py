@@ -1,4 +1,5 @@
 """Makes the images that a real cluster would pull from Kubernetes' registry."""
+import json
 import pathlib
 import re
 import shutil
@@ -16,6 +17,12 @@ def image_names(kubernetes, version):
     names = run_or_exit(kubernetes / version / 'bin/kubeadm', 'config', 'images', 'list', '--kubernetes-version', version,
                         '--image-repository', REPOSITORY).split()
     return {re.search(r'([\w-]+):[^:]+$', name)[1]: name for name in names}
+
+
+def tag_of(layout):
+    """Returns the only tag of the OCI layout."""
+    entry, = json.loads((layout / 'index.json').read_text())['manifests']
+    return entry['annotations']['org.opencontainers.image.ref.name']
 
 
 def _pack(root, layout, *config):

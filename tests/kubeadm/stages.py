@@ -246,7 +246,7 @@ def upgrade(cluster, checks):
         node.sh((on_first + ' --yes' if node is cluster.nodes[0] else on_others) + ignore)
         node.sh('systemctl restart kubelet')
         assert node.pids('etcd') != pids, f'the upgrade has not restarted the member on {node.name}'
-        assert _container(node)['image'] == published_image()[1], f'{node.name} has the image {_container(node)["image"]}'
+        assert _container(node)['image'] == published_image(), f'{node.name} has the image {_container(node)["image"]}'
         assert not before.items() & _certificates(node).items(), f'the new manifest of {node.name} came without new certificates'
         _check_patch(node)
         _check_served_certificates(node)

@@ -107,12 +107,18 @@ def unpack_promtool():
 
 def packages():
     require_root('containers')
-    run('tools/install_dependencies', 'package_tests')
+    build_programs('package_tests')
+    build_preset('release', 'ms_client')  # One test runs `cmake --install`.
     scanners = conda.install('scanners-0.70-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'], ['trivy', 'pyspdxtools'])
     path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, unpack_promtool(), os.environ['PATH']]
-    run('tools/package')
+    run('tools/release')
     run('tests/package/run', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
-    print('The Debian packages, the archive and the image pass their tests.')
+    print('The artifacts for amd64 and arm64 pass their tests.')
+
+
+def workflow():
+    run(conda.install('actionlint-1.7', ['actionlint=1.7'], ['actionlint']) / 'actionlint', *(ROOT / '.github/workflows').iterdir())
+    print('actionlint finds no fault in the workflow.')
 
 
 def unpack_archive(preset):
@@ -178,7 +184,7 @@ def faults():
 
 SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, scorecard, seaweedfs, packages, conda_forge, faults)} | {
     'shipped': shipped, 'old_glibc': lambda: other_host('release'), 'arm64': lambda: other_host('arm64'),
-    'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13)}
+    'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13), 'workflow': workflow}
 
 if __name__ == '__main__':
     if len(sys.argv) != 2 or sys.argv[1] not in SUITES:

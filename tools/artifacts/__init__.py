@@ -1,0 +1,1 @@
+"""The parts of tools/package. docs/internals/release.md describes them."""
