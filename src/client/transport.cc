@@ -20,6 +20,7 @@
 #include "base/common/http_proxy.h"
 #include "base/common/semver.h"
 #include "base/common/url.h"
+#include "base/x509/issue.h"
 #include "base/x509/names.h"
 #include "base/x509/verify.h"
 #include "client/probe.h"
@@ -118,6 +119,18 @@ class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
   const std::string host_;
 };
 
+// Returns the root CAs for gRPC in PEM format. ServerVerifier alone decides whom to trust, but gRPC
+// makes no handshake without a root CA, and the machine may have none. Without a CA file, gRPC
+// therefore gets an expired CA whose key is discarded.
+StatusOr<std::string> RootsForGrpc(const x509::File& ca) {
+  if (!ca.bytes.empty()) {
+    return ca.bytes;
+  }
+  MS_ASSIGN_OR_RETURN(const x509::KeyPair unused,
+                      x509::Issue({.subject = {{"CN", "unused"}}}, {}, nullptr));
+  return x509::CertificatePem(unused);
+}
+
 // Current gRPC deprecates the static certificate provider, but Debian's gRPC lacks its successor.
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
@@ -142,15 +155,10 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
   options.set_verify_server_certs(false);
   options.set_check_call_host(false);
   options.set_certificate_verifier(std::move(verifier));
-  if (!ca.bytes.empty() || !identity.empty()) {
-    options.set_certificate_provider(
-        std::make_shared<e::StaticDataCertificateProvider>(ca.bytes, identity));
-  }
-  if (!ca.bytes.empty()) {
-    // Tell gRPC to use the CA file. Otherwise gRPC would try to load the system's root CAs, which
-    // may be missing.
-    options.watch_root_certs();
-  }
+  MS_ASSIGN_OR_RETURN(const std::string roots, RootsForGrpc(ca));
+  options.set_certificate_provider(
+      std::make_shared<e::StaticDataCertificateProvider>(roots, identity));
+  options.watch_root_certs();
   if (!identity.empty()) {
     options.watch_identity_key_cert_pairs();
   }
