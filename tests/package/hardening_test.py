@@ -62,12 +62,13 @@ def protections(path):
         starts = {name: int(at, 16) - address + offset for at, kind, _, name in symbols(path)
                   if kind == 'FUNC' and re.match('main$|_ZNK?8mainstay', name)}
         prologues = {name: image[start:start + 40] for name, start in starts.items()}
+    arm = bool(re.search('Machine: +AArch64', elf))
     return {'PIE': 'DYN (' in elf,
             'full RELRO': 'GNU_RELRO' in elf and bool(re.search(r'FLAGS.*NOW', elf)),
             'non-executable stack': bool(re.search(r'GNU_STACK.* RW ', elf)),
             'stack protector': '__stack_chk_fail' in elf,
             'fortified functions': bool(re.search(r' __\w+_chk\b', elf)),
-            'stack clash probes': not any(skips_guard_page(code, 'AArch64' in elf) for code in prologues.values()),
+            'stack clash probes': not any(skips_guard_page(code, arm) for code in prologues.values()),
             'control-flow protection': prologues['main'][:4] in LANDING_PADS,
             'library assertions': '__glibcxx_assert_fail' in elf}
 

@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -114,10 +115,11 @@ class OtherHostTest(TestCase):
         written |= leader.put({'after': 'the backup'})
         self.c.wait_until_archived(leader)
         for member in self.c.members:
-            self.assertEqual(member.stop(), 0, member.log())
+            self.assertEqual(member.stop(), -signal.SIGTERM, member.log())
             shutil.rmtree(member.dir)
+        plan = re.search(r'--plan (\S+)', self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags()))[1]
         for member in self.c.members:
-            self.c.utl('restore', '--from', self.c.url, *member.identity_flags())
+            self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
         for member in self.c.start():
             self.assertEqual(member.contents(), written)
         done = self.ctl(HOSTS[0], '--certs-dir', client, 'get', 'after')
@@ -162,12 +164,15 @@ class OtherHostTest(TestCase):
 
     def test_a_restore_looks_up_the_owner_of_the_data_directory(self):
         member = self.single_member()
+        self.c.configure(self.c.url)
         member.start()
-        member.ctl('snapshot', 'save', self.c.work / 'snapshot')
+        self.c.wait_until_archived(member)
+        home = self.c.work / 'home'
+        home.mkdir()
+        os.chown(home, 990, 0)
         self.c.work.chmod(0o755)
-        os.chown(self.c.target, 990, 0)
-        self.c.utl('snapshot', 'restore', self.c.work / 'snapshot', '--data-dir', self.c.target)
-        self.assertEqual((self.c.target / 'member').stat().st_gid, 991)
+        self.assertIn('owned by etcd', self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'data'))
+        self.assertEqual((home / 'data/member').stat().st_gid, 991)
 
     def test_the_programs_need_no_file_of_the_host(self):
         for directory in 'etc', 'lib64', 'usr':
@@ -197,8 +202,10 @@ class OtherHostTest(TestCase):
 if __name__ == '__main__':
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    if 'MAINSTAY_OWN_NETWORK' not in os.environ:  # The DNS server needs port 53.
-        os.execvp('unshare', ['unshare', '--net', 'env', 'MAINSTAY_OWN_NETWORK=1', *sys.orig_argv])
+    if 'IN_OWN_NETWORK' not in os.environ:  # The DNS server needs port 53.
+        os.execvp('unshare', ['unshare', '--net', 'env', 'IN_OWN_NETWORK=1', *sys.orig_argv])
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
+    for variable in 'SSL_CERT_FILE', 'SSL_CERT_DIR', 'OPENSSL_CONF':  # They name files outside the root directory.
+        os.environ.pop(variable, None)
     GLIBC = pathlib.Path(sys.argv.pop(2))
     main()
