@@ -115,6 +115,24 @@ def restore(store):
     eventually(lambda: store.ctl(0, 'backup now'))
 
 
+def copy(store):
+    """Restores a second release with one member and its own Secrets, from the output of `helm template`."""
+    render = f'helm template copy {CHART} -f values.yaml --set replicas=1,tls.clients=false,auth.existingSecret=store-mainstay-root'
+    store.sh(f'{render} -s templates/secrets.yaml | kubectl create -f -')
+    render += f',tls.source=secret,tls.peerSecret=copy-mainstay-peer-tls,backup.to=,restore.from={BACKUPS}'
+    second = Release(store.node, 'copy', 'copy-mainstay')
+    second.files.mkdir()
+    (second.files / 'acknowledged').write_text(''.join(' '.join(write) + '\n' for write in store.acknowledged()))
+    eventually(lambda: store.ctl(0, 'backup now'))
+    second.start_writer('store-mainstay-root')
+    for replicas in (1, 2):
+        store.sh(f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | kubectl apply -f -')
+        second.check(replicas)
+    (second.files / 'stop').touch()
+    second.scale(0)
+    store.check()
+
+
 def bitnami(store):
     """Upgrades a second release from etcd with Bitnami's layout, while a client writes to it."""
     old = Release(store.node, 'old', 'old-etcd')
@@ -137,4 +155,4 @@ def bitnami(store):
 
 
 STAGES = {stage.__name__.replace('_', '-'): stage
-          for stage in (install, access, scale, upgrade, lost_volume, lost_quorum, restore, bitnami)}
+          for stage in (install, access, scale, upgrade, lost_volume, lost_quorum, restore, copy, bitnami)}
