@@ -45,10 +45,10 @@ def remarks(result):
 
 class CommandsTest(TestCase):
     def wait_until_healthy(self, member):
-        """Waits until `backup status` succeeds and names a follower, if there is one. Returns the lease holder."""
+        """Waits until `backup status` says ok and names a follower, if there is one. Returns the lease holder."""
         def holder():
             code, status = report(member, 'status')
-            found = code == 0 and status['verdict'] != 'unknown' and next(m for m in self.c.members if m.name == status['lease_holder'])
+            found = code == 0 and status['verdict'] == 'ok' and next(m for m in self.c.members if m.name == status['lease_holder'])
             return found and (len(self.c.members) == 1 or not found.is_leader()) and found
         return wait_until(holder, lambda: backup(member, 'status').stdout, interval=0.1)
 
@@ -357,6 +357,7 @@ class BucketTest(CommandsTest):
         self.assertRegex(f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied')
         self.link.heal()
         self.assertEqual(backup(member, 'now').returncode, 0)
+        self.wait_until_healthy(member)
         self.assertRegex(backup(member, 'status').stdout, r'Backups: +ok(.|\n)*Last error: +resolved; ')
 
     def test_a_hanging_bucket_delays_only_the_commands_that_read_it(self):
