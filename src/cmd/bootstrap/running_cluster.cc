@@ -1,6 +1,7 @@
 #include "cmd/bootstrap/running_cluster.h"
 
 #include <algorithm>
+#include <array>
 #include <optional>
 #include <utility>
 
@@ -13,6 +14,7 @@
 #include "base/common/log.h"
 #include "base/common/newer_etcd.h"
 #include "base/common/semver.h"
+#include "member/transport/identity.h"
 
 namespace mainstay::main {
 namespace {
@@ -155,15 +157,18 @@ StatusOr<std::string> GetFromMember(const membership::Member& member,
   return last;
 }
 
-std::optional<Version> ClusterVersionOf(const membership::Member& member,
-                                        const UrlCaller& call_url,
-                                        std::chrono::nanoseconds timeout) {
-  const StatusOr<std::string> json =
-      GetFromMember(member, transport::kVersionRoute.path, call_url, timeout);
-  if (!json.ok()) {
-    return std::nullopt;
-  }
-  const std::string version = Json(*json)["etcdcluster"].String();
+// Returns true if the /version response `json` shows an etcd that is too old to be a peer. A new
+// cluster of any release has the cluster version kLowest until all of its members have started.
+bool ShowsOldEtcd(const std::string& json) {
+  return std::ranges::any_of(std::array{"etcdserver", "etcdcluster"}, [&](const char* field) {
+    const std::optional<Version> version = ParseServerVersion(Json(json)[field].String());
+    return version > kLowest && version < ParseServerVersion(transport::kMinClusterVersion);
+  });
+}
+
+// Returns the cluster version in the member's /version response `json`.
+std::optional<Version> ClusterVersionOf(const membership::Member& member, const std::string& json) {
+  const std::string version = Json(json)["etcdcluster"].String();
   const std::optional<Version> parsed = ParseServerVersion(version);
   if (!parsed) {
     MS_LOG(kWarn, "failed to parse cluster version of remote member")
@@ -191,9 +196,20 @@ bool IsDowngrading(const std::vector<membership::Member>& others,
 Status CheckCompatible(const std::vector<membership::Member>& others,
                        const UrlCaller& call_url,
                        std::chrono::nanoseconds timeout) {
+  const Status incompatible = FailedPrecondition("incompatible with current running cluster");
   std::vector<std::pair<MemberId, Version>> versions;
   for (const membership::Member& member : others) {
-    if (const auto version = ClusterVersionOf(member, call_url, timeout)) {
+    const StatusOr<std::string> json =
+        GetFromMember(member, transport::kVersionRoute.path, call_url, timeout);
+    if (!json.ok()) {
+      continue;
+    }
+    if (ShowsOldEtcd(*json)) {
+      return WithAdvice(incompatible,
+                        "a member runs etcd 3.4 or older; upgrade all members to etcd 3.5, or copy "
+                        "the data into a new cluster with `mainstayctl migrate`");
+    }
+    if (const auto version = ClusterVersionOf(member, *json)) {
       versions.emplace_back(member.id, *version);
     }
   }
@@ -204,7 +220,6 @@ Status CheckCompatible(const std::vector<membership::Member>& others,
   const bool downgrading = IsDowngrading(others, call_url, timeout);
   const Version highest = downgrading ? Version{kOwn.major, kOwn.minor + 1} : kOwn;
   const Version lowest = downgrading ? highest : kLowest;
-  const Status incompatible = FailedPrecondition("incompatible with current running cluster");
   for (const auto& [id, version] : versions) {
     if (version < lowest || version > highest) {
       MS_LOG(kWarn, version < lowest
@@ -230,7 +245,8 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                       "--initial-cluster and the peer certificates");
   }
   constexpr char kAddAdvice[] =
-      "add this member with `mainstayctl member add`, and use the --initial-cluster that it prints";
+      "start this member with --join instead, or use the --initial-cluster that `mainstayctl "
+      "member add` printed";
   const auto matched = MatchMembers(*running, params.name, params.cluster, names);
   if (!matched.ok()) {
     return WithAdvice(Annotate(absl::StatusCode::kFailedPrecondition, matched.status(),

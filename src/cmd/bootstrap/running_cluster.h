@@ -25,7 +25,8 @@ using UrlCaller = std::function<StatusOr<transport::UrlResponse>(
     const std::string& url, const transport::Call& call, std::chrono::nanoseconds timeout)>;
 
 // Returns OK if at least one other member reports a cluster version that this member can join,
-// and none reports an incompatible version. The error has advice if the cluster is too new.
+// and none reports an incompatible version. The error has advice if the cluster is too old or
+// too new.
 Status CheckCompatible(const std::vector<membership::Member>& others,
                        const UrlCaller& call_url,
                        std::chrono::nanoseconds timeout);

@@ -125,9 +125,7 @@ Round LogRepair::AskCandidate(MemberId candidate) {
 
 Status LogRepair::OnConflict(raft::Conflict conflict) {
   const std::string replace = fmt::format(
-      "replace the member: `mainstayctl member remove {:x}`, `mainstayctl member add`, then start "
-      "it "
-      "with an empty --data-dir and --initial-cluster-state existing",
+      "replace the member: start it with an empty --data-dir, --join and --replace {:x}",
       c_.self.value());
   if (conflict == raft::Conflict::kTwoLeaders) {
     return DataLoss(

@@ -21,7 +21,9 @@ struct Identity {
   std::vector<std::string> peer_urls{};  // The URLs at which this member can be reached.
 };
 
-inline constexpr std::string_view kMinClusterVersion = "3.0.0";
+// The oldest etcd that can apply this member's Raft entries. etcd 3.4 crashes on them. Each request
+// carries this version, so an older peer refuses the request.
+inline constexpr std::string_view kMinClusterVersion = "3.5.0";
 // The header in which the sender of a Raft stream announces its keepalive interval in milliseconds.
 // The receiver uses the interval to detect a dead connection quickly. etcd does not send this
 // header.

@@ -337,7 +337,7 @@ class DiskFaultTest(TestCase):
         follower.kill()
         shutil.rmtree(follower.dir)
         older.rename(follower.dir)
-        self.assertRegex(follower.startup_error(), 'older than what the member has acknowledged.*member remove')
+        self.assertRegex(follower.startup_error(), 'older than what the member has acknowledged.*--replace')
         follower.start()
         self.assertEqual(follower.contents(), written)
 

@@ -139,6 +139,17 @@ TEST_F(JoinTest, ANewerClusterStaysUnchangedAndTheErrorNamesTheDowngrade) {
   EXPECT_THAT(changes_, IsEmpty());
 }
 
+TEST_F(JoinTest, AClusterWithEtcd34StaysUnchanged) {
+  for (const char* version : {R"({"etcdserver":"3.4.16","etcdcluster":"3.0.0"})",
+                              R"({"etcdserver":"3.5.21","etcdcluster":"3.4.0"})"}) {
+    version_ = version;
+    EXPECT_THAT(JoinError(), HasSubstr("etcd 3.4 or older")) << version;
+    EXPECT_THAT(changes_, IsEmpty());
+  }
+  version_ = R"({"etcdserver":"3.5.0","etcdcluster":"3.0.0"})";
+  EXPECT_EQ(JoinError(), "");
+}
+
 TEST_F(JoinTest, AReplacementContinuesAfterACrashAtAnyStep) {
   config_.replace = "m3";
   for (const uint64_t host : {3u, 4u}) {

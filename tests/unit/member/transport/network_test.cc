@@ -332,6 +332,7 @@ TEST(NetworkTest, ErrorResponsesMatchEtcd) {
   EXPECT_EQ(request("POST /raft/stream/message/2", good), "405 Method Not Allowed\n");
   EXPECT_EQ(request(stream, ""), "412 incompatible version\n");
   EXPECT_EQ(request(stream, "X-Server-Version: junk\r\n"), "412 incompatible version\n");
+  EXPECT_EQ(request(stream, "X-Server-Version: 3.4.16\r\n"), "412 incompatible version\n");
   EXPECT_EQ(request(stream, "X-Server-Version: 4.0.0\r\nX-Min-Cluster-Version: 3.9.0\r\n"),
             "412 incompatible version\n");
   EXPECT_EQ(request(stream,
