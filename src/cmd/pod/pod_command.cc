@@ -373,13 +373,20 @@ class Pod {
     return false;
   }
 
-  // Creates a missing record, enables authentication, and removes the members of surplus pods.
+  // Creates a missing record, removes a leftover force-new-cluster annotation, enables
+  // authentication, and removes the members of surplus pods. Does nothing without a quorum.
   Status Reconcile() {
     MS_ASSIGN_OR_RETURN(const ClusterRecord record, api_.ReadRecord());
     MS_RETURN_IF_ERROR(CheckVolumeMatches(record));
     MS_ASSIGN_OR_RETURN(const MemberList list, ListOwnCluster());
     if (record.cluster_id == 0) {
       MS_RETURN_IF_ERROR(api_.CreateRecord(list.header().cluster_id()));
+    }
+    // The record was read before the list, so the quorum is newer than the annotation.
+    if (!record.forced_pod.empty()) {
+      MS_LOG(kWarn, "removing the force-new-cluster annotation, because the cluster has a quorum")
+          .Str("pod", record.forced_pod);
+      MS_RETURN_IF_ERROR(api_.ClearForcedPod());
     }
     MS_RETURN_IF_ERROR(EnableAuthentication(*own_client_));
     return RemoveSurplus(list);

@@ -35,8 +35,16 @@ class KubernetesApi(http.server.BaseHTTPRequestHandler):
 
     def do_PATCH(self):
         patch = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
-        self.server.record = {'data': patch.get('data') or self.server.record['data']}
-        self.respond(504 if self.server.loses_responses else 200, {})
+        status = 504 if self.server.loses_responses else 200
+        with self.server.lock:
+            record = self.server.record
+            if 'data' not in patch:  # The patch removes the annotation.
+                self.server.record = {'data': record['data']}
+            elif not record:
+                self.server.record = {'data': patch['data']}
+            elif record['data'] != patch['data']:
+                status = 409
+        self.respond(status, {'reason': 'Conflict'} if status == 409 else {})
 
     def log_message(self, *_):
         pass
@@ -47,6 +55,7 @@ class ApiServer(http.server.ThreadingHTTPServer):
 
     def __init__(self, tls):
         super().__init__(('127.0.0.1', 0), KubernetesApi)
+        self.lock = threading.Lock()
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=self.serve_forever).start()
 
@@ -131,7 +140,9 @@ class PodTest(TestCase):
         self.erase(0)
         self.api.replicas = 3
         self.wait_for_log(0, 'no new cluster is created while the ConfigMap store-cluster exists')
+        self.flags = ['--command-timeout=10s']  # Pod 1 has only one termination in which to shrink the cluster below.
         self.assertEqual(self.scale(3), members)
+        self.flags = []
         self.assert_value(0, 'kept')
         self.wait(lambda: not (self.work / '0/data/member/log.incomplete').exists())  # It may vote again.
 
@@ -142,7 +153,7 @@ class PodTest(TestCase):
         self.assert_value(2, 'kept')
         self.assertTrue((self.work / '2/data.removed/member').exists())
 
-        # Only pod 1 survives.
+        # Only pod 1 survives. No quorum can form, so the annotation stays until pod 1 uses it.
         self.stop_all()
         self.erase(0, 2)
         self.api.record = self.api.record | {'metadata': {'annotations': {'force-new-cluster': 'store-1'}}}
@@ -167,6 +178,13 @@ class PodTest(TestCase):
         self.wait_for_log(0, READY)
         self.api.record, self.api.down = None, False
         self.assertEqual(self.wait(lambda: self.api.record), record)
+
+    def test_a_quorum_removes_a_leftover_force_annotation(self):
+        self.scale(1)
+        record = self.api.record
+        self.api.record = record | {'metadata': {'annotations': {'force-new-cluster': 'store-1'}}}
+        self.wait(lambda: self.api.record == record)
+        self.wait_for_log(0, 'removing the force-new-cluster annotation')
 
     def test_a_restore_happens_once_and_shuts_out_old_volumes(self):
         (self.work / 'backups').mkdir()
