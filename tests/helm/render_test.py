@@ -1,8 +1,11 @@
 """Lints and renders the Helm chart with Helm 3 and 4. It needs no cluster."""
 import base64
 import json
+import pathlib
 import re
+import shutil
 import subprocess
+import tempfile
 import unittest
 
 import yaml
@@ -24,9 +27,10 @@ VARIANTS = [{}, OWN_SECRETS, EVERYTHING, {'replicas': 1, 'tls': {'clients': Fals
 
 class Helm3Test(unittest.TestCase):
     version = HELM_VERSIONS[0]
+    chart = ROOT / CHART
 
     def helm(self, values, *command):
-        return subprocess.run([helm(self.version), *command, ROOT / CHART, '--kube-version=1.34.0', '-n', 'ns', '-f', '-'], text=True,
+        return subprocess.run([helm(self.version), *command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-'], text=True,
                               input=json.dumps({'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values), capture_output=True)
 
     def render(self, values):
@@ -52,6 +56,30 @@ class Helm3Test(unittest.TestCase):
             done = self.helm(values, 'template')
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(error, done.stderr)
+
+    def test_upgrades_that_would_stall_are_refused(self):
+        installed = self.render({})
+        # In this copy of the chart, `lookup` reads the installed objects from the values.
+        self.chart = shutil.copytree(self.chart, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart')
+        for file in self.chart.glob('templates/*.yaml'):
+            file.write_text(re.sub(r'lookup \S+ "(\w+)" \S+ (\$\w+)', r'get $.Values.global (print "\1/" \2)', file.read_text()))
+        new_password = {'auth': {'existingSecret': 'new'}}
+        for values in ({'replicas': 1}, new_password, new_password | {'replicas': 0}):
+            self.render(values | {'global': installed})
+        for values, error in (({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'), (EVERYTHING, 'immutable Secret'),
+                              (new_password | {'replicas': 1}, 'new root password')):
+            self.assertIn(error, self.helm(values | {'global': installed}, 'template').stderr)
+
+    def test_the_network_policy_admits_only_the_members_and_the_listed_peers(self):
+        namespace, other = [{'podSelector': {}}], [{'namespaceSelector': {}}]
+        for allowed, expected in (({}, [([2379], namespace), ([2381], namespace)]), ({'clients': [], 'metrics': other}, [([2381], other)])):
+            policy = self.render({'allowFrom': allowed})['NetworkPolicy/s']['spec']
+            self.assertEqual([([one['port'] for one in rule['ports']], rule['from']) for rule in policy['ingress']],
+                             expected + [([2379, 2380], [{'podSelector': policy['podSelector']}])])
+
+    def test_neither_of_two_members_can_be_evicted(self):
+        for replicas, evictions in ((2, 0), (3, 1)):
+            self.assertEqual(self.render({'replicas': replicas})['PodDisruptionBudget/s']['spec']['maxUnavailable'], evictions)
 
     def test_with_own_secrets_scaling_changes_only_one_number(self):
         objects = self.render(OWN_SECRETS)

@@ -37,6 +37,7 @@ tls:
   # With the source "certManager", the issuer. For example: {kind: Issuer, name: my-ca}
   issuerRef: {}
   # The only common name that the peer port accepts. The default is peer.FULLNAME.NAMESPACE.
+  # An upgrade cannot change it.
   peerCommonName: ""
   # Further names for the server certificate.
   extraDnsNames: []
@@ -81,9 +82,14 @@ service:
 serviceAccount:
   annotations: {}
 
-# Lets only the members connect to the peer port.
+# Lets only the members connect to the peer port, and applies allowFrom.
 networkPolicy: true
-# Lets a drain evict only one member at a time.
+# Who else may connect to the client port and to the metrics port, as in the `from` of a NetworkPolicy.
+# The default is all pods of the same namespace. An empty list admits nobody else.
+allowFrom:
+  clients: [{podSelector: {}}]
+  metrics: [{podSelector: {}}]
+# Lets a drain evict only one member at a time, and none if there are two replicas.
 podDisruptionBudget: true
 
 # How strictly the pods are spread: ScheduleAnyway or DoNotSchedule.

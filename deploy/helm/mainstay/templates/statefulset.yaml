@@ -3,9 +3,24 @@
 {{- $clientScheme := .Values.tls.clients | ternary "https" "http" }}
 {{- $peerScheme := .Values.tls.peers | ternary "https" "http" }}
 {{- $roles := without (include "mainstay.certificates" . | fromYaml | keys | sortAlpha) "client" }}
+{{- $rootSecret := .Values.auth.existingSecret | default (print $name "-root") }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (regexMatch (printf "%s://[^\"]*%s:2380" $peerScheme (regexQuoteMeta $domain)) (toJson .spec.template.spec)) }}
 {{- fail "the members' peer URLs cannot change; keep tls.peers and clusterDomain as they are in the running StatefulSet" }}
+{{- end }}
+{{- $container := first .spec.template.spec.containers }}
+{{- $flag := "--peer-cert-allowed-cn=" }}
+{{- if and (contains $flag (toJson $container.command)) (not (has (print $flag (include "mainstay.peerCommonName" $)) $container.command)) }}
+{{- fail "tls.peerCommonName cannot change, because old and new pods would reject each other; keep it as it is in the running StatefulSet" }}
+{{- end }}
+{{- if and $.Values.auth.enabled (gt (int $.Values.replicas) 0) (lt (int $.Values.replicas) (int .spec.replicas)) }}
+{{- $password := dict }}
+{{- range $container.env }}
+{{- if eq .name "ETCDCTL_PASSWORD" }}{{ $password = dig "valueFrom" "secretKeyRef" dict . }}{{ end }}
+{{- end }}
+{{- if or (ne (get $password "name") $rootSecret) (ne (get $password "key") $.Values.auth.passwordKey) }}
+{{- fail "surplus pods cannot leave the cluster without the new root password; roll it out first, and scale down in a second upgrade" }}
+{{- end }}
 {{- end }}
 {{- end -}}
 apiVersion: apps/v1
@@ -109,7 +124,7 @@ spec:
         - name: ETCDCTL_PASSWORD
           valueFrom:
             secretKeyRef:
-              name: {{ .Values.auth.existingSecret | default (print $name "-root") }}
+              name: {{ $rootSecret }}
               key: {{ .Values.auth.passwordKey }}
         {{- end }}
         {{- with .Values.backup.to }}
