@@ -77,6 +77,8 @@ class Pod {
 
   // Runs the member until it exits or the pod terminates, and returns the exit code.
   StatusOr<int> Run() {
+    // The first process of a container ignores SIGTERM unless it has a handler.
+    std::signal(SIGTERM, [](int) { ::_exit(kExitOk); });
     StatusOr<Words> flags = ChooseFlags();
     for (; !flags.ok() && !absl::IsAborted(flags.status()); flags = ChooseFlags()) {
       Warn("cannot start this pod's member yet", flags.status());
@@ -239,8 +241,7 @@ class Pod {
     }
     return absl::AbortedError(
         fmt::format("this volume belongs to cluster {:x}, but the ConfigMap {} names cluster {:x}; "
-                    "to join that "
-                    "cluster, delete this pod and its PersistentVolumeClaim",
+                    "to join that cluster, delete this pod and its PersistentVolumeClaim",
                     ids->cluster.value(), api_.RecordName(), record.cluster_id));
   }
 
