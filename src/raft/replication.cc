@@ -328,8 +328,12 @@ void Core::HandleAppendResponse(const Message& message) {
     HandleRejection(message, progress);
     return;
   }
-  const bool probe_acknowledged =
-      progress->state() == ProgressState::kProbe && progress->match() == message.index;
+  // A response that only repeats the match index answers a probe only if the probe was sent at that
+  // index. In particular, a follower answers a delayed message of an earlier term with index 0.
+  // Replicating from there would send a snapshot to a follower that lacks nothing.
+  const bool probe_acknowledged = progress->state() == ProgressState::kProbe &&
+                                  progress->match() == message.index &&
+                                  progress->next() == message.index.Next();
   if (message.index > log_.last_index() ||
       (!progress->MaybeUpdate(message.index) && !probe_acknowledged)) {
     return;

@@ -453,6 +453,20 @@ TEST(CoreSnapshotTest, IsRequestedOnceUntilItIsSentOrFails) {
   EXPECT_EQ(leader.Sent(MessageType::kApp).size(), 1u);
 }
 
+TEST(CoreSnapshotTest, IsNotRequestedAfterTheResponseToAMessageOfAnEarlierTerm) {
+  Harness leader({.log = {1, 1, 1}, .term = 1, .commit = 3, .applied = 3});
+  leader.core().CompactLog(Index(2));
+  leader.Lead();
+  Harness follower({.id = 2, .log = {1, 1, 1}, .term = 2, .options = {.pre_vote = true}});
+  follower.Step(Harness::Append(1, 1, Id(1, 3), {}, 3));
+  leader.Step(follower.Sent(MessageType::kAppResp).at(0));
+  EXPECT_TRUE(leader.snapshot_requests.empty());
+  leader.Step(Harness::Acknowledge(2, Term(2), 4));
+  leader.messages.clear();
+  leader.Propose("x");
+  EXPECT_EQ(leader.Sent(MessageType::kApp).size(), 1u);
+}
+
 TEST(CoreSnapshotTest, SnapshotThatDoesNotListThisMemberIsIgnored) {
   Harness member(Leading());
   Message message = Harness::Reply(MessageType::kSnap, 2, Term(1));
