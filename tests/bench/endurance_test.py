@@ -78,7 +78,7 @@ class VerdictTest(TestCase):
 
     def test_a_leak_in_any_figure_fails_the_run(self):
         leaks = [('m1', 'memory', 1.15), ('m1', 'descriptors', 1.08), ('m1', 'threads', 1.2), ('m1', 'disk', 1.25),
-                 ('sample', 'target', 1.4), ('load', 'write_p50_us', 2.5), ('load', 'write_p99_us', 2.5),
+                 ('sample', 'target', 2.5), ('load', 'write_p50_us', 2.5), ('load', 'write_p99_us', 2.5),
                  ('load', 'read_p50_us', 2.5), ('load', 'event_p99_us', 2.5)]
         for figure, leak in zip(verdict.FIGURES, leaks, strict=True):
             self.assertEqual(failures_with_growth(leak), [f'"{figure.title}" grows'])

@@ -16,7 +16,7 @@ from .run import endure
 def parse_options():
     parser = argparse.ArgumentParser(prog='tools/endurance', description=__doc__)
     parser.add_argument('--minutes', type=float, default=60, help='the duration of the load (default: %(default)s)')
-    parser.add_argument('--rate', type=int, default=1000, help='writes per second (default: %(default)s)')
+    parser.add_argument('--rate', type=int, default=720, help='writes per second (default: %(default)s, as from 5,000 nodes)')
     parser.add_argument('--seed', type=int, default=1, help='the seed of the load, the clients and the faults (default: %(default)s)')
     parser.add_argument('--bin', help='a directory with the programs and the load generators (default: build them)')
     parser.add_argument('--out', type=pathlib.Path, default=ROOT / 'build/endurance' / time.strftime('%Y%m%d-%H%M%S'),

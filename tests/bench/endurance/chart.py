@@ -30,7 +30,7 @@ def _axis(values, logarithmic):
 
 def _panel(run, figure):
     samples = run['sample']
-    minutes = max(run['start'][0]['minutes'], samples[-1]['minute'])
+    minutes = max(1, samples[-1]['minute'])
     names = sorted(samples[0]['members'], key=STEADY.__eq__) if figure.per_member else [STEADY]
     series = {name: [(PLOT_WIDTH * sample['minute'] / minutes, value) for sample, value in figure.points(samples, name)] for name in names}
     ticks, y = _axis([value for points in series.values() for _, value in points], logarithmic=bool(figure.control))
@@ -38,7 +38,7 @@ def _panel(run, figure):
     yield text(PLOT_WIDTH, -10, 'the machine' if figure is CONTROL else outcome(run, figure), 'quiet', 'end')
     for tick in ticks:
         yield _line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(-6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end')
-    for minute in range(0, int(minutes) + 1, math.ceil(int(minutes) / 6)):
+    for minute in range(0, round(minutes) + 1, math.ceil(round(minutes) / 6)):
         yield text(PLOT_WIDTH * minute / minutes, PLOT_HEIGHT + 20, str(minute or '0 min'), 'quiet', 'middle')
     marks = ''.join(f'M{PLOT_WIDTH * fault["minute"] / minutes:.1f},{PLOT_HEIGHT + 1}v4' for fault in run['fault'])
     yield f'<path d="{marks}" stroke="{ORANGE}"/>'
@@ -58,5 +58,5 @@ def draw(run):
     for i, figure in enumerate(panels):
         parts += [f'<g transform="translate({LEFT + i % 2 * WIDTH // 2},{TOP + i // 2 * ROW})">', *_panel(run, figure), '</g>']
     start = run['start'][0]
-    title = f'{start["minutes"]:g} minutes at {start["rate"]:,} writes a second, with {len(run["fault"])} faults'
+    title = f'{run["sample"][-1]["minute"]:.0f} minutes at {start["rate"]:,} writes a second, with {len(run["fault"])} faults'
     return image(title, WIDTH, TOP + ROW * math.ceil(len(panels) / 2) - 24, parts)

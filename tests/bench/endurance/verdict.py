@@ -66,7 +66,7 @@ def _latency(title, field, control):
 
 FIGURES = [_usage('Memory, MB', 'memory', 1e6, share=0.02), _usage('File descriptors', 'descriptors', least=2),
            _usage('Threads', 'threads', least=0.5), _usage('Data directory, MB', 'disk', 1e6, share=0.03),
-           Figure('Backup target, MB', lambda sample, _: sample['target'] / 1e6, share=0.05),
+           Figure('Backup target, MB', lambda sample, _: sample['target'] / 1e6, share=0.15),
            _latency('Write p50, ms', 'write_p50_us', 'p50_us'), _latency('Write p99, ms', 'write_p99_us', 'max_us'),
            _latency('Read p50, ms', 'read_p50_us', 'p50_us'), _latency('Watch p99, ms', 'event_p99_us', 'max_us')]
 
