@@ -236,7 +236,8 @@ class ConnectionProbe {
     // from another HTTP service, or from a member that has started only just now.
     if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
       return Unreachable(
-          "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls");
+          "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls, or "
+          "try again if the member has only just started");
     }
     const Page other = GetMembers(other_url, unverified);
     if (IsPeerPort(other_url, other)) {

@@ -276,7 +276,7 @@ Status CompareHashes(const std::vector<HashedMember>& members) {
         member.hash->compact_revision() != first->hash->compact_revision()) {
       verdict.Update(absl::AbortedError(fmt::format(
           "the members were not compared: {} has hashed the revisions {} to {}, and {} has hashed "
-          "{} to {}; try again, and look for a member that lags with `endpoint status --cluster`",
+          "{} to {}; try again, and look for a member that lags with `mainstayctl status`",
           first->endpoint, first->hash->compact_revision(), first->revision, member.endpoint,
           member.hash->compact_revision(), member.revision)));
     } else if (member.hash->hash() != first->hash->hash()) {

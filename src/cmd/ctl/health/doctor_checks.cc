@@ -473,11 +473,13 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   const double rate = growth.bytes_per_second;
   const auto room = static_cast<double>(std::max<int64_t>(quota - growth.peak_bytes, 0));
   const int64_t left = room < rate * kForecastSecondsMax ? std::llround(room / rate) : INT64_MAX;
+  const std::string outlook =
+      room == 0 ? "no room for"
+                : fmt::format("full in {} at", left == INT64_MAX ? "over a year" : SpanText(left));
   const std::string summary = fmt::format(
       "{} of {} used ({}%); {} in the last {}", SizeText(used), SizeText(quota), used * 100 / quota,
       rate <= 0 ? "no growth"
-                : fmt::format("full in {} at the {}/h that {} grew",
-                              left == INT64_MAX ? "over a year" : SpanText(left),
+                : fmt::format("{} the {}/h that {} grew", outlook,
                               SizeText(std::llround(rate * kHourSeconds)),
                               compacted ? "live data" : "live data and history"),
       SpanText(growth.basis_seconds));

@@ -417,6 +417,8 @@ TEST_F(DoctorTest, TheForecastUsesRecentGrowthAndTheSmallestQuota) {
               ::testing::ContainsRegex("warning: .* full in 106m at the 360 MB/h .* last 60m"));
   status(2).set_quota_bytes(540 * kMegabyte);
   EXPECT_THAT(Check("quota"), Has("failure: 360 MB of 540 MB used (66%); full in 30m"));
+  status(2).set_quota_bytes(360 * kMegabyte);
+  EXPECT_THAT(Check("quota"), Has("failure: 360 MB of 360 MB used (100%); no room for the 360"));
 }
 
 TEST_F(DoctorTest, AForecastFromAFewMinutesWarnsOnlyIfItIsUrgent) {
