@@ -83,16 +83,22 @@ def lost_volume(store):
 
 
 def lost_quorum(store):
-    """Deletes two volumes, and continues with the third."""
+    """Deletes three of five volumes, compares the two survivors, and continues with one of them."""
+    store.scale(5)
+    store.check(5)
     store.stop_writer()
-    eventually(lambda: store.ctl(1, 'get key'))  # The survivor now has all writes.
+    eventually(lambda: store.ctl(1, 'get key'))  # This survivor now has all writes.
     store.scale(0)
-    store.sh('kubectl delete pvc data-store-mainstay-{0,2}')
-    store.scale(3)
+    store.sh('kubectl delete pvc data-store-mainstay-{0,3,4}')
+    store.scale(5)
     eventually(lambda: require(store.get('pod store-mainstay-1')['status'].get('containerStatuses', [{}])[0].get('started'),
                                'the survivor does not pass its startup probe'))
-    store.sh(*section_blocks(OPERATE, 'Recover from the loss of most volumes'))
+    compare, force = section_blocks(OPERATE, 'Recover from the loss of most volumes')
+    eventually(lambda: require('store-mainstay-2' in store.sh(compare).split('Newest:')[0], 'the other survivor was not compared'))
+    store.sh(force)
     store.start_writer()
+    store.check(5)
+    store.scale(3)
     store.check()
 
 

@@ -98,6 +98,7 @@ class QuorumLossTest(FastTestCase):
             member.kill()
         self.assert_refused('which could not be compared', [first])
         self.assertIn('Newest:', self.plan([first, second]))
+        self.assertIn('Newest:', self.plan([first], f'http://{second.address}'))
 
     def test_an_archive_that_is_ahead_of_the_survivors_is_restored(self):
         cluster = self.cluster(3)

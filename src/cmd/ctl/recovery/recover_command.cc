@@ -264,20 +264,25 @@ Status PlanRecovery(const Invocation& in, const Session& session, const std::str
       session.printer().format() != Format::kTable) {
     return InvalidArgument("recover-quorum supports only the output formats simple and table");
   }
+  std::vector<std::string> endpoints = session.endpoints(), data_dirs;
+  for (const std::string& argument : in.args) {
+    const bool is_url = argument.starts_with("http://") || argument.starts_with("https://");
+    (is_url ? endpoints : data_dirs).push_back(argument);
+  }
   const std::vector<std::string>& wal_dirs = in.flags.Strings("source-wal-dir");
-  if (!wal_dirs.empty() && wal_dirs.size() != in.args.size()) {
+  if (!wal_dirs.empty() && wal_dirs.size() != data_dirs.size()) {
     return InvalidArgument("--source-wal-dir needs one WAL directory for each data directory");
   }
   Survivors survivors;
-  for (size_t i = 0; i < in.args.size(); ++i) {
-    if (const Status read = survivors.AddDirectory(in.args[i], wal_dirs.empty() ? "" : wal_dirs[i],
-                                                   scratch + "/copy");
+  for (size_t i = 0; i < data_dirs.size(); ++i) {
+    if (const Status read = survivors.AddDirectory(
+            data_dirs[i], wal_dirs.empty() ? "" : wal_dirs[i], scratch + "/copy");
         !read.ok()) {
       return Annotate(absl::StatusCode::kFailedPrecondition, read,
-                      fmt::format("cannot compare {}: ", in.args[i]));
+                      fmt::format("cannot compare {}: ", data_dirs[i]));
     }
   }
-  survivors.AddRunning(session);
+  survivors.AddRunning(session, endpoints);
   MS_RETURN_IF_ERROR(survivors.CheckQuorumIsLost());
   std::optional<ArchiveEnd> archive;
   const bool has_backups = !absl::IsNotFound(FindBackupUrl(in.flags).status()) ||
@@ -311,13 +316,13 @@ int RunRecoverQuorum(Invocation& in) {
 Command RecoverQuorumCommand() {
   return WithEnvFile(
       {.name = "recover-quorum",
-       .arguments = "[DATA_DIR...]",
+       .arguments = "[URL|DATA_DIR...]",
        .summary = "Finds the newest data after a loss of quorum, and prints the recovery steps",
        .description =
            "Compares the surviving members and the backups of a cluster that has lost its\n"
            "quorum. It says which is newest and what would be lost, and prints the steps that\n"
            "recover the cluster. It changes nothing, and needs no login.\n\n"
-           "Give running members in --endpoints, and stopped members by their data\n"
+           "Give running members by URL or in --endpoints, and stopped members by their data\n"
            "directories. The command fails if the cluster has a quorum or can regain one, or\n"
            "if the survivors belong to different lineages.",
        .group = "Cluster maintenance commands",

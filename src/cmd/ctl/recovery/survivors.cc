@@ -70,11 +70,11 @@ Status Survivors::AddDirectory(const std::string& data_dir,
   return absl::OkStatus();
 }
 
-void Survivors::AddRunning(const Session& session) {
+void Survivors::AddRunning(const Session& session, const std::vector<std::string>& endpoints) {
   // The second round asks the members that the first has revealed, and the third those that joined
   // later.
   constexpr int kRounds = 3;
-  std::set<std::string> next(session.endpoints().begin(), session.endpoints().end());
+  std::set<std::string> next(endpoints.begin(), endpoints.end());
   std::set<std::string> asked;
   for (int round = 0; round < kRounds; ++round) {
     for (const EndpointFacts& facts : AskEndpoints(session, next)) {
@@ -131,7 +131,7 @@ Status Survivors::CheckQuorumIsLost() const {
       if (!Has(id)) {
         return FailedPrecondition(
             fmt::format("{} is connected to member {}, which could not be compared. Add that "
-                        "member to --endpoints, or stop it and give its data directory",
+                        "member's client URL, or stop it and give its data directory",
                         survivor.identity.place, Name(id)));
       }
     }

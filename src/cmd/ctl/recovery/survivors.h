@@ -45,8 +45,8 @@ struct Survivors {
   Status AddDirectory(const std::string& data_dir,
                       const std::string& wal_dir,
                       const std::string& work_dir);
-  // Adds the members that respond at --endpoints, or at a client URL that any survivor knows.
-  void AddRunning(const Session& session);
+  // Adds the members that respond at `endpoints`, or at a client URL that any survivor knows.
+  void AddRunning(const Session& session, const std::vector<std::string>& endpoints);
 
   // Returns FailedPrecondition if no new cluster should be formed from these survivors. The message
   // says why, and what to do instead.
