@@ -27,6 +27,8 @@ from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
 HOSTS = [f'{name}.cluster.test' for name in ('m1', 'm2', 'm3', 's3')]
 RHEL_BUNDLE = 'etc/pki/tls/certs/ca-bundle.crt'
 EM_AARCH64 = 183
+# By default, qemu 7 emulates the cipher of pointer authentication, which slows down every function call.
+QEMU = '/qemu -cpu max,pauth-impdef=on'
 
 
 class OtherHostTest(TestCase):
@@ -59,7 +61,7 @@ class OtherHostTest(TestCase):
         mounts = ''.join(f'mount --mkdir --rbind {path} {self.root}{path}; ' for path in ('/proc', '/dev', self.c.work))
         for name in 'mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy':
             shutil.copy(binary(name), self.inside(f'opt/{name}/{name}'))
-            script = f'{mounts}exec chroot {self.root} {"/qemu" * self.arm64} /opt/{name}/{name} "$@"'
+            script = f'{mounts}exec chroot {self.root} {QEMU * self.arm64} /opt/{name}/{name} "$@"'
             (self.host.work / name).write_text(f'#!/bin/bash\nexec unshare --mount bash -ec \'{script}\' - "$@"\n')
             (self.host.work / name).chmod(0o755)
         self.addCleanup(set_bin_dir, binary(''))
