@@ -70,6 +70,8 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
     if (v->mod < kept_records_end) {
       batch.Delete(KeptRecordKey(v->revision()));
     }
+    // A read of an old revision may have cached this version after the next write to its key.
+    shared->cache.Erase(v->revision());
     ++entries_removed;
   }
   AppendRemoval(removals, {key, first->revision()});

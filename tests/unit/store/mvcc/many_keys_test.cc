@@ -122,6 +122,9 @@ class ManyKeysTest : public testing::Test {
         values_.erase(key);
       }
     }
+    CompactHistory();
+  }
+  void CompactHistory() {
     ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
     for (EndBatch(); store_->compacting(); EndBatch()) {
       ASSERT_TRUE(store_->CompactSome(batch_)) << "a view is held";
@@ -427,6 +430,27 @@ TEST_F(ManyKeysTest, AWriteRemovesThePreviousVersionFromTheCache) {
     EndBatch();
     EXPECT_FALSE(store_->View().CanServeFromMemory(old));
   }
+}
+
+TEST_F(ManyKeysTest, ACompactionRemovesItsVersionsFromTheCache) {
+  // One version of each key almost fills the cache, and a full cache admits few records.
+  constexpr int kKeys = 800;
+  for (int i = 0; i < 2 * kKeys; ++i) {
+    Put(std::to_string(i % kKeys), 4000);
+  }
+  const auto cached_by_two_reads = [this](int64_t revision) {
+    int cached = 0;
+    for (const auto& [key, value] : values_) {
+      const ReadView view = store_->View();
+      EXPECT_TRUE(view.Get(key, revision).ok());
+      EXPECT_TRUE(view.Get(key, revision).ok());
+      cached += view.CanServeFromMemory({.key = key, .revision = revision}) ? 1 : 0;
+    }
+    return cached;
+  };
+  ASSERT_EQ(cached_by_two_reads(store_->revision() - kKeys), kKeys);
+  CompactHistory();
+  EXPECT_EQ(cached_by_two_reads(store_->revision()), kKeys);
 }
 
 TEST_F(ManyKeysTest, EventsCarryAFewUncachedPreviousValues) {
