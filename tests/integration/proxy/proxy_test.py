@@ -18,7 +18,8 @@ SHARED = 'etcd_grpc_proxy_watchers_coalescing_total'
 
 def metric(port, name):
     text = http_get(port, '/proxy/metrics' if 'proxy' in name else '/metrics')[1]
-    return float(re.search(rf'(?m)^{name} (.*)', text)[1])
+    found = re.search(rf'(?m)^{name} (.*)', text)
+    return float(found[1]) if found else None  # The counters of a method appear with its first call.
 
 
 def wait_for_metric(port, name, value):
