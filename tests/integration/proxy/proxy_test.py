@@ -237,7 +237,7 @@ class ProxyTest(TestCase):
         wait_for_metric(port, SHARED, 1)
         slow.pause()
         keys = []
-        while metric(port, SHARED):
+        while metric(port, SHARED) > 0:
             self.assertLess(len(keys), 100)
             keys += member.put({f'k{len(keys)}': 'v' * 500_000})
             self.assertEqual(watched_keys(fast, keys[-1]), keys)
