@@ -30,6 +30,7 @@ nav:
       - kubernetes/kubeadm-external.md
       - kubernetes/replace-etcd.md
       - kubernetes/kubeadm-maintenance.md
+      - kubernetes/kubeadm-quorum-loss.md
       - kubernetes/installers.md
       - kubernetes/talos-recovery.md
       - kubernetes/sizing.md

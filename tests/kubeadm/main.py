@@ -36,6 +36,7 @@ STAGES = {
     'founder-window': Stage('mainstay', stages.founder_window, 'join'),
     'restore': Stage('mainstay', stages.restore, 'join'),
     'reset': Stage('mainstay', stages.reset, 'join'),
+    'quorum-loss': Stage('mainstay', stages.quorum_loss, 'join'),
     'etcd-init': Stage('etcd', stages.init),
     'etcd-join': Stage('etcd', stages.join, 'etcd-init'),
     'takeover': Stage('etcd', stages.takeover, 'etcd-join'),

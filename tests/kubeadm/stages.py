@@ -12,6 +12,7 @@ from cluster import KUBERNETES, MANIFEST, published_image, substitute
 from nodes import eventually, require, run_on_all
 
 MAINTENANCE = 'kubernetes/kubeadm-maintenance.md'
+QUORUM_LOSS = 'kubernetes/kubeadm-quorum-loss.md'
 REPLACE = 'kubernetes/replace-etcd.md'
 PKI = '/etc/kubernetes/pki/etcd'
 
@@ -76,11 +77,16 @@ def renew(cluster, checks):
         assert node.pids('etcd') == pids, f'the member on {node.name} has restarted'
 
 
-def _erase_member(cluster, checks, node):
-    """Stops the node's kubelet, kills the member and deletes its data. The other members then accept a write."""
+def _destroy_member(node):
+    """Stops the node's kubelet, kills the member and deletes its data."""
     node.sh('systemctl stop kubelet')
     node.kill_member()
     node.sh('find /var/lib/etcd -mindepth 1 -delete')
+
+
+def _erase_member(cluster, checks, node):
+    """Destroys the node's member. The other members then accept a write."""
+    _destroy_member(node)
     checks.write_record(cluster.others(node)[0])
 
 
@@ -151,6 +157,11 @@ def _wait_for_archive(node):
     eventually(archived)
 
 
+def _backup_variables(node):
+    """Returns a line of shell that sets the variables with which the documentation names the backups."""
+    return f'URL={_flag(node, "--backup-to")} KEY={_flag(node, "--backup-key-file")}\n'
+
+
 def restore(cluster, checks):
     """Restores all members to a point in time. Earlier records must be back, and later ones must be gone."""
     first = cluster.nodes[0]
@@ -161,7 +172,7 @@ def restore(cluster, checks):
     discarded = checks.write_record(first)
     _, discarded_revision = checks.records.pop(discarded)
     _wait_for_archive(first)
-    settings = f'URL={_flag(first, "--backup-to")} KEY={_flag(first, "--backup-key-file")}\n'
+    settings = _backup_variables(first)
     run_on_all(cluster.nodes, stop_clients)
     run_on_all(cluster.nodes, stop_member)
     printed = first.sh(settings + substitute(plan, '-10m', moment))
@@ -197,6 +208,36 @@ def reset(cluster, checks):
     assert eventually(lambda: first.ctl('member list'))['header']['member_id'] != old_id, 'the member has kept its ID'
     cluster.copy_backup_key(first)
     eventually(lambda: first.sh('mainstayctl backup check'))
+
+
+def quorum_loss(cluster, checks):
+    """Destroys two members. The third must continue with all records, and the other nodes must join it."""
+    *lost, survivor = cluster.nodes
+    cluster.route_endpoint_to(survivor)
+    _, last_revision = checks.records[checks.write_record(survivor)]
+    for node in lost:
+        _destroy_member(node)
+        del checks.workload_pids[node.name]
+    settings = _backup_variables(survivor)
+    survivor.sh(*section_blocks(QUORUM_LOSS, '1. Stop the control plane'))
+    plan = survivor.sh(settings + section_blocks(QUORUM_LOSS, '2. Find the newest data')[0])
+    # The controllers write until the quorum is lost, so the archive can have an entry that the survivor lacks.
+    if re.search(r'Newest: +the backup archive', plan):
+        survivor.sh('DATA_DIR=/var/lib/etcd\n' + re.search(r'(?s)Then run:(.*)\n3\. ', plan)[1])
+    else:
+        survivor.sh(*section_blocks(QUORUM_LOSS, '3. Make a cluster of one'))
+    survivor.sh(''.join(section_blocks(QUORUM_LOSS, '4. Start the control plane')))
+    cluster.joined, checks.cluster_id, checks.member_ids = [survivor], None, {}
+    checks.check_member(survivor)
+    _, revision = checks.records[checks.write_record(survivor)]
+    assert revision > last_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
+    reset_node, print_join_command = section_blocks(MAINTENANCE, 'Reset a node and join it again')
+    cluster.join_command = survivor.sh(substitute(print_join_command, 'node1', ' '.join(node.name for node in lost)))
+    for node in lost:
+        node.sh(reset_node)
+        cluster.copy_backup_key(node)
+        cluster.join(node)
+    _wait_for_archive(survivor)
 
 
 def _wait_for_switch(cluster, checks, node, store):
