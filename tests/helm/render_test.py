@@ -52,6 +52,7 @@ class Helm3Test(unittest.TestCase):
     def test_wrong_values_are_refused(self):
         for values, error in (({'replicaCount': 5}, 'replicaCount'), ({'replicas': -1}, 'replicas'), ({'image': {}}, 'image.repository'),
                               ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'), ({'tls': {'source': 'secret'}}, 'peerSecret'),
+                              ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
                               ({'tls': {'source': 'certManager'}}, 'issuerRef')):
             done = self.helm(values, 'template')
             self.assertNotEqual(done.returncode, 0, values)

@@ -116,7 +116,8 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# Further flags of the server. For example: ["--auto-compaction-retention=1h"]
+# Further flags of the server. The chart refuses those that choose a member's identity, directories or cluster, both here
+# and as variables in extraEnv. For example: ["--auto-compaction-retention=1h"]
 extraArgs: []
 
 # These values are copied into the pods.
