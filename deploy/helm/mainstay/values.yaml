@@ -45,7 +45,7 @@ tls:
 auth:
   # Creates the user root and enables authentication.
   enabled: true
-  # A Secret with the password of root. If this is empty, the chart generates one.
+  # A Secret with the password of root, which must contain no line break. If this is empty, the chart generates one.
   existingSecret: ""
   passwordKey: password
 

@@ -211,6 +211,7 @@ class Pod {
     server::Options member;
     member.data_dir = data_dir_;
     if (server::HasMember(PosixFileSystem(), member)) {
+      MS_RETURN_IF_ERROR(CheckNoRestoreIsPending(record));
       Warn("starting without the cluster record", record.status());
       return FlagsWithData(record.value_or(ClusterRecord()));
     }
@@ -231,6 +232,19 @@ class Pod {
     MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(data_dir_ + "/member"));
     MS_RETURN_IF_ERROR(RenameDurably(new_dir_, data_dir_));
     return FlagsWithData({});
+  }
+
+  // Returns Unavailable if a restore is requested and the record is known to be missing. An old
+  // volume would otherwise bring back its cluster and that cluster's record, and prevent the restore.
+  Status CheckNoRestoreIsPending(const StatusOr<ClusterRecord>& record) const {
+    if (flags_.Strings("restore-command").empty() || !record.ok() || record->cluster_id != 0) {
+      return absl::OkStatus();
+    }
+    return Unavailable(fmt::format(
+        "this volume has data, but a restore is requested and the ConfigMap {} does not exist; to "
+        "restore, delete this pod and its PersistentVolumeClaim; to keep the data, unset "
+        "restore.from and delete all pods",
+        api_.RecordName()));
   }
 
   // Returns Aborted if the volume and the record belong to different clusters.
@@ -490,6 +504,11 @@ int RunPod(Invocation& in) {
   }
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
+  // The server reads only one line of --join-credentials-file, so no pod could join the first one.
+  if (session.options().password.find_first_of("\r\n") != std::string::npos) {
+    return Fail(kExitBadArguments,
+                "the password contains a line break; create its Secret again without one");
+  }
   SetLogFormat(LogFormat::kJson);
   const StatusOr<int> code = Pod(in, session, name.substr(0, dash), ordinal).Run();
   return code.ok() ? *code : Fail(kExitError, Message(code.status()));

@@ -186,6 +186,11 @@ class PodTest(TestCase):
         self.wait(lambda: self.api.record == record)
         self.wait_for_log(0, 'removing the force-new-cluster annotation')
 
+    def test_a_password_with_a_line_break_creates_no_cluster(self):
+        self.flags = ['--user=root:secret\n']
+        self.launch(0).expect_log('the password contains a line break')
+        self.assertEqual(list((self.work / '0').iterdir()), [])
+
     def test_a_restore_happens_once_and_shuts_out_old_volumes(self):
         (self.work / 'backups').mkdir()
         self.variables = {'MAINSTAY_BACKUP_TO': f'file://{self.work}/backups'}
@@ -197,11 +202,19 @@ class PodTest(TestCase):
         self.api.record = None
         self.flags = [f'--restore-command={binary("mainstayutl")},restore,--at=latest']
         self.variables['TMPDIR'] = str(self.work)
+        # The old volume has a quorum by itself, so it must not start before the restore has created the record.
+        self.wait_for_log(1, 'this volume has data, but a restore is requested')
+        self.assertNotIn(READY, self.pods[1].log())
+        self.wait(lambda: self.api.record, [0])
+        self.wait_for_log(1, 'this volume belongs to cluster')
         self.scale(1)
         self.assert_value(0, 'saved')
-
-        self.launch(1).expect_log('this volume belongs to cluster')
         self.assertTrue((self.work / '1/data/member').exists())
+
+        # The restore's settings can stay. They do not keep a pod with data from starting without the API.
+        self.stop_all()
+        self.api.down = True
+        self.launch(0).expect_log(READY)
         self.stop_all()
         self.erase(0)
         self.api.replicas = 1
