@@ -39,13 +39,19 @@ def use_recent_go():
     os.environ.update(golang.GO_ENV, GOROOT='')
 
 
+def install_etcd34():
+    """Returns a directory with etcd and etcdctl 3.4."""
+    return conda.install('etcd-3.4.16', ['etcd=3.4.16'], ['etcd', 'etcdctl'])
+
+
 def old_etcd():
     binaries = build_programs()
+    run('tests/conformance/migration', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
         etcd = prepare(f'building etcd {release}', lambda: golang.build_old_etcd(release)) / 'etcd'
         for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
             run('tests/conformance/migration', mode, etcd, binaries, *arguments)
-    print('Takeover, rollback and live migration work with etcd 3.5 and 3.6.')
+    print('Takeover, rollback and live migration work with etcd 3.5 and 3.6. A join to etcd 3.4 is refused.')
 
 
 def clients():
@@ -53,7 +59,7 @@ def clients():
     if not shutil.which('cargo'):
         cannot_run('the Rust client needs cargo; install the current Rust toolchain with rustup')
     etcd = prepare('building etcd', golang.build_etcd)
-    old = conda.install('etcd-3.4.16', ['etcd=3.4.16'], ['etcdctl'])
+    old = install_etcd34()
     run('tests/conformance/run', binaries / 'mainstay', 'python', 'node', 'rust', 'etcdctl34', 'etcdctl37',
         ETCDCTL37=etcd / 'etcdctl', PATH=f'{old}:{os.environ["PATH"]}')
     print('The Python, Node.js and Rust clients work, and so do etcdctl 3.4 and 3.7.')
