@@ -203,10 +203,13 @@ class PodTest(TestCase):
         self.flags = [f'--restore-command={binary("mainstayutl")},restore,--at=latest']
         self.variables['TMPDIR'] = str(self.work)
         # The old volume has a quorum by itself, so it must not start before the restore has created the record.
+        self.api.replicas = 2
+        self.flags.append('--command-timeout=30s')  # A pod with data starts if the API does not respond in time.
         self.wait_for_log(1, 'this volume has data, but a restore is requested')
+        self.flags.pop()
         self.assertNotIn(READY, self.pods[1].log())
         self.wait(lambda: self.api.record, [0])
-        self.wait_for_log(1, 'this volume belongs to cluster')
+        self.pods[1].expect_log('this volume belongs to cluster')
         self.scale(1)
         self.assert_value(0, 'saved')
         self.assertTrue((self.work / '1/data/member').exists())
