@@ -9,6 +9,9 @@ from harness import encode
 
 LEDGER = '/ledger/'
 PATIENCE_S = 3
+# The value cache holds the pods only while they are listed. With random lists alone, a pause of two minutes lowers the
+# memory of the judged member by a seventh, which can hide a leak or look like one.
+VISITS_PER_REGULAR_LIST = 20
 
 
 class Visitors:
@@ -23,9 +26,12 @@ class Visitors:
         """Makes visits until the event `ended` is set."""
         while not ended.wait(0.3):
             kind, = random.choices([self.write, self.lease, self.watch, self.list_pods], weights=[8, 4, 4, 1])
+            member = random.choice(self.server.members)
+            if self.tried.total() % VISITS_PER_REGULAR_LIST == 0:
+                kind, member = self.list_pods, self.server.members[0]
             self.tried[kind.__name__] += 1
             with contextlib.suppress(OSError, http.client.HTTPException, subprocess.TimeoutExpired):
-                self.succeeded[kind.__name__] += kind(random.choice(self.server.members))
+                self.succeeded[kind.__name__] += kind(member)
 
     def write(self, member):
         key = encode(f'{LEDGER}{self.tried["write"]}')
