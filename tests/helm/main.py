@@ -39,7 +39,7 @@ def main():
         if not args.package:
             prepare('packaging Mainstay', lambda: run_or_exit(ROOT / 'tools/package'))
         image = (args.package or ROOT / 'build/package') / 'image'
-        etcd = prepare('building etcd', lambda: golang.build_old_etcd('3.5')) / 'etcd'
+        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
         shutil.rmtree(LOGS, ignore_errors=True)
         LOGS.mkdir()
         try:

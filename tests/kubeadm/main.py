@@ -75,7 +75,7 @@ def prepare_software(args, stores):
     etcd = None
     if 'etcd' in stores:
         conda.kubernetes(OLD_KUBERNETES)
-        etcd = prepare('building etcd', lambda: golang.build_old_etcd('3.5')) / 'etcd'
+        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
     return Software(prepare('packaging Mainstay', lambda: build_package(args)), conda.PREFIXES / 'kubernetes', etcd)
 
 

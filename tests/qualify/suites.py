@@ -44,14 +44,15 @@ def install_etcd34():
     return conda.install('etcd-3.4.16', ['etcd=3.4.16'], ['etcd', 'etcdctl'])
 
 
-def old_etcd():
+def other_etcd():
     binaries = build_programs()
     run('tests/conformance/migration', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
-        etcd = prepare(f'building etcd {release}', lambda: golang.build_old_etcd(release)) / 'etcd'
+        etcd = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
         for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
             run('tests/conformance/migration', mode, etcd, binaries, *arguments)
-    print('Takeover, rollback and live migration work with etcd 3.5 and 3.6. A join to etcd 3.4 is refused.')
+    run('tests/conformance/migration', 'newer', prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
+    print('The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.')
 
 
 def clients():
@@ -188,7 +189,7 @@ def faults():
     print('Three members lost nothing in 1,000 process, network and disk faults.')
 
 
-SUITES = {suite.__name__: suite for suite in (old_etcd, clients, apiserver, scorecard, seaweedfs, packages, conda_forge, faults)} | {
+SUITES = {suite.__name__: suite for suite in (other_etcd, clients, apiserver, scorecard, seaweedfs, packages, conda_forge, faults)} | {
     'shipped': shipped, 'old_glibc': lambda: other_host('release'), 'arm64': lambda: other_host('arm64'),
     'debian12': lambda: follow_readme(12), 'debian13': lambda: follow_readme(13), 'workflow': workflow}
 

@@ -44,7 +44,7 @@ def main():
     prepare('building the load', lambda: golang.build(golang.CONFORMANCE, './crash', CRASH))
     etcds = []
     if 'full_store' in names:
-        etcds = prepare('building etcd', lambda: [*map(golang.build_old_etcd, ['3.5', '3.6']), golang.build_etcd()])
+        etcds = prepare('building etcd', lambda: [*map(golang.build_other_etcd, ['3.5', '3.6']), golang.build_etcd()])
     failed = 0
     for version in releases.RELEASES:
         old = prepare(f'building release {version}', lambda: releases.build_release(version))

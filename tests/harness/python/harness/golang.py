@@ -97,8 +97,8 @@ def build_etcd():
     return TOOLS
 
 
-def build_old_etcd(release):
-    """Builds etcd and etcdutl of the `release` "3.5" or "3.6", and returns their directory."""
+def build_other_etcd(release):
+    """Builds etcd and etcdutl of the `release` "3.5", "3.6" or "3.8", and returns their directory."""
     directory = TOOLS.parent / f'etcd-{release}'
     for name in 'etcd', 'etcdutl':
         build(ROOT / f'tests/upstream/etcd-{release}', ETCD_COMMANDS[name], directory / name)
