@@ -107,7 +107,7 @@ class ProfileTest(FastTestCase):
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        if not re.search(b'libjemalloc|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
+        if not re.search(rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
             self.skipTest('this build does not use jemalloc')
         wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
 
