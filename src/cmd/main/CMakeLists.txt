@@ -20,4 +20,22 @@ endif()
 # allocator. Sanitizer builds need their own allocator.
 if(JEMALLOC_FOUND AND NOT MAINSTAY_SANITIZER)
   target_link_libraries(mainstay PRIVATE PkgConfig::JEMALLOC)
+  # A jemalloc that was built without profiling, such as conda-forge's, prints errors if the server sets the options for it.
+  if(CMAKE_CROSSCOMPILING)
+    set(JEMALLOC_LACKS_PROFILING TRUE)  # The check cannot run. Debian's jemalloc for arm64 lacks profiling.
+  else()
+    include(CheckCXXSourceRuns)
+    set(CMAKE_REQUIRED_LIBRARIES PkgConfig::JEMALLOC)
+    check_cxx_source_runs([[
+      #include <jemalloc/jemalloc.h>
+      int main() {
+        bool has_profiling = true;
+        size_t size = sizeof has_profiling;
+        mallctl("config.prof", &has_profiling, &size, nullptr, 0);
+        return has_profiling ? 1 : 0;
+      }]] JEMALLOC_LACKS_PROFILING)
+  endif()
+  if(JEMALLOC_LACKS_PROFILING)
+    target_compile_definitions(mainstay PRIVATE MAINSTAY_JEMALLOC_LACKS_PROFILING)
+  endif()
 endif()

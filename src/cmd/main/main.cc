@@ -136,7 +136,7 @@ int Main(int argc, char** argv) {
 extern "C" {
 extern const char* malloc_conf;
 const char* malloc_conf =
-#if defined(__x86_64__)  // Debian's arm64 jemalloc lacks profiling and would print an error.
+#ifndef MAINSTAY_JEMALLOC_LACKS_PROFILING
     "prof:true,prof_active:false,"
 #endif
     "narenas_ratio:1,dirty_decay_ms:1000,muzzy_decay_ms:0,tcache_max:4096,"

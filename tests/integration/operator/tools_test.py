@@ -32,6 +32,9 @@ class MessageTest(FastTestCase):
                      '--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced'):
             self.assertIn(text, member.log())
 
+    def test_the_allocator_accepts_its_options_silently(self):
+        self.assertEqual(run('mainstay', '--version').stderr, '')
+
     def test_each_flag_without_effect_warns(self):
         flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help').stdout, re.M))
         self.assertIn('backend-batch-limit', flags)
@@ -107,8 +110,11 @@ class ProfileTest(FastTestCase):
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        if not re.search(rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
+        program = member.binary.read_bytes()
+        if not re.search(rb'libjemalloc\.so|<jemalloc>', program):  # Its file name, or the prefix of its messages.
             self.skipTest('this build does not use jemalloc')
+        if b'prof:true,prof_active:false' not in program:
+            self.skipTest("this build's jemalloc lacks profiling")
         wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
 
 
