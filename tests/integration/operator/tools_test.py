@@ -110,11 +110,11 @@ class ProfileTest(FastTestCase):
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        program = member.binary.read_bytes()
-        if not re.search(rb'libjemalloc\.so|<jemalloc>', program):  # Its file name, or the prefix of its messages.
+        if not re.search(rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
             self.skipTest('this build does not use jemalloc')
-        if b'prof:true,prof_active:false' not in program:
-            self.skipTest("this build's jemalloc lacks profiling")
+        with unittest.mock.patch.dict(os.environ, MALLOC_CONF='prof:true'):
+            if 'Invalid conf pair: prof:true' in run('mainstay', '--version').stderr:
+                self.skipTest("this build's jemalloc lacks profiling")
         wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
 
 
