@@ -5,6 +5,7 @@
 
 #include "base/common/log.h"
 #include "member/request/entry_codec.h"
+#include "member/request/reply.h"
 #include "member/space/prefix_usage.h"
 
 namespace mainstay::server {
