@@ -8,13 +8,12 @@ import yaml
 from harness.docs import section_blocks
 
 from checks import Split, runs_mainstay
-from cluster import KUBERNETES, MANIFEST, published_image, substitute
+from cluster import KUBERNETES, MANIFEST, PKI, published_image, substitute
 from nodes import eventually, require, run_on_all
 
 MAINTENANCE = 'kubernetes/kubeadm-maintenance.md'
 QUORUM_LOSS = 'kubernetes/kubeadm-quorum-loss.md'
 REPLACE = 'kubernetes/replace-etcd.md'
-PKI = '/etc/kubernetes/pki/etcd'
 
 
 def _container(node):
