@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <openssl/err.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -18,6 +19,15 @@
 
 namespace mainstay::bench {
 namespace {
+
+// Returns false if `fd` has not become readable within `timeout`. epoll_wait() can wait only for
+// whole milliseconds, and epoll_pwait2() needs glibc 2.35 and Linux 5.11.
+bool WaitUntilReadable(int fd, std::chrono::nanoseconds timeout) {
+  const timespec wait{.tv_sec = timeout.count() / 1000000000,
+                      .tv_nsec = timeout.count() % 1000000000};
+  pollfd readable{.fd = fd, .events = POLLIN, .revents = 0};
+  return ppoll(&readable, 1, &wait, nullptr) > 0;
+}
 
 std::string Frame(std::string_view message) {
   std::string out;
@@ -359,10 +369,11 @@ void Client::RunOnce(std::chrono::nanoseconds timeout) {
     connection->waits_for_flush = false;
     connection->Flush();
   }
-  const timespec wait{.tv_sec = timeout.count() / 1000000000,
-                      .tv_nsec = timeout.count() % 1000000000};
   epoll_event events[64];
-  const int n = epoll_pwait2(epoll_, events, 64, &wait, nullptr);
+  int n = epoll_wait(epoll_, events, 64, 0);
+  if (n == 0 && WaitUntilReadable(epoll_, timeout)) {
+    n = epoll_wait(epoll_, events, 64, 0);
+  }
   for (int i = 0; i < n; ++i) {
     Connection& connection = *connections_[events[i].data.u32];
     if ((events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) != 0) {
