@@ -72,6 +72,26 @@ TEST(LineageIdTest, AnOldEtcdMemberDoesNotUndoARestore) {
   });
 }
 
+// Until a member has replayed its WAL, its member list may not show that the cluster has served.
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreWhileAPeerReplaysItsWal) {
+  ForEachLineageSeed([](LineageRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.RemoveLineageFile(2);
+    if (rig.Chance(50)) {
+      rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
+    }
+    ASSERT_TRUE(rig.Serve({0, 1}));
+    const int64_t acknowledged = rig.Write(5);
+    rig.node(0).Kill();
+    rig.node(1).Kill();
+    rig.Start(2);
+    rig.Start(0);
+    rig.node(0).process().Stall("apply", rig.cluster.world.now() + std::chrono::seconds(5));
+    rig.Run(std::chrono::seconds(10));
+    rig.ExpectRefusalLasts(acknowledged);
+  });
+}
+
 TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
   ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);

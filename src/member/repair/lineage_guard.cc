@@ -67,9 +67,12 @@ void WarnIfNotSaved(const Status& status) {
 
 }  // namespace
 
-LineageGuard::LineageGuard(const Context& context, const StoredLineage& stored)
+LineageGuard::LineageGuard(const Context& context,
+                           const StoredLineage& stored,
+                           Index commit_at_startup)
     : c_(context),
       generated_id_(c_.random.Next64() | 1),
+      commit_at_startup_(commit_at_startup),
       refused_gauge_(c_.metrics.AddGauge(
           "mainstay_history_refused_peers",
           "Number of peers that this member rejects because they belong to another lineage, for "
@@ -443,6 +446,13 @@ bool LineageGuard::CannotBeMember(MemberId id, const Peer& peer) const {
           (peer.sends_claims && c_.shared.leadership.leads() && view->IsOnlyVoter(c_.self)));
 }
 
+// Returns true if only a newer member list could show whether `peer` has data from before a restore.
+bool LineageGuard::NeedsMemberList(const LineageClaim& own, const Peer& peer) {
+  const bool ids_decide = own.lineage.id != 0 && peer.claim && peer.claim->lineage.id != 0;
+  const bool may_have_served = !peer.claim || peer.claim->served;
+  return !ids_decide && may_have_served && !peer.vouched && own.receiver == Service::kUnknown;
+}
+
 Status LineageGuard::AdmitLocked(MemberId id, std::string_view claim) {
   std::optional<LineageClaim> decoded = claim.empty() ? std::nullopt : DecodeClaim(claim);
   if (!claim.empty() && !decoded) {
@@ -462,6 +472,8 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
   if (MS_FAULT(kAdmitAnyLineage)) {
     return absl::OkStatus();
   }
+  // Read this before the member list, so that a finished replay implies a current list.
+  const bool replaying = c_.shared.applied_index.load() < commit_at_startup_.value();
   const LineageClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->lineage.id : 0;
   // A peer that once sent a snapshot with a lower revision than this member's probably has data
@@ -473,10 +485,14 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
   if (peer.sent_older_store) {
     return Refusal(id, peer, kOlderStore);
   }
+  // After a crash, the member list may be as old as the restore until the WAL has been replayed. A
+  // peer that was admitted in the meantime could win an election and undo the restore. The replay
+  // needs no peer, so the wait always ends. A recovering member needs a leader, and does not wait.
+  const bool awaits_replay = replaying && !own.recovering && NeedsMemberList(own, peer);
+  const bool undecided = awaits_replay || CannotBeMember(id, peer);
   if (!peer.claim) {
-    return own.unused || own.receiver == Service::kNever || CannotBeMember(id, peer)
-               ? Unavailable(kBeingChecked)
-               : absl::OkStatus();
+    return own.unused || own.receiver == Service::kNever || undecided ? Unavailable(kBeingChecked)
+                                                                      : absl::OkStatus();
   }
   if (const std::string_view conflict = LineageConflict(own, *peer.claim); !conflict.empty()) {
     peer.foreign_id = own.unused ? their_id : peer.foreign_id;
@@ -485,7 +501,7 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
   if (own.lineage.id == 0 && their_id != 0 && their_id == peer.foreign_id) {
     return Refusal(id, peer, "the second has seen the first serve before the first was restored");
   }
-  return CannotBeMember(id, peer) ? Unavailable(kBeingChecked) : absl::OkStatus();
+  return undecided ? Unavailable(kBeingChecked) : absl::OkStatus();
 }
 
 Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view reason) const {

@@ -39,8 +39,8 @@ namespace mainstay::server {
 
 class LineageGuard {
  public:
-  // `stored` was read from the data directory at startup.
-  LineageGuard(const Context& context, const StoredLineage& stored);
+  // `stored` and the commit index `commit_at_startup` were read from the data directory at startup.
+  LineageGuard(const Context& context, const StoredLineage& stored, Index commit_at_startup);
 
   // Returns this member's lineage. The lineage ID is 0 until the member has learned it, and never
   // changes afterward.
@@ -74,7 +74,7 @@ class LineageGuard {
   // Decides whether this member may communicate with `peer`. `claim` is the encoded LineageClaim
   // that the peer sent, or empty if it sent none. Returns FailedPrecondition with a message for the
   // operator if the peer belongs to another lineage. Returns Unavailable if the peer's member list
-  // must be fetched first.
+  // must be fetched first, or if this member must first replay its WAL.
   Status Admit(MemberId peer, std::string_view claim);
   // Rejects the peer `id` if `lineage`, which the server at its address has reported, has another
   // ID than this member's lineage.
@@ -117,6 +117,7 @@ class LineageGuard {
   bool AwaitsId(const membership::View& view) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   bool IsFoundingLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   bool CannotBeMember(MemberId id, const Peer& peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  static bool NeedsMemberList(const LineageClaim& own, const Peer& peer);
   Service ServiceOf(MemberId peer, const membership::View& view) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   LineageClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -150,6 +151,7 @@ class LineageGuard {
   // A random number that may become the lineage ID. It is used only if no member has an ID, as
   // after a takeover from etcd, and this member has the lowest member ID.
   const uint64_t generated_id_;
+  const Index commit_at_startup_;
   Gauge& refused_gauge_;
   std::atomic<size_t> refused_count_{0};
   Round saving_, claims_, member_lists_;

@@ -91,7 +91,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       authorizer(*boot.users, *boot.lessor),
       features(context),
       routes([this] { return CheckStoreForPeers(); }),
-      lineage_guard(context, boot.lineage),
+      lineage_guard(context, boot.lineage, boot.initial.hard_state.commit),
       store_history([this] { return boot.store->View(); }),
       hub({.options = HubOptionsOf(options),
            .header = *this,
