@@ -446,7 +446,7 @@ bool LineageGuard::CannotBeMember(MemberId id, const Peer& peer) const {
           (peer.sends_claims && c_.shared.leadership.leads() && view->IsOnlyVoter(c_.self)));
 }
 
-// Returns true if only a newer member list could show whether `peer` has data from before a restore.
+// Returns true if only a newer member list could show whether `peer` predates a restore.
 bool LineageGuard::NeedsMemberList(const LineageClaim& own, const Peer& peer) {
   const bool ids_decide = own.lineage.id != 0 && peer.claim && peer.claim->lineage.id != 0;
   const bool may_have_served = !peer.claim || peer.claim->served;
