@@ -37,11 +37,11 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
       written_(p_.applied),
       hash_(backend_->applied()),
       conf_state_(p_.conf_state),
-      compacting_(p_.state.store.compacting()),
       pinned_applied_(p_.applied),
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
   p_.state.expansion = &expansion_;
+  TrackCompaction(c_.clock.Now());
   c_.shared.applied_index.store(last_.index.value());
   c_.shared.applied_term.store(last_.term.value());
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
@@ -234,9 +234,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (effects.compaction) {
     compactions_begun_.push_back(*std::move(effects.compaction));
     metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
-    if (!std::exchange(compacting_, p_.state.store.compacting())) {
-      compaction_began_ = start;
-    }
+    TrackCompaction(start);
   }
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
   metrics_.Count(p_.state.store.DrainCounts());
@@ -258,14 +256,19 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   return effects.corruption_cleared || effects.touched_private_alarm;
 }
 
+// Notes whether the store has a compaction to finish. If it had none before, one has begun `now`.
+void Applier::TrackCompaction(MonoTime now) {
+  if (!std::exchange(compacting_, p_.state.store.compacting())) {
+    compaction_began_ = now;
+  }
+}
+
 void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
   // Mark the write batch as full, so that the next Raft entry starts a new batch. The current entry
   // came from `mainstayctl migrate`, and may have copied key-values in with mvcc::Store::Import().
   // Import() requires a batch that holds no other kind of write.
   batch_entries_ = kBatchEntriesMax;
-  if (!std::exchange(compacting_, p_.state.store.compacting())) {
-    compaction_began_ = now;
-  }
+  TrackCompaction(now);
   if (effects.cluster_changed) {
     StartOfTerm(term);
     listener_.OnMembersChanged();

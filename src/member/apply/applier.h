@@ -127,6 +127,7 @@ class Applier : public Task {
   // caller must then discard the past state checksums with StateHash::Forget(). Otherwise the
   // members would find the old mismatch again and raise a new alarm.
   bool ApplyRequest(ApplyItem& item);
+  void TrackCompaction(MonoTime now);
   void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
   void StopAt(ApplyItem& item, Status why);

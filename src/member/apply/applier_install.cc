@@ -166,7 +166,7 @@ void Applier::Install(PreparedStore& prepared) {
   last_ = written_ = meta.id();
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
-  compacting_ = p_.state.store.compacting();
+  TrackCompaction(c_.clock.Now());
   if (!was_faulty && p_.state.store.revision() >= old_revision &&
       LacksQuotaChanges(*p_.state.cluster.view(), *old_cluster)) {
     p_.state.cluster.SetQuotaTable(old_cluster->quota_table, batch_);

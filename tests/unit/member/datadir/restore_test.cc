@@ -170,6 +170,15 @@ TEST_F(RestoreTest, BumpedRevisionIsCompactedUpToItself) {
   Stop();
 }
 
+TEST_F(RestoreTest, TheCompactionAfterABumpIsTimedFromTheStartOfTheMember) {
+  options_.bump_revision = 1000;
+  ASSERT_EQ(RestoreError(), "");
+  Start();
+  const std::string metric = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
+  EXPECT_THAT(member_.metrics->RenderText(), HasSubstr(metric + "_bucket{le=\"100\"} 1\n"));
+  Stop();
+}
+
 // etcdutl and Mainstay 0.1.0 write no lineage file.
 TEST_F(RestoreTest, ARestoreIsRecognizedWithoutTheLineageFile) {
   ASSERT_EQ(RestoreError(), "");
