@@ -92,6 +92,90 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreWhileAPeerReplaysItsWal) {
   });
 }
 
+// Starts the restored members 0 and 1, and returns as soon as member 0 takes part in an election.
+void RunUntilTheFirstElection(LineageRig& rig) {
+  rig.Start(0);
+  rig.Start(1);
+  const MonoTime deadline = rig.cluster.world.now() + std::chrono::seconds(30);
+  while (rig.node(0).server().GetStatus().raft_term <= 1) {
+    ASSERT_TRUE(rig.cluster.world.now() < deadline && !rig.cluster.world.failed());
+    rig.Run(std::chrono::microseconds(100));
+  }
+}
+
+// Starts the restored members 0 and 1. Member 1 becomes ready. Member 0 stores and acknowledges its
+// entries, but does not publish its own client URLs, so no member list shows that a quorum has
+// served. With some seeds, member 0 applies no entry either.
+void ServeBeforeMemberZeroPublishes(LineageRig& rig) {
+  RunUntilTheFirstElection(rig);
+  rig.node(0).process().Stall("timer", kNever);
+  if (rig.Chance(50)) {
+    rig.node(0).process().Stall("apply", kNever);
+  }
+  ASSERT_TRUE(rig.Serve({1}));
+  ASSERT_FALSE(rig.node(0).ready());
+}
+
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAfterAPeerCrashesInItsFirstStart) {
+  ForEachLineageSeed([](LineageRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.RemoveLineageFile(2);
+    if (rig.Chance(50)) {
+      rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
+    }
+    ASSERT_NO_FATAL_FAILURE(ServeBeforeMemberZeroPublishes(rig));
+    const int64_t acknowledged = rig.Write(5, /*via=*/1);
+    ASSERT_GT(acknowledged, 0);
+    rig.node(0).Kill();
+    rig.node(1).Kill();
+    rig.Start(2);
+    rig.Start(0);
+    rig.Run(std::chrono::seconds(10));
+    rig.ExpectRefusalLasts(acknowledged);
+  });
+}
+
+// The members 0 and 1 crash at a random moment soon after the first election.
+void CrashAfterTheFirstElection(LineageRig& rig) {
+  RunUntilTheFirstElection(rig);
+  rig.RunUpTo(std::chrono::milliseconds(20));
+  rig.node(0).Kill();
+  rig.node(1).Kill();
+}
+
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAfterACrashInTheFirstElection) {
+  ForEachLineageSeed([](LineageRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
+    CrashAfterTheFirstElection(rig);
+    rig.Start(2);
+    rig.Start(0);
+    rig.Run(std::chrono::seconds(10));
+    ASSERT_EQ(rig.node(0).server().GetStatus().leader, raft::kNoMember);
+    ASSERT_TRUE(rig.Serve({0, 1}));
+    rig.ExpectRefusalLasts(rig.Write(1));
+  });
+}
+
+// Member 0 returns with a member list in which its peers have not served, although they have.
+TEST(LineageIdTest, AMemberThatCrashesInItsFirstStartRejoinsEtcdMembersOfTheSameRestore) {
+  ForEachLineageSeed([](LineageRig& rig) {
+    rig.BootstrapAndSave();
+    for (const int i : {0, 1, 2}) {
+      rig.Restore(i, 1000);
+    }
+    rig.cluster.network.ActAs(1, Network::Implementation::kEtcd);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
+    CrashAfterTheFirstElection(rig);
+    ASSERT_TRUE(rig.Serve({1, 2}));
+    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(),
+                                          std::chrono::seconds(5), [](const Response&) {});
+    rig.Run(std::chrono::seconds(2));
+    ASSERT_EQ(rig.cluster.Leader(), 2);
+    EXPECT_TRUE(rig.Serve({0}));
+  });
+}
+
 TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
   ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);

@@ -300,13 +300,14 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
 Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
+  const bool served = std::ranges::any_of(
+      view->members, [](const auto& member) { return !member.second.client_urls.empty(); });
   const auto stored = ReadLineage(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.lineage = **stored;
-    // `unused` means that the member was restored from a snapshot and has not run since. If the WAL
-    // shows an election, the member has run, so clear the flag. The flag in the file can be stale,
-    // because Mainstay 0.1.0 never clears it.
-    out.lineage.unused = out.lineage.unused && !elected;
+    // The flag in the file can be stale, because Mainstay 0.1.0 never clears it. An election alone
+    // must not clear the flag, because nothing else would then detect a peer that was not restored.
+    out.lineage.unused = out.lineage.unused && !served;
     return absl::OkStatus();
   }
   if (!stored.ok()) {
@@ -324,8 +325,6 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
         .Error(Message(stored.status()));
   }
   out.lineage.lineage.origin = ReadOrigin(files, out.dir.member);
-  const bool served = std::ranges::any_of(
-      view->members, [](const auto& member) { return !member.second.client_urls.empty(); });
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }

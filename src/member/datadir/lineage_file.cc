@@ -1,6 +1,7 @@
 #include "member/datadir/lineage_file.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "fmt/format.h"
 
@@ -82,19 +83,30 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
   }
   const Json json(*text);
   const bool unused = json["unused"].Bool();
+  std::optional<std::set<MemberId>> first_peers;
+  if (json["first_peers"].exists()) {
+    first_peers.emplace();
+    for (const Json& peer : json["first_peers"].Items()) {
+      first_peers->emplace(peer.Unsigned());
+    }
+  }
   const std::optional<Lineage> lineage = LineageFromJson(json["history"]);
   if (!lineage) {
     return FailedPrecondition(member_dir + kLineageFile + " has an unknown format");
   }
-  return StoredLineage{*lineage, unused};
+  return StoredLineage{*lineage, unused, std::move(first_peers)};
 }
 
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {
-  const std::string text = JsonObject(JsonEscapes::kMinimal)
-                               .Add("history", RawJson{LineageToJson(stored.lineage)})
-                               .Add("unused", stored.unused)
-                               .Finish();
-  return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(text));
+  JsonWriter json = JsonObject(JsonEscapes::kMinimal);
+  json.Add("history", RawJson{LineageToJson(stored.lineage)}).Add("unused", stored.unused);
+  if (stored.first_peers) {
+    json.Key("first_peers").BeginArray();
+    for (const MemberId peer : *stored.first_peers) {
+      json.Value(peer.value());
+    }
+  }
+  return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(json.Finish()));
 }
 
 std::string ReadOrigin(FileSystem& files, const std::string& member_dir) {

@@ -7,12 +7,14 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
 #include "base/common/json.h"
 #include "base/common/lineage.h"
 #include "base/common/status.h"
+#include "base/common/types.h"
 #include "base/env/file_system.h"
 
 namespace mainstay::server {
@@ -29,6 +31,10 @@ struct StoredLineage {
   // helps to detect a peer that the operator forgot to restore. That peer's old membership data
   // says that this member has served clients, whereas a restored peer's data would not.
   bool unused = false;
+  // The peers that this member had admitted when `unused` was cleared. They belong to the same
+  // restore. The list stands in for the member list until that shows that a quorum has served. It
+  // is nullopt if the member was not restored, is still unused, or first ran an older version.
+  std::optional<std::set<MemberId>> first_peers = std::nullopt;
 
   friend bool operator==(const StoredLineage&, const StoredLineage&) = default;
 };

@@ -151,11 +151,24 @@ const Lineage* LineageGuard::OfferedLineage() const {
   return out;
 }
 
+void LineageGuard::MarkUsed() {
+  if (!std::exchange(stored_.unused, false)) {
+    return;
+  }
+  stored_.first_peers.emplace();
+  for (const auto& [id, peer] : peers_) {
+    if (peer.claim && peer.verdict.ok()) {
+      stored_.first_peers->insert(id);
+    }
+  }
+}
+
 void LineageGuard::SetLineage(Lineage lineage) {
   if (lineage.parent == 0) {
     lineage.parent = stored_.lineage.parent;
   }
-  stored_ = {std::move(lineage)};
+  stored_.lineage = std::move(lineage);
+  MarkUsed();
   ShowLineage();
   // This member has just learned its lineage ID, so it can now compare that ID with each peer's.
   // Check the peers again. A peer with a different ID belongs to another cluster and must be
@@ -186,13 +199,13 @@ bool LineageGuard::MayPublish() {
   {
     MutexLock lock(mu_);
     publishing_ = true;
-    const bool first_call = std::exchange(stored_.unused, false);
-    if (!first_call) {
+    if (!stored_.unused) {
       // Wait until the `unused` flag ("restored, but never served clients") is cleared on disk too.
       // Otherwise the flag could return after a crash and contradict the published client URLs. If
       // writing the file failed, Tick() retries.
       return !saved_.unused;
     }
+    MarkUsed();
   }
   SaveLater();
   return false;
@@ -350,7 +363,23 @@ Status LineageGuard::Save() {
 
 // ---- Admitting peers
 
-Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view) const {
+bool LineageGuard::IsRecovering() const {
+  return !c_.shared.repair.store_ok() || c_.shared.repair.log() == LogPhase::kMissing;
+}
+
+bool LineageGuard::IsReplaying() const {
+  return c_.shared.applied_index.load() < commit_at_startup_.value() && !IsRecovering();
+}
+
+bool LineageGuard::IsWellInformed(const membership::View& view) const {
+  return ServedVoters(view) >= view.Quorum() || (began_here_ && publishing_);
+}
+
+bool LineageGuard::IsFirstPeer(MemberId peer, const membership::View& view) const {
+  return !IsWellInformed(view) && stored_.first_peers && stored_.first_peers->contains(peer);
+}
+
+Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view, bool replaying) const {
   const membership::Member* const member = view.Find(peer);
   if (view.removed.contains(peer) || (member != nullptr && HasServed(*member))) {
     return Service::kServed;
@@ -363,24 +392,27 @@ Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view) con
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.lineage.start != LineageStart::kInherited;
-  const bool well_informed = ServedVoters(view) >= view.Quorum() || (began_here_ && publishing_);
+  // After a crash in the first start, even the whole WAL may not show that a quorum has served. The
+  // first peers then lead this member back into its cluster, so it need not trust any other peer.
+  const bool can_tell = IsWellInformed(view) || (stored_.first_peers && !replaying);
   const auto known = peers_.find(peer);
-  const bool vouched =
-      peer == c_.shared.leadership.leader() || (known != peers_.end() && known->second.vouched);
-  return suspect && well_informed && !vouched ? Service::kNever : Service::kUnknown;
+  const bool vouched = peer == c_.shared.leadership.leader() || IsFirstPeer(peer, view) ||
+                       (known != peers_.end() && known->second.vouched);
+  return suspect && can_tell && !vouched ? Service::kNever : Service::kUnknown;
 }
 
 LineageClaim LineageGuard::OwnClaim(MemberId peer) const {
+  // Read this before the member list, so that a finished replay implies a current list.
+  const bool replaying = IsReplaying();
   const std::shared_ptr<const membership::View> view = c_.cluster.view();
   const membership::Member* const self = view->Find(c_.self);
-  return {
-      .lineage = stored_.lineage,
-      .unused = stored_.unused,
-      .awaits_id = AwaitsId(*view),
-      .served = self != nullptr && HasServed(*self),
-      .receiver = ServiceOf(peer, *view),
-      .revision = c_.shared.repair.store_ok() ? c_.shared.revision.load() : 0,
-      .recovering = !c_.shared.repair.store_ok() || c_.shared.repair.log() == LogPhase::kMissing};
+  return {.lineage = stored_.lineage,
+          .unused = stored_.unused,
+          .awaits_id = AwaitsId(*view),
+          .served = self != nullptr && HasServed(*self),
+          .receiver = ServiceOf(peer, *view, replaying),
+          .revision = c_.shared.repair.store_ok() ? c_.shared.revision.load() : 0,
+          .recovering = IsRecovering()};
 }
 
 std::string LineageGuard::ClaimFor(MemberId peer) const {
@@ -411,6 +443,13 @@ void LineageGuard::CountRefusals() {
   refused_gauge_.Set(static_cast<double>(foreign));
 }
 
+void LineageGuard::Peer::OnRequest(std::optional<LineageClaim> sent) {
+  if (sent || sends_claims) {
+    sends_claims = sent.has_value();
+    claim = std::move(sent);
+  }
+}
+
 Status LineageGuard::Admit(MemberId peer, std::string_view claim) {
   const bool connected = c_.peers.ActiveSince(peer) != kNever;
   MutexLock lock(mu_);
@@ -419,8 +458,7 @@ Status LineageGuard::Admit(MemberId peer, std::string_view claim) {
   if (const auto known = peers_.find(peer);
       connected && known != peers_.end() && known->second.verdict.ok() && known->second.vouched) {
     Peer sender = known->second;
-    sender.claim = DecodeClaim(claim);
-    sender.sends_claims = sender.claim.has_value();
+    sender.OnRequest(DecodeClaim(claim));
     MS_RETURN_IF_ERROR(Judge(peer, sender));
   }
   return AdmitLocked(peer, claim);
@@ -460,10 +498,7 @@ Status LineageGuard::AdmitLocked(MemberId id, std::string_view claim) {
                                           transport::kLineageMismatch, id.value()));
   }
   Peer& peer = Remember(id);
-  if (decoded || peer.sends_claims) {
-    peer.sends_claims = decoded.has_value();
-    peer.claim = std::move(decoded);
-  }
+  peer.OnRequest(std::move(decoded));
   SetVerdict(id, peer, Judge(id, peer));
   return peer.verdict;
 }
@@ -472,8 +507,7 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
   if (MS_FAULT(kAdmitAnyLineage)) {
     return absl::OkStatus();
   }
-  // Read this before the member list, so that a finished replay implies a current list.
-  const bool replaying = c_.shared.applied_index.load() < commit_at_startup_.value();
+  const bool replaying = IsReplaying();  // This must be read before OwnClaim() reads it.
   const LineageClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->lineage.id : 0;
   // A peer that once sent a snapshot with a lower revision than this member's probably has data
@@ -488,7 +522,7 @@ Status LineageGuard::Judge(MemberId id, Peer& peer) {
   // After a crash, the member list may be as old as the restore until the WAL has been replayed. A
   // peer that was admitted in the meantime could win an election and undo the restore. The replay
   // needs no peer, so the wait always ends. A recovering member needs a leader, and does not wait.
-  const bool awaits_replay = replaying && !own.recovering && NeedsMemberList(own, peer);
+  const bool awaits_replay = replaying && NeedsMemberList(own, peer);
   const bool undecided = awaits_replay || CannotBeMember(id, peer);
   if (!peer.claim) {
     return own.unused || own.receiver == Service::kNever || undecided ? Unavailable(kBeingChecked)
@@ -584,10 +618,11 @@ Round LineageGuard::AskForMemberLists(std::vector<MemberId> peers) {
     if (!sender->second.sends_claims) {
       sender->second.claim = ClaimFromMembers(members, response.member, c_.self);
     }
+    const bool trusted = sender->second.verdict.ok() &&
+                         (sender->second.vouched || IsFirstPeer(sender->first, *c_.cluster.view()));
     for (const membership::Member& member : members) {
       const auto peer = peers_.find(member.id);
-      if (sender->second.verdict.ok() && sender->second.vouched && HasServed(member) &&
-          peer != peers_.end()) {
+      if (trusted && HasServed(member) && peer != peers_.end()) {
         peer->second.vouched = true;
       }
     }

@@ -97,6 +97,10 @@ class LineageGuard {
 
   static constexpr size_t kPeersMax = 64;
   struct Peer {
+    // Records the claim of a request. A request without a claim keeps one that was built from the
+    // peer's member list.
+    void OnRequest(std::optional<LineageClaim> sent);
+
     // The peer's latest claim. An etcd peer sends no claim, so LineageGuard builds one from
     // the peer's member list.
     std::optional<LineageClaim> claim;
@@ -118,7 +122,15 @@ class LineageGuard {
   bool IsFoundingLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   bool CannotBeMember(MemberId id, const Peer& peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   static bool NeedsMemberList(const LineageClaim& own, const Peer& peer);
-  Service ServiceOf(MemberId peer, const membership::View& view) const
+  bool IsRecovering() const;
+  // Returns true while this member applies the entries that were committed before it started.
+  bool IsReplaying() const;
+  // Returns true if `view` is recent enough to show that a peer has not served in this lineage.
+  bool IsWellInformed(const membership::View& view) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns true if `view` is not recent enough, and StoredLineage::first_peers vouches for `peer`.
+  bool IsFirstPeer(MemberId peer, const membership::View& view) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  Service ServiceOf(MemberId peer, const membership::View& view, bool replaying) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   LineageClaim OwnClaim(MemberId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Peer& Remember(MemberId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -135,6 +147,8 @@ class LineageGuard {
   // Returns the Lineage that a peer has reported, preferably the leader's. A member without a
   // lineage ID copies the ID from the result. Returns null if no suitable peer has reported an ID.
   const Lineage* OfferedLineage() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Clears StoredLineage::unused, and sets StoredLineage::first_peers if the flag was set.
+  void MarkUsed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void SetLineage(Lineage lineage) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ShowLineage() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
