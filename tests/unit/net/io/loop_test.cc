@@ -165,7 +165,7 @@ TEST_F(BusyLoopTest, TheHeaviestUserDoesNotStarve) {
   std::promise<int> served_at;
   RunOn(loop_, [&] {
     FakeConnection* const heavy = Connect();
-    heavy->on_flush = [this, heavy] {
+    heavy->on_flush = [heavy] {
       UseProcessor(std::chrono::milliseconds(10));
       heavy->Receive();
     };
