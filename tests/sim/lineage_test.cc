@@ -135,6 +135,25 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAfterAPeerCrashesInItsFirstSta
   });
 }
 
+TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreIfAStoreIsNewerThanItsLineageFile) {
+  ForEachLineageSeed([](LineageRig& rig) {
+    RestoreTwoOfThree(rig);
+    rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
+    Node& node = rig.node(0);
+    const server::StoredLineage restored =
+        server::ReadLineage(node.disk(), node.member_dir()).value().value();
+    ASSERT_NO_FATAL_FAILURE(ServeBeforeMemberZeroPublishes(rig));
+    const int64_t acknowledged = rig.Write(5, /*via=*/1);
+    ASSERT_GT(acknowledged, 0);
+    rig.StopAll();
+    ASSERT_EQ(server::WriteLineage(node.disk(), node.member_dir(), restored), Status());
+    rig.Start(2);
+    rig.Start(0);
+    rig.Run(std::chrono::seconds(10));
+    rig.ExpectRefusalLasts(acknowledged);
+  });
+}
+
 // The members 0 and 1 crash at a random moment soon after the first election.
 void CrashAfterTheFirstElection(LineageRig& rig) {
   RunUntilTheFirstElection(rig);

@@ -305,9 +305,13 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
   const auto stored = ReadLineage(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.lineage = **stored;
-    // The flag in the file can be stale, because Mainstay 0.1.0 never clears it. An election alone
-    // must not clear the flag, because nothing else would then detect a peer that was not restored.
-    out.lineage.unused = out.lineage.unused && !served;
+    // The flag is stale if the store was flushed before the file was rewritten. The members that
+    // have served then vouch for the others. An election alone must not clear the flag, because
+    // nothing else would detect a peer that was not restored.
+    if (out.lineage.unused && served) {
+      out.lineage.unused = false;
+      out.lineage.first_peers.emplace();
+    }
     return absl::OkStatus();
   }
   if (!stored.ok()) {

@@ -25,7 +25,7 @@ enum class Service : uint8_t {
   kUnknown,  // It is not known whether the member has published its client URLs.
   kServed,   // The member has published its client URLs, or was removed from the cluster.
   // The member has never published its client URLs in this cluster. This value is used only if the
-  // local member list is recent enough to tell, for example if it has URLs for a quorum of voters.
+  // local member list has URLs for a quorum of voters, or if this member saw the cluster begin.
   kNever,
 };
 

@@ -392,8 +392,8 @@ Service LineageGuard::ServiceOf(MemberId peer, const membership::View& view, boo
   //   - A peer that is not in the member list, because it may have been added before the restore.
   const bool suspect =
       member != nullptr ? member->IsStarted() : stored_.lineage.start != LineageStart::kInherited;
-  // After a crash in the first start, even the whole WAL may not show that a quorum has served. The
-  // first peers then lead this member back into its cluster, so it need not trust any other peer.
+  // After a crash in the first start, even the whole WAL may not show that a quorum has served. Any
+  // peer but the first peers must then wait until a trusted member vouches for it.
   const bool can_tell = IsWellInformed(view) || (stored_.first_peers && !replaying);
   const auto known = peers_.find(peer);
   const bool vouched = peer == c_.shared.leadership.leader() || IsFirstPeer(peer, view) ||
