@@ -332,7 +332,8 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   EXPECT_EQ(store_->revision(), 4);
   EXPECT_EQ(store_->View().revision(), 4);
   Record record;
-  ASSERT_TRUE(DecodeRecord(before->Get("a", 2)->view(), &record));
+  const Buffer encoded = before->Get("a", 2).value();
+  ASSERT_TRUE(DecodeRecord(encoded.view(), &record));
   EXPECT_EQ(record.value, "old");
   EXPECT_EQ(old->open_views(), 2);
   before.reset();
