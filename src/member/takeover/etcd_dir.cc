@@ -155,6 +155,17 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
+// The v2 store has no name for a member that has not served yet, but the database has one if that is
+// an initial member. LineageGuard needs the name to suspect a member that was left out of a restore.
+void AddMissingNames(const membership::View& database, membership::View* cluster) {
+  for (auto& [id, member] : cluster->members) {
+    if (const membership::Member* const named = database.Find(id);
+        named != nullptr && member.name.empty()) {
+      member.name = named->name;
+    }
+  }
+}
+
 // Checks for keys written through etcd's v2 API, which Mainstay cannot convert. `keys` holds the v2
 // keys that existed before `entries`. The function adds the keys that `entries` write, and removes
 // the keys that committed entries delete. If any key remains, `policy` decides between an error and
@@ -284,6 +295,7 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
       MS_ASSIGN_OR_RETURN(at_snapshot, server::DecodeV2Store(v2_store.view(), &v2_keys));
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
+    AddMissingNames(head.cluster, &out.cluster);
   }
   // Look for keys written through etcd's v2 API, which the conversion would lose. For etcd 3.5,
   // check all entries. etcd 3.6 and later have no v2 API, so their applied v2 keys are already

@@ -6,6 +6,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <functional>
 #include <map>
 #include <memory>
@@ -425,6 +426,23 @@ TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   EXPECT_THAT(
       server::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
       HasSubstr("too much v2 data"));
+}
+
+// After `etcdutl snapshot restore`, only the database has the names of the members.
+TEST_F(TakeoverTest, AMemberWithoutANameInTheV2StoreGetsItFromTheDatabase) {
+  const membership::View before = Read().value().cluster;
+  const auto unnamed = std::ranges::find_if(
+      before.members, [](const auto& entry) { return entry.second.name.empty(); });
+  ASSERT_NE(unnamed, before.members.end());
+  EditDatabase([&](snapshot::BucketEntries& buckets) {
+    for (auto [id, member] : before.members) {
+      member.name = "from the database";
+      buckets["members"][fmt::format("{:x}", id.value())] = membership::MemberToJson(member);
+    }
+  });
+  auto expected = before.members;
+  expected[unnamed->first].name = "from the database";
+  EXPECT_EQ(Read().value().cluster.members, expected);
 }
 
 TEST_F(TakeoverTest, AMalformedV2RequestIsRejected) {
