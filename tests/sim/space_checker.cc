@@ -21,9 +21,6 @@ constexpr int64_t kQuotaPerReserve = 16;
 constexpr int64_t kKeptPercentMin = 70;
 // A volume holds a store of at least this fraction of its size.
 constexpr uint64_t kVolumePerStore = 16;
-constexpr std::chrono::milliseconds kPollInterval{100};
-// A member asks for reports every five seconds. Measuring, the timer and the call add a second each.
-constexpr std::chrono::seconds kReportAgeMax{8};
 
 bool HasSpaceRules(const server::Options& flags) {
   return flags.quota_backend_bytes >= flags.managed_quota_bytes_min;
@@ -82,12 +79,8 @@ std::optional<SpaceChecker::Position> SpaceChecker::PositionOf(Node& node) const
       replica->position.index.value() != node.server().GetStatus().raft_applied_index) {
     return std::nullopt;
   }
-  return Position{node.incarnation(),
-                  replica->revision,
-                  replica->compaction_begun,
-                  replica->compaction_finished,
-                  replica->leases * SpaceModel::kBytesPerLease,
-                  std::min(replica->compaction_finished, std::ranges::min(finished_compactions_))};
+  return Position{node.incarnation(), replica->revision, replica->compaction_begun,
+                  replica->compaction_finished, replica->leases * SpaceModel::kBytesPerLease};
 }
 
 void SpaceChecker::Write(int node,
@@ -104,7 +97,7 @@ void SpaceChecker::Write(int node,
     if (sent && response.error == Error::kNoSpace) {
       ++(grants ? counts.refused_grants : counts.refused_puts);
       if (puts) {  // A transaction can be too large for a store that is not full.
-        CheckRefusal(via, *sent, response);
+        CheckRefusal(via, *sent);
       }
     } else if (sent && response.ok() && grants) {
       CheckGrant(via, *sent);
@@ -129,18 +122,12 @@ void SpaceChecker::Compact(int node) {
 // ---- Being full is a measurement
 
 void SpaceChecker::Poll() {
-  int64_t finished = INT64_MAX;
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (const std::optional<Position> at = PositionOf(*node)) {
       CheckAlarms(*node, *at);
-      finished = std::min(finished, at->compaction_finished);
     }
   }
-  finished_compactions_.push_back(finished);
-  if (std::ssize(finished_compactions_) > kReportAgeMax / kPollInterval) {
-    finished_compactions_.pop_front();
-  }
-  world_.After(kPollInterval, [this] { Poll(); });
+  world_.After(std::chrono::milliseconds(100), [this] { Poll(); });
 }
 
 void SpaceChecker::CheckAlarms(Node& node, const Position& at) {
@@ -161,12 +148,8 @@ void SpaceChecker::CheckAlarms(Node& node, const Position& at) {
   }
 }
 
-void SpaceChecker::CheckRefusal(Node& node, const Position& sent, const Response& response) {
-  const auto* const detail = std::get_if<server::ErrorDetail>(&response.body);
-  const bool by_report =
-      detail != nullptr && detail->text.starts_with("the disks of other members");
-  const int64_t compaction = by_report ? sent.compaction_reported : sent.compaction_finished;
-  const int64_t size = model_.Size(history_.revision(), compaction) + LeaseBytesMax();
+void SpaceChecker::CheckRefusal(Node& node, const Position& sent) {
+  const int64_t size = model_.Size(history_.revision(), sent.compaction_finished) + LeaseBytesMax();
   if (size < LimitMin(node) && !MayStoreAlarms()) {
     world_.Violation(fmt::format("member {} refuses a put with at most {} of {} bytes",
                                  node.number(), size, LimitMin(node)));

@@ -8,7 +8,6 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -64,8 +63,6 @@ class SpaceChecker {
     int64_t compaction_begun = 0;
     int64_t compaction_finished = 0;
     int64_t lease_bytes = 0;
-    // The compaction that the member's reports of the other members' disks certainly include.
-    int64_t compaction_reported = 0;
   };
   struct Account {
     MemberId first_id;
@@ -82,7 +79,7 @@ class SpaceChecker {
   int64_t LeaseBytesMax() const;
   void Poll();
   void CheckAlarms(Node& node, const Position& at);
-  void CheckRefusal(Node& node, const Position& sent, const Response& response);
+  void CheckRefusal(Node& node, const Position& sent);
   void CheckGrant(Node& node, const Position& sent);
   void CheckReserve(Node& node, const Position& sent, int64_t revision);
   void CheckTenant(Node& node, const Position& sent, int64_t revision);
@@ -98,8 +95,6 @@ class SpaceChecker {
   std::vector<Account> accounts_;  // By node.
   // The smallest disk limits all members while the quorum depends on it.
   uint64_t volume_bytes_min_ = UINT64_MAX;
-  // For each recent Poll(), the last compaction that all serving members had finished.
-  std::deque<int64_t> finished_compactions_ = {0};
   std::set<int64_t> requested_compactions_;
   int64_t tenant_quota_bytes_ = 0;
   int64_t tenant_quota_since_ = INT64_MAX;
