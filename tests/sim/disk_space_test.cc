@@ -245,6 +245,20 @@ TEST_F(DiskSpaceTest, DeletesCommitAfterOtherFilesFillTheFollowers) {
   EXPECT_EQ(Put(leader, 0), Error::kOk);
 }
 
+TEST_F(DiskSpaceTest, AnOutdatedReportOfAFullDiskRefusesNoPut) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  TrimWals();
+  Fill((leader + 1) % 3, 32 << 10);
+  Fill((leader + 2) % 3, 32 << 10);
+  Pass(9);
+  ASSERT_EQ(Put(leader, 0), Error::kNoSpace);
+  At((leader + 1) % 3).disk().SetCapacity(kLarge);
+  // The follower measures its disk in this time, but the leader does not poll it.
+  cluster_->world.RunFor(std::chrono::milliseconds(200));
+  EXPECT_EQ(Put(leader, 0), Error::kOk);
+}
+
 TEST_F(DiskSpaceTest, AFullLeaderHandsOverOnlyToAMemberWithSpace) {
   Start({kLarge, kLarge, kLarge});
   const int leader = cluster_->Leader();

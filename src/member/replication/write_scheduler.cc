@@ -209,7 +209,7 @@ void WriteScheduler::OnWindowMoved() {
 void WriteScheduler::Tick(MonoTime now) {
   OnWindowMoved();
   if (gate_ != nullptr) {
-    gate_->Tick();
+    gate_->Tick(now);
   }
   WarnOfOverload(now);
   // Refuse a write while it would still have two election timeouts to commit. A write that was

@@ -112,6 +112,7 @@ Round EmergencyCompactor::Run(SpaceDemand demand, MonoTime now) {
   Pending polled = c_.Ask(connected, CallOf(transport::kSpaceRoute), kSpacePollTimeout);
   const MemberResponses responses = co_await polled;
   OnReports(responses);
+  c_.shared.disk.reports_requested.store(now);
   if (c_.shared.disk.limit_may_rise.load() &&
       PercentOf(c_.shared.disk_limit_bytes.load(), kSimilarLimitPercent) <= space_.fill().limit) {
     demand.free_bytes = 0;  // Garbage goes before history.

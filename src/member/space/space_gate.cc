@@ -24,6 +24,10 @@ constexpr std::array<int64_t, kVitalKinds> kReserveSixteenths = {7, 1, 2, 3, 3};
 constexpr int kUncertainQueue = -1;
 // The queues of the writes that wait for disk space.
 constexpr int kSmallWriteQueue = 256, kLargeWriteQueue = 257, kPutQueue = 258;
+// The queue of the puts that wait for new disk reports from the other members.
+constexpr int kReportQueue = 259;
+// After this wait, the old reports decide. A stalled emergency compaction can delay the next poll.
+constexpr std::chrono::seconds kReportWaitMax{3};
 
 // Returns true if even a put to a quiet directory may have to wait for its margin.
 bool IsAtTheBrim(const Fill& fill) {
@@ -81,7 +85,7 @@ bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
   return false;
 }
 
-SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
+SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost, MonoTime now) {
   const bool fits = FitsDisk(cost, disk_.put_budget.load());
   if (!fits && cost > disk_.put_cost_max.load()) {
     return {.action = Action::kRefuse,
@@ -90,6 +94,11 @@ SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
   }
   if (cost > disk_.quorum_put_cost_max.load()) {
     disk_.needs_reports.store(true);
+    if (!trusts_reports_) {
+      // A compaction or an operator may have freed space since the last reports.
+      awaits_reports_since_ = awaits_reports_since_.value_or(now);
+      return {.action = Action::kWait, .queue = kReportQueue};
+    }
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail = "the disks of other members are full; free some space or enlarge them"};
@@ -106,7 +115,7 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_co
   const bool renews =
       claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
   if (verdict.action == Action::kPass && !renews) {
-    verdict = DecideByDisks(disk_cost);
+    verdict = DecideByDisks(disk_cost, now);
   }
   // Other vital writes obey their margins at first. A flood of them would use up those of others.
   const bool may_use_reserve =
@@ -202,7 +211,17 @@ int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
   return live - *live_bytes_min_;
 }
 
-void SpaceGate::Tick() {
+void SpaceGate::Tick(MonoTime now) {
+  trusts_reports_ =
+      awaits_reports_since_ && (disk_.reports_requested.load() >= *awaits_reports_since_ ||
+                                now - *awaits_reports_since_ >= kReportWaitMax);
+  if (trusts_reports_) {
+    awaits_reports_since_.reset();
+  }
+  ReleaseReserve();
+}
+
+void SpaceGate::ReleaseReserve() {
   if (!live_bytes_min_) {
     return;
   }

@@ -11,6 +11,8 @@
 #include <atomic>
 #include <cstdint>
 
+#include "base/common/time_types.h"
+
 namespace mainstay::server {
 
 // The size of a disk whose free space is unknown. Sums of a few such sizes do not overflow.
@@ -63,6 +65,8 @@ struct DiskState {
   // ---- Written by EmergencyCompactor, from the other members' reports
   // The highest `put_cost_max` that enough other voters have to form a quorum.
   std::atomic<int64_t> quorum_put_cost_max{kUnlimitedDisk};
+  // The time at which the reports behind `quorum_put_cost_max` were requested.
+  std::atomic<MonoTime> reports_requested{MonoTime(0)};
   // The ID of a voter that had space while this member was `exhausted`, or 0.
   std::atomic<uint64_t> successor{0};
 
