@@ -53,7 +53,8 @@ if(MAINSTAY_SANITIZER STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)
 elseif(MAINSTAY_SANITIZER STREQUAL "thread")
-  add_compile_options(-fsanitize=thread)
+  # This build usually runs all tests, so optimizing saves more time in them than it adds to the build.
+  add_compile_options(-fsanitize=thread -O1)
   add_link_options(-fsanitize=thread)
 endif()
 if(MAINSTAY_FUZZERS)
@@ -108,9 +109,9 @@ function(mainstay_library name)
   endforeach()
   target_link_libraries(${target} PUBLIC ${ARG_LIBS})
   mainstay_choose_optimization(${target})
-  # Optimizing instrumented code doubles the compile time, so sanitizer builds optimize only the
-  # libraries in which the tests spend the most time.
-  if(MAINSTAY_SANITIZER AND name MATCHES "^(backend|common|env|mvcc|wal)$")
+  # Optimizing instrumented code doubles the compile time, and CI runs only a few tests under
+  # AddressSanitizer. That build optimizes only the libraries in which those tests spend the most time.
+  if(MAINSTAY_SANITIZER STREQUAL "address" AND name MATCHES "^(backend|common|env|mvcc|wal)$")
     target_compile_options(${target} PRIVATE -O1)
   endif()
 
