@@ -64,11 +64,9 @@ class RpcTest : public ::testing::Test {
     SetDeadline(&context);
     return Of((stub.*method)(&context, request, response));
   }
-  // Returns the time at which a wait that begins now counts as a hang.
-  static std::chrono::system_clock::time_point WaitDeadline() {
-    return std::chrono::system_clock::now() + std::chrono::seconds(20);
+  static void SetDeadline(grpc::ClientContext* context) {
+    context->set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
   }
-  static void SetDeadline(grpc::ClientContext* context) { context->set_deadline(WaitDeadline()); }
 
   pb::PutResponse Put(const std::string& key, const std::string& value, int64_t lease = 0) {
     pb::PutRequest request;

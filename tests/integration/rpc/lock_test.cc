@@ -26,7 +26,6 @@ class LockTest : public RpcTest {
 
   LockTest() : locks_(v3lockpb::Lock::NewStub(channel_)) {}
   ~LockTest() override {
-    CancelWaiters();
     queue_.Shutdown();
     void* tag = nullptr;
     bool ok = false;
@@ -34,9 +33,9 @@ class LockTest : public RpcTest {
     }
   }
 
-  // Starts a Lock call. It has no deadline, because it lasts for the turns of all earlier waiters.
   Waiter& Lock(int64_t lease) {
     Waiter& waiter = waiters_[lease];
+    SetDeadline(&waiter.context);
     v3lockpb::LockRequest request;
     request.set_name("l");
     request.set_lease(lease);
@@ -45,20 +44,11 @@ class LockTest : public RpcTest {
     waiter.reader->Finish(&waiter.response, &waiter.status, &waiter);
     return waiter;
   }
-  void CancelWaiters() {
-    for (auto& [lease, waiter] : waiters_) {
-      waiter.context.TryCancel();
-    }
-  }
-  // Waits for the next Lock call to finish and returns it. Fails the test if no call finishes.
+  // Waits for the next Lock call to finish and returns it.
   Waiter& Next() {
     void* tag = nullptr;
     bool ok = false;
-    if (queue_.AsyncNext(&tag, &ok, WaitDeadline()) != grpc::CompletionQueue::GOT_EVENT) {
-      ADD_FAILURE() << "no Lock call has finished";
-      CancelWaiters();
-      EXPECT_TRUE(queue_.Next(&tag, &ok));
-    }
+    EXPECT_TRUE(queue_.Next(&tag, &ok));
     return *static_cast<Waiter*>(tag);
   }
   void Unlock(const std::string& key) {
@@ -67,9 +57,9 @@ class LockTest : public RpcTest {
     v3lockpb::UnlockResponse response;
     EXPECT_EQ(Call(*locks_, &v3lockpb::Lock::Stub::Unlock, request, &response), kOkOutcome);
   }
-  void GrantHour(int64_t id) {
+  void GrantMinute(int64_t id) {
     pb::LeaseGrantResponse granted;
-    ASSERT_EQ(Grant(id, 3600, &granted), kOkOutcome);
+    ASSERT_EQ(Grant(id, 60, &granted), kOkOutcome);
   }
   // Waits until the lock has `count` keys, one for the holder and one for each waiter.
   void AwaitKeys(int64_t count) {
@@ -96,7 +86,7 @@ class LockTest : public RpcTest {
 TEST_F(LockTest, ManyWaitersTakeTurnsInTheOrderOfTheirKeys) {
   constexpr int64_t kWaiters = 500;
   for (int64_t lease = 1; lease <= kWaiters; ++lease) {
-    GrantHour(lease);
+    GrantMinute(lease);
   }
   for (int64_t lease = 1; lease <= kWaiters; ++lease) {
     Lock(lease);
@@ -125,7 +115,7 @@ TEST_F(LockTest, ManyWaitersTakeTurnsInTheOrderOfTheirKeys) {
 // reports it at once.
 TEST_F(LockTest, WaiterWithARevokedLeaseFailsAndIsSkipped) {
   for (int64_t lease : {1, 2, 3}) {
-    GrantHour(lease);
+    GrantMinute(lease);
   }
   Lock(1);
   ASSERT_EQ(Of(Next().status), kOkOutcome);
@@ -143,8 +133,8 @@ TEST_F(LockTest, WaiterWithARevokedLeaseFailsAndIsSkipped) {
 }
 
 TEST_F(LockTest, CancelledWaiterLeavesNoKey) {
-  GrantHour(1);
-  GrantHour(2);
+  GrantMinute(1);
+  GrantMinute(2);
   Lock(1);
   ASSERT_EQ(Of(Next().status), kOkOutcome);
   Lock(2);
@@ -158,8 +148,8 @@ TEST_F(LockTest, CancelledWaiterLeavesNoKey) {
 TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
   auto elections = v3electionpb::Election::NewStub(channel_);
   using Stub = v3electionpb::Election::Stub;
-  GrantHour(1);
-  GrantHour(2);
+  GrantMinute(1);
+  GrantMinute(2);
   grpc::ClientContext context;
   SetDeadline(&context);
   v3electionpb::LeaderRequest name;
