@@ -53,7 +53,7 @@ if(MAINSTAY_SANITIZER STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
   add_link_options(-fsanitize=address,undefined)
 elseif(MAINSTAY_SANITIZER STREQUAL "thread")
-  # This build usually runs all tests, so optimizing saves more time in them than it adds to the build.
+  # CI does not make this build, so its compile time matters less than the speed of its tests.
   add_compile_options(-fsanitize=thread -O1)
   add_link_options(-fsanitize=thread)
 endif()
