@@ -8,12 +8,14 @@
 
 #include <algorithm>
 #include <climits>
+#include <cstdlib>
 #include <string_view>
 #include <thread>
 #include <utility>
 
 #include "absl/strings/cord.h"
 
+#include "base/common/check.h"
 #include "base/common/error.h"
 #include "base/common/error_table.h"
 #include "base/common/go_text.h"
@@ -166,6 +168,15 @@ StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOpti
 }
 #pragma GCC diagnostic pop
 
+// Keeps gRPC's shutdown from overlapping with the exit of the process. gRPC shuts down in the
+// background if one of its own threads releases the last channel. The first call below waits for a
+// shutdown that has begun, and the second prevents a later one.
+void SettleGrpcAtExit() {
+  if (grpc_is_initialized() != 0) {
+    grpc_init();
+  }
+}
+
 // Sends one Status request on `channel` without waiting for a connection. If the channel is down,
 // the request fails with the connection error as its message. gRPC offers no other way to learn why
 // a channel is down.
@@ -255,6 +266,8 @@ absl::Status FromGrpc(const grpc::Status& status) {
 absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
                                                            const std::string& endpoint,
                                                            ChannelOptions channel) {
+  static const bool registered = std::atexit(SettleGrpcAtExit) == 0;
+  MS_CHECK(registered);
   const Target target = ParseEndpoint(endpoint);
   grpc::ChannelArguments args = Arguments(options);
   args.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, channel.ping_without_calls ? 1 : 0);
