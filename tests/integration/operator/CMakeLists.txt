@@ -29,6 +29,8 @@ mainstay_script_test(operator_pod pod_test.py TIMEOUT 900)
 if(MAINSTAY_SANITIZER)
   set(rss_flags --no-rss)
   set(memory_flags --no-rss --puts=3000)
+  # mainstayctl gives its early probes 500 ms, of which an instrumented build needs about half.
+  set_tests_properties(operator_advice PROPERTIES RUN_SERIAL ON)
 endif()
 mainstay_script_test(operator_memory memory_test.py ARGS ${memory_flags})
 mainstay_script_test(operator_large_requests large_requests_test.py ARGS ${rss_flags} TIMEOUT 900)
