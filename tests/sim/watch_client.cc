@@ -1,8 +1,8 @@
 // A simulated client that lists some keys, watches them from the revision of the list, and resumes
 // when its stream breaks. It compares every watch response with the History.
 //
-// Events must arrive in order, exactly once, and in whole revisions. A progress notification must
-// not skip an event. A watch may be canceled as compacted only if its revision was compacted.
+// Events must arrive in order, exactly once, and in whole revisions. Neither a progress notification
+// nor the header of a response with events may skip an event. A watch may be canceled as compacted only if its revision was compacted.
 #include <memory>
 #include <utility>
 #include <vector>
@@ -59,6 +59,7 @@ class WatchClient : public Client {
     bool no_delete = false;
     bool progress = false;
     bool fragment = false;
+    bool resumes_after_header = false;  // Otherwise the watch resumes after its last event.
     etcdserverpb::WatchResponse parts;  // The fragments received so far of the current response.
     bool listed = false;
     MonoTime lost_at{0};  // The time at which the watch was canceled as compacted.
@@ -104,6 +105,7 @@ class WatchClient : public Client {
       watch.no_delete = c_.world.Chance(10);
       watch.progress = c_.world.Chance(50);
       watch.fragment = c_.world.Chance(50);
+      watch.resumes_after_header = i % 2 == 0;
       watches_.push_back(watch);
     }
   }
@@ -196,7 +198,7 @@ class WatchClient : public Client {
       if (!watch.fragment) {
         return c_.world.Violation("a watch gets fragments that it did not ask for");
       }
-      watch.parts.mutable_events()->MergeFrom(message.events());
+      watch.parts.MergeFrom(message);
       if (!message.fragment()) {
         OnEvents(watch, watch.parts);
         watch.parts.Clear();
@@ -255,6 +257,9 @@ class WatchClient : public Client {
         }
       }
       watch.next = revision + 1;
+    }
+    if (watch.resumes_after_header) {
+      OnProgress(watch, message.header().revision());
     }
   }
 

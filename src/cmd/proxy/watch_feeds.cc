@@ -123,7 +123,7 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   void OnResponse(const Buffer& bytes);
   void OnEnd(const Status& status);
   void Distribute(WatchResponse& response);
-  void MergeOrList(int64_t store_revision);
+  void MergeOrList();
   void Unlist();
 
   FeedRegistry& registry_;
@@ -134,6 +134,8 @@ class WatchFeed : public std::enable_shared_from_this<WatchFeed> {
   std::unique_ptr<UpstreamCall> upstream_;
   net::LoopTimer reopen_;
   int64_t next_ = 0;  // The next revision that the member is expected to send on this stream.
+  // The highest revision that the member has reported. The header of past events can be lower.
+  int64_t store_revision_ = 0;
   std::multimap<std::string, WatchFeed*>::iterator listing_;
 };
 
@@ -480,7 +482,8 @@ void WatchFeed::OnResponse(const Buffer& bytes) {
   } else if (!response.created() || next_ == 0) {
     next_ = std::max(next_, response.header().revision() + 1);
   }
-  MergeOrList(response.header().revision());
+  store_revision_ = std::max(store_revision_, response.header().revision());
+  MergeOrList();
 }
 
 void WatchFeed::Distribute(WatchResponse& response) {
@@ -505,7 +508,7 @@ void WatchFeed::Distribute(WatchResponse& response) {
   }
 }
 
-void WatchFeed::MergeOrList(int64_t store_revision) {
+void WatchFeed::MergeOrList() {
   const auto [first, end] = registry_.caught_up.equal_range(key_);
   for (auto place = first; place != end; ++place) {
     WatchFeed& other = *place->second;
@@ -523,7 +526,7 @@ void WatchFeed::MergeOrList(int64_t store_revision) {
     }
     return;
   }
-  if (next_ == store_revision + 1 && listing_ == registry_.caught_up.end()) {
+  if (next_ == store_revision_ + 1 && listing_ == registry_.caught_up.end()) {
     listing_ = registry_.caught_up.emplace(key_, this);
   }
 }

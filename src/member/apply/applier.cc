@@ -338,6 +338,9 @@ void Applier::Publish() {
     MutexLock lock(pin_mu_);
     p_.state.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
       p_.hub.Publish(std::move(events), p_.state.store.revision());
+      if (!compactions_begun_.empty()) {
+        p_.hub.BeforeCompaction(p_.state.store.compact_revision());
+      }
     });
     pinned_applied_ = last_;
     pinned_hash_ = hash_;

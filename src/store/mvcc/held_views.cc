@@ -94,6 +94,25 @@ StatusOr<std::shared_ptr<const PublishedState>> HeldViews::Resume(
   return std::shared_ptr<const PublishedState>(std::move(out));
 }
 
+std::shared_ptr<const PublishedState> HeldViews::Extend(
+    const ViewHold& hold, const std::shared_ptr<const PublishedState>& later) {
+  auto out = std::make_shared<PublishedState>();
+  out->shared = later->shared;
+  out->next = std::const_pointer_cast<PublishedState>(later);
+  out->root = later->root;
+  out->revision = later->revision;
+  out->compact_revision = hold.compact_revision;
+  // The read gets a hold of its own, because several threads can read at once.
+  out->hold = std::make_shared<ViewHold>(*out);
+  MutexLock lock(mu_);
+  if (hold.revoked || hold.shared != later->shared) {
+    return nullptr;
+  }
+  out->hold->resumed = out;
+  out->hold->revision_position = by_oldest_needed_.emplace(hold.compact_revision, out->hold.get());
+  return out;
+}
+
 size_t HeldViews::size() const {
   MutexLock lock(mu_);
   return by_oldest_needed_.size();
@@ -140,6 +159,11 @@ size_t HeldViews::RevokeBelow(int64_t revision) {
 HeldView ReadView::Hold(int64_t oldest_needed) const {
   return HeldView(
       published_->shared->held_views.Add(published_, oldest_needed, /*keep_state=*/true));
+}
+
+std::optional<ReadView> HeldView::Extend(const ReadView& later) const {
+  auto state = hold_->shared->held_views.Extend(*hold_, later.published_);
+  return state != nullptr ? std::optional(ReadView(std::move(state))) : std::nullopt;
 }
 
 StatusOr<ReadView> HeldView::Resume() const {

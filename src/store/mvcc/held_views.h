@@ -47,6 +47,9 @@ class HeldViews {
   // canceled the reader. The reader's revision stays safe from compaction while the returned state
   // exists.
   StatusOr<std::shared_ptr<const PublishedState>> Resume(const std::shared_ptr<ViewHold>& hold);
+  // Implements HeldView::Extend(). Returns null instead of nullopt.
+  std::shared_ptr<const PublishedState> Extend(const ViewHold& hold,
+                                               const std::shared_ptr<const PublishedState>& later);
   // Returns the number of suspended readers that currently protect their revisions against
   // compaction.
   size_t size() const;

@@ -93,8 +93,8 @@ void Store::Impl::Finish(Txn* txn, WriteContext& context) {
 }
 
 void Store::Impl::RecordEvent(Event::Type type, Buffer kv, const KeyRecord* old) {
-  // A large delete is often followed by a compaction, which would cancel the watchers that must
-  // read it from the store. Its events hold no values, so they get more room.
+  // The events of a delete hold no values, so they get more room. Watchers then need not read a
+  // large delete from the store, which would delay the compaction that often follows it.
   constexpr size_t kDeleteAllowance = 8;
   event_bytes +=
       (sizeof(Event) + kv.size()) / (type == Event::Type::kDelete ? kDeleteAllowance : 1);

@@ -72,6 +72,10 @@ class HeldView {
   // if the store has canceled this reader for delaying a compaction too long.
   // REQUIRES: the ReadView from the previous Resume() has been destroyed.
   StatusOr<ReadView> Resume() const;
+  // Returns `later` as it would be without the compactions since Hold(). The result supports only
+  // ReadHistory(). Returns nullopt if the store has canceled this reader or has been replaced.
+  // REQUIRES: Hold() was called without an argument.
+  std::optional<ReadView> Extend(const ReadView& later) const;
 
  private:
   friend class RangeCursor;

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <vector>
 
 #include "base/common/error.h"
@@ -39,12 +40,17 @@ class HistorySource {
   virtual ~HistorySource() = default;
   // Reads the events of the requested revisions. If revision `from` is not visible in the store
   // yet, returns an empty chunk with last_revision = from - 1. Returns kCompacted if `from` is
-  // below the compacted revision, and another error if the read fails. Thread-safe, and may block
+  // below oldest_revision(), and another error if the read fails. Thread-safe, and may block
   // on disk I/O.
   virtual ErrorOr<HistoryChunk> Read(const Request& request) = 0;
-  // Returns the revision of the last compaction, which is the oldest revision that can still be
-  // read. Thread-safe, and never blocks.
+  // Returns the revision of the last compaction, which is the oldest revision at which a new
+  // watcher can start. Thread-safe, and never blocks.
   virtual int64_t compacted_revision() const = 0;
+  // Asks that Read() ignore later compactions for as long as the result exists. The source may
+  // give up the revisions earlier. Thread-safe, and never blocks.
+  virtual std::shared_ptr<const void> Retain() { return nullptr; }
+  // Returns the oldest revision that Read() accepts. Thread-safe, and never blocks.
+  virtual int64_t oldest_revision() { return compacted_revision(); }
 };
 
 }  // namespace mainstay::watch

@@ -12,8 +12,8 @@
 namespace mainstay::watch {
 
 struct Hub::Impl {
-  Impl(const HubOptions& o, Clock& c, int64_t revision)
-      : options(o), clock(c), log(o.log_bytes_max, revision) {}
+  Impl(const HubOptions& o, Clock& c, HistorySource& h, int64_t revision)
+      : options(o), clock(c), history(h), log(o.log_bytes_max, revision) {}
 
   Inbox& inbox(StreamId stream) {
     MS_CHECK_LT(stream.shard, shards.size());
@@ -34,6 +34,7 @@ struct Hub::Impl {
 
   const HubOptions options;
   Clock& clock;
+  HistorySource& history;
   EventLog log;
   const std::shared_ptr<Stats> stats = std::make_shared<Stats>();
   std::vector<std::unique_ptr<Shard>> shards;
@@ -69,7 +70,7 @@ void AddMetrics(MetricRegistry& metrics, const std::shared_ptr<Stats>& stats) {
 }  // namespace
 
 Hub::Hub(Params params)
-    : impl_(std::make_unique<Impl>(params.options, params.clock, params.revision)) {
+    : impl_(std::make_unique<Impl>(params.options, params.clock, params.history, params.revision)) {
   MS_CHECK_GT(params.options.shards, 0);
   AddMetrics(params.metrics, impl_->stats);
   for (int i = 0; i < params.options.shards; ++i) {
@@ -141,6 +142,15 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
     impl_->log.Reset(revision);
   }
   impl_->WakeBusyShards(events);
+}
+
+void Hub::BeforeCompaction(int64_t revision) {
+  const message::Compaction compaction{revision, impl_->clock.Now(), impl_->history.Retain()};
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    if (shard->open_streams() > 0) {
+      shard->inbox()->Push(compaction);
+    }
+  }
 }
 
 void Hub::Reset(int64_t revision) {

@@ -19,8 +19,10 @@
 //             I4 A progress notification for revision R is sent after all events of its watchers up
 //                to R, and before any event after R.
 //             I5 Nothing is sent on a stream after StreamSink::Fail().
-// Threads     Publish(), Reset(), CancelAllAsCompacted() and EndAllStreams() run on the apply
-//             thread. OpenStream(), Create(), Cancel(), Progress(), CloseStream() and OnDrained()
+//             I6 With a response that has events, a watcher has all its events up to the revision
+//                in the header. The fragments of a response count as one response.
+// Threads     The methods from Publish() to Reset() run on the apply thread.
+//             OpenStream(), Create(), Cancel(), Progress(), CloseStream() and OnDrained()
 //             are thread-safe. The requests that one thread makes for a stream are handled in
 //             order. Shards run on the "watch-N" threads, unless a test or the simulator runs them
 //             through shard_task(). History is read on the WorkPool if there is one.
@@ -235,6 +237,10 @@ class Hub {
   // needs the omitted events reads them from the MVCC store.
   // REQUIRES: the batches have consecutive revisions, and the last one is at `revision`.
   void Publish(std::vector<mvcc::EventBatch> batches, int64_t revision);
+  // Announces a compaction to `revision`. The compacted events stay readable for a limited time, so
+  // that the existing watchers can still receive them. Call this after Publish(), and before any
+  // reader can see the compaction.
+  void BeforeCompaction(int64_t revision);
   // Returns true if any stream is open. While no stream is open, the caller does not need to
   // collect events for Publish().
   bool has_open_streams() const;

@@ -125,6 +125,7 @@ bool Shard::RunOnce() {
   did |= RunTimers();
   did |= EndStalled();
   did |= CatchUp();
+  ReleaseHistory();
   did |= RespondToProgressRequests();
   did |= SendFollowUps();
   light_.store(index_.size() <= kInlineWatchersMax && catch_up_.empty() && blocked_streams_ == 0);
@@ -149,6 +150,9 @@ MonoTime Shard::NextWake() const {
   MonoTime out = ticks_.empty() ? kNever : ticks_.begin()->first;
   if (!catch_up_.empty() && history_read_ == HistoryRead::kNone) {
     out = std::min(out, retry_at_);
+  }
+  if (!retained_.empty()) {
+    out = std::min(out, release_check_at_);
   }
   if (!drained_wakes_) {
     out = std::min(out, idle_at_);
@@ -196,6 +200,8 @@ void Shard::Handle(ShardMessage message) {
     HandleClose(close->stream);
   } else if (const auto* all = std::get_if<message::CancelAllAsCompacted>(&message)) {
     CancelAllAsCompacted(all->revision);
+  } else if (auto* compaction = std::get_if<message::Compaction>(&message)) {
+    retained_.push_back(std::move(*compaction));
   } else if (const auto* end = std::get_if<message::EndAllStreams>(&message)) {
     EndAllStreams(end->error);
   } else if (const auto* inspect = std::get_if<message::Inspect>(&message)) {

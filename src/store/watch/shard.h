@@ -72,6 +72,11 @@ struct Close {
 struct CancelAllAsCompacted {
   int64_t revision;
 };
+struct Compaction {
+  int64_t compact_revision;
+  MonoTime since;
+  std::shared_ptr<const void> history;  // The result of HistorySource::Retain().
+};
 struct EndAllStreams {
   Error error;
 };
@@ -95,6 +100,7 @@ using ShardMessage = std::variant<message::Open,
                                   message::Progress,
                                   message::Close,
                                   message::CancelAllAsCompacted,
+                                  message::Compaction,
                                   message::EndAllStreams,
                                   message::Inspect,
                                   message::History>;
@@ -300,7 +306,8 @@ class Shard : public Task {
   // stream's send buffer is full, its watchers drop their pending events and read them again later,
   // starting at Watcher::resume_at.
   void FlushTouched();
-  void FlushWatcher(Watcher& watcher);
+  // Sends the watcher's pending events, which are all that it lacks up to revision `complete_to`.
+  void FlushWatcher(Watcher& watcher, int64_t complete_to);
   void ClearPending(Watcher& watcher);
   void Touch(Watcher& watcher);
   // Sends the pending events of the synced watchers. A watcher whose events could not all be sent
@@ -331,6 +338,8 @@ class Shard : public Task {
   bool DeliverChunk();
   void DeliverTo(const std::vector<Watcher*>& group);
   void SettleCaughtUp(Watcher& watcher);
+  // Lets the compactions proceed that no longer have to wait for a watcher.
+  void ReleaseHistory();
 
   // ---- Sending a large revision in parts (shard_parts.cc)
 
@@ -398,13 +407,14 @@ class Shard : public Task {
   // The watchers that have new matching events, which FlushTouched() will send.
   std::vector<Watcher*> touched_;
   size_t matches_ = 0;  // The total size of their Watcher::pending.
-  // If set, the revision to put in the header of a response with events. It is set to the newest
-  // processed revision while unsynced watchers receive past events. If unset, a header has the
-  // revision of the response's last event.
-  std::optional<int64_t> flush_revision_;
+  // While unsynced watchers receive past events, this is the last revision that was read for them.
+  std::optional<int64_t> catching_up_to_;
   BatchList batches_;
 
   CatchUpQueue catch_up_;
+  // The compactions that wait for unsynced watchers, oldest first, and the time of their next check.
+  std::deque<message::Compaction> retained_;
+  MonoTime release_check_at_ = MonoTime::zero();
   enum class HistoryRead : uint8_t { kNone, kRunning, kObsolete };
   // Whether the thread pool is reading past events for unsynced watchers. kObsolete means that a
   // read is running, but its result will be discarded. That happens when this member's data turns

@@ -39,6 +39,12 @@ constexpr size_t kFollowUpWatchersMax = 128;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
 constexpr auto kRetryOverByteLimit = std::chrono::milliseconds(100);
+// How long a compaction waits at most for the watchers that have not passed it yet. That is enough
+// to send the deletion of a million keys with their previous values.
+constexpr auto kRetentionMax = std::chrono::seconds(10);
+// A compaction does not wait for a stream whose client has left a response unread for this long. A
+// stalled watcher thus cannot make `etcdctl compact --physical` time out.
+constexpr auto kRetentionUnreadMax = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -118,7 +124,7 @@ bool Shard::CatchUp() {
   // watchers that need the same revisions share the result.
   Watcher& chosen = catch_up_.TakeTurn();
   if (!ReadLog(chosen)) {
-    if (chosen.cursor < p_.history.compacted_revision()) {
+    if (chosen.cursor < p_.history.oldest_revision()) {
       MarkCompacted(chosen, p_.history.compacted_revision());
       return true;
     }
@@ -239,9 +245,10 @@ void Shard::HandleHistory(message::History message) {
 
 void Shard::HandleHistoryError(const message::History& message) {
   if (message.error == Error::kCompacted) {
+    const int64_t oldest = p_.history.oldest_revision();
     const int64_t compacted = p_.history.compacted_revision();
     retry_at_ = p_.clock.Now() + kRetry;
-    while (!catch_up_.empty() && catch_up_.furthest_behind().cursor < compacted) {
+    while (!catch_up_.empty() && catch_up_.furthest_behind().cursor < oldest) {
       MarkCompacted(catch_up_.furthest_behind(), compacted);
     }
     return;
@@ -290,7 +297,7 @@ bool Shard::DeliverChunk() {
 }
 
 void Shard::DeliverTo(const std::vector<Watcher*>& group) {
-  flush_revision_ = seen_;
+  catching_up_to_ = chunk_->last;
   KeyIndex<Watcher> index;
   const bool plain = group.size() <= kPlainMatchMax;
   for (Watcher* watcher : group) {
@@ -313,6 +320,7 @@ void Shard::DeliverTo(const std::vector<Watcher*>& group) {
     }
   }
   FlushTouched();
+  catching_up_to_.reset();
   touched_.clear();
   for (Watcher* watcher : group) {
     SettleCaughtUp(*watcher);
@@ -330,6 +338,26 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
     // compaction must have removed that value after the watcher was created. If the client watches
     // again from the compacted revision, it receives the event without prev_kv.
     MarkCompacted(watcher, std::max(resume_at, p_.history.compacted_revision()));
+  }
+}
+
+void Shard::ReleaseHistory() {
+  if (retained_.empty() || now_ < release_check_at_) {
+    return;
+  }
+  release_check_at_ = now_ + kRetry;
+  int64_t needed = INT64_MAX;
+  for (const auto& [number, stream] : streams_) {
+    if (stream->credit.oldest() > now_ - kRetentionUnreadMax) {
+      for (const int64_t id : stream->unsynced) {
+        needed = std::min(needed, stream->watchers.at(id)->cursor);
+      }
+    }
+  }
+  // The compaction revision itself counts, because its events lose their previous values.
+  while (!retained_.empty() && (retained_.front().compact_revision < needed ||
+                                now_ - retained_.front().since >= kRetentionMax)) {
+    retained_.pop_front();
   }
 }
 

@@ -28,7 +28,6 @@ bool Shard::DrainLog() {
     seen_ = target;
     return true;
   }
-  flush_revision_.reset();
   while (seen_ < target) {
     int64_t base = 0;
     const bool in_log = p_.log.ReadAfter(seen_, kDrainBatchesMax, kDrainBytesMax, &batches_, &base);
@@ -108,10 +107,10 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
     return;
   }
   if (MS_FAULT(kSplitRevision) && !watcher.pending.empty()) {
-    FlushWatcher(watcher);
+    FlushWatcher(watcher, batch.revision());
   }
   if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {
-    FlushWatcher(watcher);
+    FlushWatcher(watcher, batch.revision() - 1);
     if (watcher.resume_at != 0) {
       return;
     }
@@ -130,9 +129,8 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
 // Sends the pending events of each watcher that has just matched an event (`touched_`).
 // REQUIRES: the LoggedBatch objects that the pending events point into are still alive.
 void Shard::FlushTouched() {
-  // Sort the watchers so that the header revisions on a stream never decrease from one response to
-  // the next. A response's header carries the revision of its last event, so that revision is the
-  // sort key.
+  // Sort the watchers so that the header revisions of new events never decrease on a stream. Such a
+  // header carries the revision of the response's last event, so that revision is the sort key.
   std::stable_sort(touched_.begin(), touched_.end(), [](const Watcher* a, const Watcher* b) {
     const auto last = [](const Watcher* w) {
       return w->pending.empty() ? 0 : w->pending.back().batch->revision();
@@ -140,12 +138,13 @@ void Shard::FlushTouched() {
     return last(a) < last(b);
   });
   for (Watcher* watcher : touched_) {
-    FlushWatcher(*watcher);
+    const int64_t offered = catching_up_to_.value_or(seen_);
+    FlushWatcher(*watcher, watcher->resume_at != 0 ? watcher->resume_at - 1 : offered);
   }
   encoder_.Clear();
 }
 
-void Shard::FlushWatcher(Watcher& watcher) {
+void Shard::FlushWatcher(Watcher& watcher, int64_t complete_to) {
   if (watcher.pending.empty()) {
     return;
   }
@@ -153,12 +152,15 @@ void Shard::FlushWatcher(Watcher& watcher) {
   constexpr size_t kSmallOutputBytes = 16 << 10;
   if (stream.credit.blocked() ||
       (stream.credit.bytes() + watcher.pending_bytes > kSmallOutputBytes &&
-       LargeEventsWait(/*past=*/flush_revision_.has_value()))) {
+       LargeEventsWait(/*past=*/catching_up_to_.has_value()))) {
     watcher.resume_at = watcher.pending.front().batch->revision();
     watcher.lacks_prev = false;
   } else {
     const int64_t last = watcher.pending.back().batch->revision();
-    const ResponseHead head{.header = MakeHeader(flush_revision_.value_or(last)),
+    // As in etcd, new events have their own revision in the header, and the response that ends a
+    // catch-up has the current revision.
+    MS_CHECK_LE(last, complete_to);
+    const ResponseHead head{.header = MakeHeader(catching_up_to_ ? complete_to : last),
                             .watch_id = watcher.id};
     EventMessages messages(head, watcher.prev_kv,
                            watcher.fragment ? stream.options.fragment_bytes : 0, &encoder_,

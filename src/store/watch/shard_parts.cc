@@ -101,7 +101,7 @@ bool Shard::SendPart(Watcher& watcher, const LoggedBatch& batch, const message::
     return true;
   }
   Stream& stream = *watcher.stream;
-  const ResponseHead head{.header = MakeHeader(seen_),
+  const ResponseHead head{.header = MakeHeader(watcher.cursor),
                           .watch_id = watcher.id,
                           .fragment = watcher.fragment && !is_last};
   if (watcher.fragment || (is_first && is_last)) {

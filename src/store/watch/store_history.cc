@@ -34,8 +34,30 @@ ErrorOr<History> ReadView(const mvcc::ReadView& view,
 
 }  // namespace
 
+std::shared_ptr<const void> StoreHistory::Retain() {
+  auto held = std::make_shared<const mvcc::HeldView>(view_().Hold());
+  MutexLock lock(mu_);
+  while (!retained_.empty() && retained_.front().expired()) {
+    retained_.pop_front();
+  }
+  retained_.push_back(held);
+  return held;
+}
+
+mvcc::ReadView StoreHistory::RetainedView() {
+  MutexLock lock(mu_);
+  mvcc::ReadView view = view_();
+  for (; !retained_.empty(); retained_.pop_front()) {
+    const std::shared_ptr<const mvcc::HeldView> held = retained_.front().lock();
+    if (std::optional<mvcc::ReadView> extended = held ? held->Extend(view) : std::nullopt) {
+      return *std::move(extended);
+    }
+  }
+  return view;
+}
+
 ErrorOr<HistoryChunk> StoreHistory::Read(const Request& request) {
-  const mvcc::ReadView view = view_();
+  const mvcc::ReadView view = RetainedView();
   const int64_t to = std::min(request.to, view.revision());
   if (to < request.from) {
     return HistoryChunk{.batches = {}, .last_revision = request.from - 1};

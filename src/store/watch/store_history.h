@@ -4,9 +4,12 @@
 //             writes or compaction.
 #pragma once
 
+#include <deque>
 #include <functional>
+#include <memory>
 #include <utility>
 
+#include "base/common/mutex.h"
 #include "store/mvcc/store.h"
 #include "store/watch/history.h"
 
@@ -26,9 +29,16 @@ class StoreHistory : public HistorySource {
   // are logged.
   ErrorOr<HistoryChunk> Read(const Request& request) override;
   int64_t compacted_revision() const override { return view_().compact_revision(); }
+  std::shared_ptr<const void> Retain() override;
+  int64_t oldest_revision() override { return RetainedView().compact_revision(); }
 
  private:
+  // Returns the latest view, extended into the past by the oldest usable result of Retain().
+  mvcc::ReadView RetainedView();
+
   const std::function<mvcc::ReadView()> view_;
+  Mutex mu_;
+  std::deque<std::weak_ptr<const mvcc::HeldView>> retained_ ABSL_GUARDED_BY(mu_);  // Oldest first.
 };
 
 }  // namespace mainstay::watch

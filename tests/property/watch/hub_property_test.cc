@@ -364,6 +364,11 @@ void HubProperty::OnEvents(ModelWatch& watch, const WatchResponse& r) {
       watch.open_fragment = static_cast<int64_t>(at);
     }
   }
+  for (int64_t revision = watch.next; !r.fragment() && revision <= r.header().revision();
+       ++revision) {
+    ASSERT_TRUE(Matching(watch, revision).empty())
+        << "the header is ahead of revision " << revision;
+  }
 }
 
 void HubProperty::OnProgress(ModelWatch& watch, int64_t revision) {

@@ -172,7 +172,8 @@ TEST_F(HubDeliveryTest, HistoryComesInBoundedMessagesThenLive) {
       expected += 2;
     }
     if (messages <= 3) {
-      EXPECT_EQ(r.header().revision(), 2501) << "the store's revision when it was read";
+      EXPECT_EQ(r.header().revision(), std::min(1 + 1000 * messages, 2501))
+          << "the last revision read";
     }
   }
   EXPECT_EQ(expected, 2504);

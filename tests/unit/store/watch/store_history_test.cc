@@ -42,6 +42,9 @@ class StoreHistoryTest : public testing::Test {
     ASSERT_TRUE(backend_->Write(batch, {Index(++index_), Term(1)}).ok());
     store_->Publish([&](std::vector<mvcc::EventBatch>&& batches) {
       hub_->Publish(std::move(batches), store_->revision());
+      if (store_->compact_revision() != history_.compacted_revision()) {
+        hub_->BeforeCompaction(store_->compact_revision());
+      }
     });
   }
   void Put(const std::string& key, const std::string& value) {
@@ -56,6 +59,8 @@ class StoreHistoryTest : public testing::Test {
     Commit(
         [&](mvcc::WriteContext& c) { EXPECT_EQ(store_->Compact(revision, c.batch), Error::kOk); });
     while (physical && store_->compacting()) {
+      clock_.now += std::chrono::milliseconds(100);
+      Run();
       Commit([&](mvcc::WriteContext& c) { store_->CompactSome(c.batch); });
     }
   }
@@ -176,7 +181,52 @@ TEST_F(LargeRevisionTest, LossOfPermissionInsideAResponseEndsTheStream) {
   EXPECT_EQ(sink_->failed, Error::kInternal);
 }
 
-TEST_F(LargeRevisionTest, CompactionInsideAResponseEndsTheStream) {
+TEST_F(LargeRevisionTest, HeaderIsNotAheadOfLaterEvents) {
+  Delete("1", "2");  // Revision 102.
+  Put("150", "");
+  Create({.key = "1", .range_end = "2", .start_revision = 102});
+  EXPECT_THAT(ReadAll()[0], ElementsAre(100, 1));
+  EXPECT_EQ(sink_->responses.at(1).header().revision(), 102);
+}
+
+TEST_F(LargeRevisionTest, CompactionWaitsForTheExistingWatchers) {
+  Create({.key = "1", .range_end = "2", .prev_kv = true});
+  Delete("1", "2");  // Revision 102.
+  Compact(102, /*physical=*/false);
+  Put("150", "");
+  Compact(103, /*physical=*/false);
+  EXPECT_EQ(Watch(102).at(0).compact_revision(), 103) << "a new watcher is too late";
+  Commit([&](mvcc::WriteContext& c) { EXPECT_FALSE(store_->CompactSome(c.batch)); });
+  EXPECT_THAT(ReadAll()[0], ElementsAre(100, 1));
+  clock_.now += std::chrono::milliseconds(10);
+  Run();
+  Commit([&](mvcc::WriteContext& c) { EXPECT_TRUE(store_->CompactSome(c.batch)); });
+}
+
+TEST_F(LargeRevisionTest, CompactionWaitsAtMostTenSecondsForASlowClient) {
+  for (int i = 0; i < 5; ++i) {
+    Create({.key = "1", .range_end = "2", .prev_kv = true});
+  }
+  Delete("1", "2");
+  Compact(102, /*physical=*/false);
+  for (int second = 0; second <= 10; ++second, clock_.now += std::chrono::seconds(1)) {
+    hub_->OnDrained(stream_, std::exchange(sink_->unwritten, 0));
+    Run();
+    EXPECT_EQ(store_->reader_costs().held_views, second < 10 ? 1U : 0U) << second;
+  }
+}
+
+TEST_F(StoreHistoryTest, RetentionDoesNotApplyToAnotherStore) {
+  const std::shared_ptr<const void> retained = history_.Retain();
+  const auto old_backend = std::exchange(backend_, backend::NewMemoryBackend());
+  const auto old_store = std::exchange(store_, *mvcc::Store::Open(*backend_, {}));
+  Put("k", "1");
+  Put("k", "2");
+  Compact(3, /*physical=*/true);
+  EXPECT_EQ(history_.Read({.from = 2, .to = 3, .bytes_max = 100}).error(), Error::kCompacted);
+}
+
+TEST_F(LargeRevisionTest, CompactionInsideAnUnreadResponseEndsTheStream) {
   Create({.key = "1", .range_end = "2", .prev_kv = true});
   Delete("1", "2");
   Run();
