@@ -141,8 +141,8 @@ void Applier::HandleLeadership(bool leads, Term term) {
 void Applier::StartOfTerm(Term term) {
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
       !p_.state.cluster.migrating()) {
-    const lease::Time grace = saw_other_voters_ ? c_.options.deposed_leader_max() : lease::Time(0);
-    p_.state.lessor.Promote(term, grace, c_.clock.Now());
+    const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
+    p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
   }
 }
 

@@ -7,6 +7,7 @@
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
+#include "member/request/entry_codec.h"
 
 namespace mainstay::server {
 namespace {
@@ -323,12 +324,30 @@ void RaftDriver::OnMessage(raft::Message& message) {
       return;
     }
   }
+  if (message.type == raft::MessageType::kHeartbeatResp && message.term == c_.core.term()) {
+    NoteFollowerHeard(message.from);
+  }
   proposals_.stamps().OnMessage(message);
   policy_.OnMessage(message);
   if (message.type == raft::MessageType::kVote && !seen_leader_) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
   }
   c_.core.Step(std::move(message));
+}
+
+void RaftDriver::NoteFollowerHeard(MemberId follower) {
+  const raft::Voters& voters = c_.conf_state.voters;
+  if (std::ranges::count(voters, follower) == 0) {
+    return;
+  }
+  if (heard_.empty()) {
+    heard_since_ = c_.clock.Now();
+  }
+  heard_.insert(follower);
+  if (std::ssize(heard_) + 1 >= membership::QuorumOf(std::ssize(voters))) {
+    c_.shared.leadership.OnQuorumHeard(heard_since_);
+    heard_.clear();
+  }
 }
 
 bool RaftDriver::ProposeHeld() {
@@ -517,6 +536,13 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   if (!output.entries.empty() || output.snapshot) {
     disk_guard_.OnLogged(output.entries);
     progress_.last = output.entries.empty() ? Index(0) : output.entries.back().index;
+  }
+  if (c_.core.role() == raft::Role::kLeader) {
+    for (const raft::Entry& entry : output.entries) {
+      if (const std::optional<LeaseId> lease = PeekRevokedLease(entry.data.view())) {
+        c_.shared.revocations.Add(*lease, entry.index);
+      }
+    }
   }
   WalItem item;
   item.seq = output.persist_seq;

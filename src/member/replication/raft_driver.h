@@ -20,6 +20,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "base/common/metrics.h"
@@ -117,6 +118,7 @@ class RaftDriver : public Task {
   bool PollPersisted();
   bool PollApplied();
   void OnMessage(raft::Message& message);
+  void NoteFollowerHeard(MemberId follower);
   bool ProposeHeld();
   void OnReport(const PeerReport& report);
   void OnLogRead(LogRead& read);
@@ -169,6 +171,9 @@ class RaftDriver : public Task {
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
   ReplicationProgress progress_;
+  // The followers that have responded to a heartbeat since `heard_since_`. They are no quorum yet.
+  std::set<MemberId> heard_;
+  MonoTime heard_since_{0};
   // True if the WAL queue holds a write for which the wal thread has not been woken. Writes that
   // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;

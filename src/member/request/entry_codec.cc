@@ -199,6 +199,17 @@ bool DecodeEntry(std::string_view data, DecodedEntry* out) {
   return true;
 }
 
+std::optional<LeaseId> PeekRevokedLease(std::string_view data) {
+  for (WireReader reader(data); reader.Next();) {
+    if (reader.tag() == BytesTag(static_cast<uint32_t>(RequestKind::kLeaseRevoke))) {
+      if (etcdserverpb::LeaseRevokeRequest request; wire::Parse(reader.bytes(), &request)) {
+        return LeaseId(request.id());
+      }
+    }
+  }
+  return std::nullopt;
+}
+
 uint64_t PeekRequestId(std::string_view data) {
   WireReader r(data);
   while (r.Next()) {

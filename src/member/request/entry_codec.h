@@ -9,9 +9,11 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string_view>
 
 #include "base/common/buffer.h"
+#include "base/common/types.h"
 #include "base/wire/schema.h"
 
 namespace mainstay::server {
@@ -63,5 +65,7 @@ const wire::Schema& EntrySchema();
 // Returns the request ID of an entry without decoding the request, or 0 if the ID is absent or the
 // entry is malformed.
 uint64_t PeekRequestId(std::string_view data);
+// Returns the lease that an entry revokes, or nullopt if the entry holds another request.
+std::optional<LeaseId> PeekRevokedLease(std::string_view data);
 
 }  // namespace mainstay::server

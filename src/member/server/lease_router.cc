@@ -75,6 +75,15 @@ bool LeaseRouter::MustConfirmLeadership() const {
   return c_.shared.leadership.InDoubt(c_.clock.Now()) && !c_.shared.ViewIsLinearizable();
 }
 
+// Returns true if this leader may have a revocation of the lease that it has not applied. Other
+// unapplied entries do not matter, so a slow applier does not delay renewals.
+bool LeaseRouter::MayBeRevoked(LeaseId id) const {
+  const SharedState& shared = c_.shared;
+  // Only the revocations that this member has appended as the leader are recorded.
+  return Term(shared.applied_term.load()) != shared.leadership.term() ||
+         shared.revocations.AnyAfter(id, Index(shared.applied_index.load()));
+}
+
 // Renews the lease locally on the leader, or forwards the request to the leader. Each iteration of
 // the loop either responds, or waits for one asynchronous operation and tries again.
 Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
@@ -102,9 +111,11 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     // is read afterward could already include the lease's revocation. The response would then
     // report a live lease at a revision where its keys are deleted.
     Reply reply = CurrentReply(c_.shared);
-    lease::RenewResult result{kNotPrimary};
-    if (!leads || waited || !MustConfirmLeadership()) {
-      result = lessor_.Renew(id, c_.clock.Now(), cleared_round);
+    const bool reliable = leads && (waited || !(MustConfirmLeadership() || MayBeRevoked(id)));
+    // Renew even if the result is not reliable, so that the lease does not expire during the wait.
+    lease::RenewResult result = lessor_.Renew(id, c_.clock.Now(), cleared_round);
+    if (!reliable) {
+      result.outcome = kNotPrimary;
     }
     if (result.outcome == kRenewed || (result.outcome == kNotFound && (waited || !ApplyLags()))) {
       reply.body = LeaseRenewResult{result.granted_ttl_seconds};

@@ -5,6 +5,8 @@
 // Invariants  I1 A leader that may have been deposed confirms its leadership with a quorum before
 //                it responds.
 //             I2 A request that another member forwarded is never forwarded again.
+//             I3 No renewal succeeds after any member has acknowledged the revocation of its lease,
+//                unless this leader has been replaced within Leadership::kSilenceMax.
 // Threads     The methods are coroutines that may be started on any thread (see sequence.h).
 // Errors      See Server::LeaseRenew() and Server::LeaseTimeToLive().
 #pragma once
@@ -36,6 +38,7 @@ class LeaseRouter {
  private:
   bool ApplyLags() const;
   bool MustConfirmLeadership() const;
+  bool MayBeRevoked(LeaseId id) const;
 
   const Context& c_;
   lease::Lessor& lessor_;

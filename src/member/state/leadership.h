@@ -15,6 +15,10 @@ namespace mainstay::server {
 
 class Leadership {
  public:
+  // How long a leader relies on its last contact with a quorum. A new leader extends all leases by at
+  // least this time. It depends on no flag, because the flags of the members can differ.
+  static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(1);
+
   // Records a change of leader, term or role. `leader` is 0 if no leader is known, and `leads` is
   // true if this member is the leader.
   void Set(MemberId leader, Term term, bool leads, MonoTime now) {
@@ -35,6 +39,8 @@ class Leadership {
   // because another leader may have been elected during the pause. By `time`, this member will have
   // learned of any such election.
   void DoubtUntil(MonoTime time) { doubt_until_ = time; }
+  // Records that a quorum has responded to this leader at or after `time`.
+  void OnQuorumHeard(MonoTime time) { quorum_heard_ = time; }
   // Sets the value that sole_voter_from() returns.
   void SetSoleVoterFrom(Index index) { sole_voter_from_ = index; }
 
@@ -54,9 +60,11 @@ class Leadership {
   // Returns true if the raft thread has processed a tick recently. Otherwise the thread is stalled,
   // and leader() and term() may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
-  // Returns true if leader() and term() may be out of date, because the raft thread is stalled now
-  // or was stalled recently.
-  bool InDoubt(MonoTime now) const { return !Ticking(now) || now < doubt_until_.load(); }
+  // Returns true if this leader may have been replaced, because its raft thread is or was recently
+  // stalled, or because no quorum has responded for kSilenceMax.
+  bool InDoubt(MonoTime now) const {
+    return !Ticking(now) || now < doubt_until_.load() || now - kSilenceMax > quorum_heard_.load();
+  }
 
  private:
   static constexpr int kTicksLateMax = 3;
@@ -68,6 +76,7 @@ class Leadership {
   std::atomic<MonoTime> leaderless_since_ = kNever;
   std::atomic<MonoTime> ticking_until_;
   std::atomic<MonoTime> doubt_until_;
+  std::atomic<MonoTime> quorum_heard_;
 };
 
 }  // namespace mainstay::server

@@ -16,6 +16,7 @@
 #include "member/state/disk_state.h"
 #include "member/state/health.h"
 #include "member/state/leadership.h"
+#include "member/state/logged_revocations.h"
 #include "member/state/queues.h"
 #include "member/state/repair_state.h"
 
@@ -109,6 +110,7 @@ struct SharedState {
 
   // ---- Written by the raft thread
   Leadership leadership;
+  LoggedRevocations revocations;
   std::atomic<uint64_t> commit_index{0};
   // ---- Written by the wal thread
   std::atomic<uint64_t> persisted_seq{0};

@@ -185,5 +185,44 @@ TEST_F(ClusterLeasesTest, RenewalClearsTheCheckpointForTheNextLeader) {
   EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "the TTL must equal the granted TTL";
 }
 
+TEST_F(ClusterLeasesTest, ALeaderThatHasNotAppliedARevocationDoesNotRenewTheLease) {
+  const int leader = Leader();
+  ASSERT_EQ(Grant(leader, 60, 7).error, Error::kOk);
+  ASSERT_EQ(Grant(leader, 60, 8).error, Error::kOk);
+  Pass(seconds(1));
+  nodes_[leader]->executor.Hang("apply");
+  etcdserverpb::LeaseRevokeRequest revoke;
+  revoke.set_id(7);
+  ASSERT_EQ(Await(Propose(Follower(), RequestKind::kLeaseRevoke, revoke.SerializeAsString())).error,
+            Error::kOk);
+  const uint64_t revoked = StartRenew(leader, 7);
+  EXPECT_TRUE(HasReply(StartRenew(leader, 8))) << "other leases do not wait for the applier";
+  nodes_[leader]->executor.Hang("");
+  EXPECT_EQ(std::get<LeaseRenewResult>(Await(revoked).body).ttl_s, 0);
+}
+
+TEST_F(ClusterLeasesTest, ALeaseDoesNotEndEarlyIfTheOldLeaderHadALongerElectionTimeout) {
+  const int other = Leader(), patient = Follower();
+  Stop(patient);
+  nodes_[patient]->options.election_timeout = seconds(5);
+  Open(patient);
+  ASSERT_TRUE(PassUntil(seconds(10), [&] { return AllReady(); }));
+  ASSERT_EQ(
+      Await(Begin([&](Responder to) { At(other).MoveLeader(IdOf(patient), std::move(to)); })).error,
+      Error::kOk);
+  ASSERT_EQ(Grant(patient, 8, 7).error, Error::kOk);
+  ASSERT_EQ(Put(patient, "k", "v", 7).error, Error::kOk);
+  network_.Isolate(IdOf(patient));
+  MonoTime promised = clock_.Now() + seconds(8);
+  for (; Get(other, "k") == "v"; Pass(milliseconds(100))) {
+    ASSERT_LT(clock_.Now(), promised + seconds(30));
+    if (const uint64_t call = StartRenew(patient, 7);
+        HasReply(call) && Await(call).error == Error::kOk) {
+      promised = clock_.Now() + seconds(8);
+    }
+  }
+  EXPECT_GE(clock_.Now(), promised);
+}
+
 }  // namespace
 }  // namespace mainstay::server
