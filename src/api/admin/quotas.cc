@@ -117,7 +117,7 @@ void ChangeQuota(const CallPtr& call, const QuotaEdit& edit) {
     if (std::optional<server::QuotaTable> table = EditedTable(call, edit)) {
       call->loop().Propose({.kind = server::kQuotaRequestKind,
                             .request = server::EncodeQuotaChange(*std::move(table))},
-                           on_reply, ConnectionOf(*call));
+                           on_reply, call.get());
     }
   });
 }

@@ -114,7 +114,7 @@ void ProposeLogin(const CallPtr& call,
   proposal.kind = RequestKind::kAuthenticate;
   proposal.request = wire::Serialize(entry);
   proposal.info.client_address = std::string(call->client_address());
-  call->loop().Propose(std::move(proposal), [call, request, login](server::Reply&& reply) {
+  auto on_reply = [call, request, login](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return FinishError(call, reply.error);
     }
@@ -133,7 +133,8 @@ void ProposeLogin(const CallPtr& call,
       return LogIn(call, request);
     }
     RespondToLogin(call, *login, result, MakeHeader(*call, reply));
-  });
+  };
+  call->loop().Propose(std::move(proposal), std::move(on_reply), call.get());
 }
 
 void LogIn(const CallPtr& call,

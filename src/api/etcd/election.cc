@@ -24,7 +24,7 @@ void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error
   if (!who.has_value()) {
     return;
   }
-  ProposeTxn(call->loop(), *who, txn, [call, lost](server::Reply&& reply) {
+  ProposeTxn(call->loop(), call.get(), *who, txn, [call, lost](server::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return FinishInner(call, reply.error);
     }

@@ -43,6 +43,7 @@ void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::Tx
 }
 
 void ProposeInner(Loop& loop,
+                  const Call* call,
                   server::RequestInfo who,
                   server::RequestKind kind,
                   Buffer request,
@@ -51,10 +52,11 @@ void ProposeInner(Loop& loop,
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = std::move(who);
-  loop.Propose(std::move(proposal), std::move(then));
+  loop.Propose(std::move(proposal), std::move(then), call);
 }
 
 void ProposeTxn(Loop& loop,
+                const Call* call,
                 server::RequestInfo who,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then) {
@@ -69,7 +71,8 @@ void ProposeTxn(Loop& loop,
     refused.error = error;
     return then(std::move(refused));
   }
-  ProposeInner(loop, std::move(who), server::RequestKind::kTxn, std::move(bytes), std::move(then));
+  ProposeInner(loop, call, std::move(who), server::RequestKind::kTxn, std::move(bytes),
+               std::move(then));
 }
 
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {

@@ -39,14 +39,17 @@ Error CheckQueuePermission(const Call& call, const std::string& prefix);
 void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::TxnRequest* txn);
 
 // Proposes a write to Raft on behalf of the client that `who` identifies. The callback `then`
-// always receives the outcome, even after an error or after the client's call has ended.
+// always receives the outcome, even after an error or after the client's call has ended. See
+// Loop::Await() for `call`.
 void ProposeInner(Loop& loop,
+                  const Call* call,
                   server::RequestInfo who,
                   server::RequestKind kind,
                   Buffer request,
                   Loop::ReplyFn then);
 // Validates `txn` and proposes it like ProposeInner().
 void ProposeTxn(Loop& loop,
+                const Call* call,
                 server::RequestInfo who,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);

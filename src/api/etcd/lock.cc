@@ -43,7 +43,7 @@ void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), *who, server::RequestKind::kDeleteRange, std::move(bytes),
+  ProposeInner(call->loop(), call.get(), *who, server::RequestKind::kDeleteRange, std::move(bytes),
                [call](server::Reply&& reply) {
                  if (reply.error != Error::kOk) {
                    return FinishInner(call, reply.error);

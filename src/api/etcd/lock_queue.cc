@@ -63,13 +63,15 @@ void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
     who.username = auth::kRoot;
     who.auth_revision = authorizer.revision();
   }
-  ProposeTxn(loop, who, Exit(position), [key = position.key](server::Reply&& reply) {
-    if (reply.error != Error::kOk) {
-      MS_LOG(kWarn, "failed to delete the key of an ended call; it stays until its lease expires")
-          .Str("key", key)
-          .Error(ErrorText(reply.error));
-    }
-  });
+  ProposeTxn(
+      loop, /*call=*/nullptr, who, Exit(position), [key = position.key](server::Reply&& reply) {
+        if (reply.error != Error::kOk) {
+          MS_LOG(kWarn,
+                 "failed to delete the key of an ended call; it stays until its lease expires")
+              .Str("key", key)
+              .Error(ErrorText(reply.error));
+        }
+      });
 }
 
 // Waits until the call acquires a lock or wins an election. Each contender has created a key under
@@ -292,7 +294,7 @@ void JoinQueue(const CallPtr& call, LockRequest candidate, QueueEntry position, 
     // This member has applied the transaction, so a local read without ReadIndex sees the key.
     waiting.CheckPosition(ServerOf(*call).View());
   };
-  ProposeTxn(call->loop(), *client, entry, std::move(then));
+  ProposeTxn(call->loop(), call.get(), *client, entry, std::move(then));
 }
 
 }  // namespace
@@ -311,7 +313,8 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), *who, server::RequestKind::kLeaseGrant, wire::Serialize(grant),
+  ProposeInner(call->loop(), call.get(), *who, server::RequestKind::kLeaseGrant,
+               wire::Serialize(grant),
                [call, then = std::move(then)](server::Reply&& reply) mutable {
                  if (reply.error != Error::kOk) {
                    FinishInner(call, reply.error);

@@ -256,6 +256,7 @@ class GatewaySink : public net::StreamSink {
       HalfClose();
     }
   }
+  void OnHangup() override { call_->Abandon(); }
   void OnWritten(size_t) override { call_->OnOutputWritten(); }
   size_t held_bytes() const override { return splitter_.held_bytes() + call_->delivered_bytes(); }
   bool mid_message() const override { return bidi() ? !refused_ && splitter_.pending() : !fed_; }

@@ -325,6 +325,7 @@ void Call::End(const GrpcStatus& status) {
   }
   const Code code = status.code;
   ended_ = true;
+  Abandon();
   loop_.stalls().Forget(*this);
   trace_.code = code;
   client_->AddStreams(method_.type != MethodType::kUnary ? -1 : 0);

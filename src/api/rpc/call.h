@@ -139,6 +139,8 @@ class Call : public std::enable_shared_from_this<Call> {
   // purpose, so a second After() cancels the first.
   void After(std::chrono::nanoseconds delay, absl::AnyInvocable<void()> work);
   bool ended() const { return ended_; }
+  // Returns the flag that is set by Abandon() and by the end of the call. Any thread may read it.
+  const std::atomic<bool>& abandoned() const { return abandoned_; }
   Loop& loop() { return loop_; }
   const Method& method() const { return method_; }
   MonoTime started() const { return trace_.began; }
@@ -159,6 +161,8 @@ class Call : public std::enable_shared_from_this<Call> {
   void HalfClosed();
   // Reports that `bytes` more bytes of response data have been written to the connection.
   void Written(size_t bytes);
+  // Reports that the client has probably left, although a response can still be sent.
+  void Abandon() { abandoned_.store(true, std::memory_order_release); }
   // Reports that the transport has ended the call, so nothing more can be sent. `code` is
   // kCancelled if the client disconnected or reset the stream, and kDeadlineExceeded if the
   // deadline passed.
@@ -201,6 +205,7 @@ class Call : public std::enable_shared_from_this<Call> {
   uint64_t unsent_part_bytes_ = 0;  // What is missing of the message that a stream has begun.
   bool started_request_ = false;
   bool ended_ = false;
+  std::atomic<bool> abandoned_ = false;
   bool applied_ = false;
   bool working_ = false;
   bool logged_ = false;

@@ -24,11 +24,6 @@ inline server::Server& ServerOf(const Call& call) {
   return const_cast<Call&>(call).loop().services().server();
 }
 
-// Returns a key for the call's connection. All calls of a gRPC connection share one address string.
-inline Loop::ConnectionKey ConnectionOf(const Call& call) {
-  return call.client_address().data();
-}
-
 // Returns a response header with `revision` and the term of this member's last applied entry.
 ResponseHeader MakeHeader(const Call& call, int64_t revision);
 // Returns a response header with the revision and the term of `reply`.
@@ -131,7 +126,7 @@ Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
 // server::Server sends its reply to this event loop.
 template <class Then>
 server::Responder RespondTo(const CallPtr& call, Then then) {
-  return call->loop().Await(OnSuccess(call, std::move(then)), ConnectionOf(*call));
+  return call->loop().Await(OnSuccess(call, std::move(then)), call.get());
 }
 
 // Proposes `request` to Raft on behalf of the call's client. When the entry has been applied,
@@ -158,7 +153,7 @@ void ProposeFor(const CallPtr& call,
   proposal.work_bytes = work_bytes;
   proposal.growth_bytes_max = growth_bytes_max;
   call->trace().waits_for = CallPhase::kLogSync;
-  call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), ConnectionOf(*call));
+  call->loop().Propose(std::move(proposal), OnSuccess(call, std::move(then)), call.get());
 }
 
 // Requests a read barrier for AfterBarrier(), and repeats that while the call waits for a leader.
@@ -170,7 +165,7 @@ void RequestBarrier(const CallPtr& call, Then then) {
     }
     HandleReply(call, std::move(reply), [&next](const CallPtr&, server::Reply&&) { next(); });
   };
-  ServerOf(*call).ReadBarrier(call->loop().Await(std::move(on_reply), ConnectionOf(*call)));
+  ServerOf(*call).ReadBarrier(call->loop().Await(std::move(on_reply), call.get()));
 }
 
 // Waits for a read barrier (Raft's ReadIndex) and then runs `then`, so that a read in `then` is

@@ -107,13 +107,17 @@ Loop::~Loop() {
   }
 }
 
-server::Responder Loop::Await(ReplyFn then, ConnectionKey connection) {
-  return {this, replies_.Add({std::move(then), connection})};
+server::Responder Loop::Await(ReplyFn then, const Call* call) {
+  if (call == nullptr) {
+    return {this, replies_.Add({std::move(then)})};
+  }
+  // All calls of a gRPC connection share one address string, which thus identifies the connection.
+  return {this, replies_.Add({std::move(then), call->client_address().data()}), &call->abandoned()};
 }
 
-void Loop::Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connection) {
-  const auto enqueue = [this, connection](server::Proposal& admitted, ReplyFn& reply_to) {
-    admitted.responder = Await(std::move(reply_to), connection);
+void Loop::Propose(server::Proposal proposal, ReplyFn then, const Call* call) {
+  const auto enqueue = [this, call](server::Proposal& admitted, ReplyFn& reply_to) {
+    admitted.responder = Await(std::move(reply_to), call);
     proposals_.push_back(std::move(admitted));
   };
   server::Server& server = services_.server();
@@ -123,8 +127,11 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connec
   // The client lacks the permission, so reject the write without proposing it. A proposal would fail
   // only after being written to every member's WAL and to the backups. This member's users and roles
   // may be stale, so first catch up with the leader (ReadIndex) and check again.
-  server.ReadBarrier(Await([&server, enqueue, proposal = std::move(proposal),
+  server.ReadBarrier(Await([&server, call, enqueue, proposal = std::move(proposal),
                             then = std::move(then)](server::Reply&& barrier) mutable {
+    if (call != nullptr && call->ended()) {
+      return then(server::Reply{.error = Error::kCanceled});
+    }
     const Error refusal =
         barrier.error == Error::kOk ? PermissionErrorOf(server, proposal) : barrier.error;
     if (refusal == Error::kOk) {

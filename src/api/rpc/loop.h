@@ -118,12 +118,15 @@ class Loop : public server::ReplySink {
 
   // Returns a Responder to pass to a method of server::Server. When the server replies, `then`
   // receives the reply on the event loop. `then` always runs later, and never from inside that
-  // server method. The callbacks of one `connection` run in the order of their replies. If many
-  // replies arrive at once, the connections take turns.
-  server::Responder Await(ReplyFn then, ConnectionKey connection = nullptr);
+  // server method.
+  //
+  // `call` is the call that waits for the reply, and `then` must keep it alive. It is null for a
+  // request that has to be carried out in any case. The callbacks of one connection run in the order
+  // of their replies. If many replies arrive at once, the connections take turns.
+  server::Responder Await(ReplyFn then, const Call* call = nullptr);
   // Queues a write, which OnBatchEnd() submits to the server. `then` receives the result or the
-  // error.
-  void Propose(server::Proposal proposal, ReplyFn then, ConnectionKey connection = nullptr);
+  // error. See Await() for `call`.
+  void Propose(server::Proposal proposal, ReplyFn then, const Call* call);
   // Submits the queued proposals. The transport calls this at the end of each event loop iteration.
   void OnBatchEnd();
 

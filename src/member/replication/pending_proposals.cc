@@ -86,6 +86,9 @@ bool PendingProposals::Run() {
   if (c_.core.leader() != raft::kNoMember && c_.core.term() != last_leader_term_) {
     OnNewLeader(c_.clock.Now());
   }
+  if (retry_) {
+    DropAbandoned();
+  }
   // If the Raft core has refused earlier proposals, it would refuse the new ones too. They then wait
   // for Retry().
   const bool core_accepts = held_.empty();
@@ -109,6 +112,16 @@ bool PendingProposals::Run() {
   }
   held_.erase(held_.begin(), held_.end() - std::ssize(rest));
   return true;
+}
+
+void PendingProposals::DropAbandoned() {
+  std::erase_if(held_, [this](PendingProposal& proposal) {
+    const bool abandoned = proposal.waiter.responder.abandoned();
+    if (abandoned) {
+      Fail(proposal.waiter, Error::kCanceled);
+    }
+    return abandoned;
+  });
 }
 
 void PendingProposals::RefuseFenced() {
@@ -239,7 +252,7 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
 void PendingProposals::RepeatConfChanges() {
   std::erase_if(conf_changes_, [this](const ProposedConfChange& change) {
     const bool conditional = change.checked_at != Index(0);
-    if (conditional && change.checked_at < last_conf_change_) {
+    if (!waiters_.IsAwaited(change.id) || (conditional && change.checked_at < last_conf_change_)) {
       if (std::optional<Waiter> waiter = waiters_.Take(change.id)) {
         c_.replies.Add(waiter->responder, Error::kCanceled);
       }

@@ -83,6 +83,8 @@ class PendingProposals {
 
   // Moves proposals from `inbox_` and `scheduler_` toward `held_`. Returns true if any has moved.
   bool Admit();
+  // Fails the held proposals whose clients no longer wait with kCanceled.
+  void DropAbandoned();
   // Rejects held proposals that only the leader of a given term (`only_term`) may make, such as
   // expiring a lease. They fail with kNotLeader unless this member is the leader of that term.
   void RefuseFenced();
@@ -93,7 +95,7 @@ class PendingProposals {
   void ProposeLostAgain(Term term);
   void FailLostWithLeader(MonoTime now);
   // Proposes the uncommitted configuration changes again. A change whose safety check is out of
-  // date fails with kCanceled instead.
+  // date, or whose client no longer waits, fails with kCanceled instead.
   void RepeatConfChanges();
   Error TimeoutError(const Waiter& waiter) const;
   void Fail(Waiter& waiter, Error error);

@@ -150,6 +150,7 @@ void StampSender::OnProbeResult(const raft::ReadResult& result) {
     return;
   }
   probe_ended_ = c_.clock.Now();
+  std::erase_if(stamped_, [this](const Stamped& one) { return !waiters_.IsAwaited(one.id); });
   std::vector<raft::Message> messages;
   size_t bytes = 0;
   for (const Stamped& stamped : stamped_) {
@@ -179,7 +180,7 @@ void StampSender::OnEntriesSkipped(Term term) {
 std::vector<StampSender::Stamped> StampSender::TakeLost(Term term) {
   std::vector<Stamped> lost;
   for (; !stamped_.empty() && stamped_.front().term < term; stamped_.pop_front()) {
-    if (!stamped_.front().obscured && waiters_.Contains(stamped_.front().id)) {
+    if (!stamped_.front().obscured && waiters_.IsAwaited(stamped_.front().id)) {
       lost.push_back(std::move(stamped_.front()));
       restamped_total_.Add();
     }

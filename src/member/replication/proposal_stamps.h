@@ -6,6 +6,7 @@
 // Invariants  I1 A batch is appended only by the leader of its stamp's term, and at most once.
 //             I2 A proposal gets a new stamp only after this member has seen every committed entry
 //                of the old stamp's term, and the proposal was not among them.
+//             I3 Nothing is repeated for a request that its client has abandoned.
 // Threads     Both classes run on the raft thread.
 // Limits      The sender keeps a proposal only while its request waits. It repeats about 4 MiB at a
 //             time. The receiver remembers 16,384 sessions and 65,536 batches that came early.

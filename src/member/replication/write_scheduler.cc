@@ -101,7 +101,7 @@ bool WriteScheduler::Release(MonoTime now) {
     retry_delayed_ = retry_delayed_ && RetryDelayed(now);
     any = any || retry_delayed_ || !waiting_.empty();
     if (!waiting_.empty()) {
-      const SpaceGate::Verdict verdict = Ask(waiting_.front(), now);
+      const SpaceGate::Verdict verdict = AskAfterWait(waiting_.front(), now);
       Dispatch(Dequeue(waiting_, now), verdict, /*express=*/false, now);
     }
   }
@@ -113,7 +113,7 @@ bool WriteScheduler::RetryDelayed(MonoTime now) {
   for (auto at = delayed_.begin(); at != delayed_.end() && HasSpace(now);) {
     Queue& queue = at->second;
     if (!queue.empty()) {
-      const SpaceGate::Verdict verdict = Ask(queue.front(), now);
+      const SpaceGate::Verdict verdict = AskAfterWait(queue.front(), now);
       if (verdict.action != GateAction::kWait || verdict.queue != at->first) {
         Dispatch(Dequeue(queue, now), verdict, /*express=*/false, now);
         any = true;
@@ -122,6 +122,13 @@ bool WriteScheduler::RetryDelayed(MonoTime now) {
     at = queue.empty() ? delayed_.erase(at) : std::next(at);
   }
   return any;
+}
+
+SpaceGate::Verdict WriteScheduler::AskAfterWait(const PendingProposal& write, MonoTime now) {
+  if (write.waiter.responder.abandoned()) {
+    return {.action = GateAction::kRefuse, .error = Error::kCanceled};
+  }
+  return Ask(write, now);
 }
 
 SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime now) {

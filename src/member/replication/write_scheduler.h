@@ -61,6 +61,8 @@ class WriteScheduler {
   bool HasSpace(MonoTime now);
   bool MaySkipQueue(const PendingProposal& write) const;
   SpaceGate::Verdict Ask(const PendingProposal& write, MonoTime now);
+  // Like Ask(), but also refuses a write whose client has left in the meantime.
+  SpaceGate::Verdict AskAfterWait(const PendingProposal& write, MonoTime now);
   // Releases, delays or refuses `write`, as the verdict says.
   void Dispatch(PendingProposal write,
                 const SpaceGate::Verdict& verdict,

@@ -9,6 +9,7 @@
 //             must live until Server::Stop() has returned.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <utility>
 #include <vector>
@@ -37,17 +38,22 @@ class Responder {
   // Creates an empty Responder, which discards its reply.
   Responder() = default;
   // Creates a Responder that delivers its reply by calling sink->Deliver(slot, reply). `slot` is
-  // any number by which the receiver can identify the request.
-  Responder(ReplySink* sink, uint64_t slot) : sink_(sink), slot_(slot) {}
+  // any number by which the receiver can identify the request. If `abandoned` is not null, it
+  // supplies the result of abandoned(), and must live until the reply has been delivered.
+  Responder(ReplySink* sink, uint64_t slot, const std::atomic<bool>* abandoned = nullptr)
+      : sink_(sink), slot_(slot), abandoned_(abandoned) {}
   // Returns a Responder that passes its reply to the callback `then`. The callback runs on the
   // thread that sends the reply, and must not block.
   static Responder Calling(absl::AnyInvocable<void(Reply&&)> then);
 
   Responder(Responder&& other) noexcept
-      : sink_(std::exchange(other.sink_, nullptr)), slot_(other.slot_) {}
+      : sink_(std::exchange(other.sink_, nullptr)),
+        slot_(other.slot_),
+        abandoned_(other.abandoned_) {}
   Responder& operator=(Responder other) noexcept {
     std::swap(sink_, other.sink_);
     slot_ = other.slot_;
+    abandoned_ = other.abandoned_;
     return *this;
   }
   ~Responder() {
@@ -62,12 +68,23 @@ class Responder {
   // Sends a reply that has a status and no body.
   void Send(Error outcome);
 
+  // Returns true if the client no longer waits for the reply. Its request must then not be repeated
+  // or released from a queue, because it could overwrite what that client has written since.
+  bool abandoned() const { return sink_ != nullptr && abandoned_ != nullptr && abandoned_->load(); }
+  // Returns this Responder for one step of `request`, so that both are abandoned together.
+  // REQUIRES: the step gets its reply before `request` does.
+  Responder PartOf(const Responder& request) && {
+    abandoned_ = request.abandoned_;
+    return std::move(*this);
+  }
+
  private:
   friend class ReplyBatch;
   [[noreturn]] static void FailMissingReply();
 
   ReplySink* sink_ = nullptr;
   uint64_t slot_ = 0;
+  const std::atomic<bool>* abandoned_ = nullptr;
 };
 
 // Delivers many replies and then wakes each ReplySink only once, instead of once per reply. A

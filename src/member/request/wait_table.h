@@ -44,6 +44,11 @@ class WaitTable {
   // Removes and returns the waiter with this request ID, or nullopt if there is none.
   std::optional<Waiter> Take(uint64_t id);
   bool Contains(uint64_t id) const { return by_id_.contains(id); }
+  // Returns true if the request is in the table, and its client still waits for it.
+  bool IsAwaited(uint64_t id) const {
+    const auto found = by_id_.find(id);
+    return found != by_id_.end() && !found->second.responder.abandoned();
+  }
   // Removes the waiters whose deadline has passed and appends them to `out`, earliest deadline
   // first.
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);

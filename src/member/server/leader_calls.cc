@@ -101,7 +101,8 @@ bool LeaderCalls::Run(MonoTime now) {
     MutexLock lock(mu_);
     for (auto at = open_.begin(); at != open_.end();) {
       Open& open = at->second;
-      if (open.deadline <= now || leader == c_.self) {
+      const bool is_due = open.sent_to != leader || open.retry_at <= now;
+      if (open.deadline <= now || leader == c_.self || (is_due && open.responder.abandoned())) {
         ended.push_back(std::move(open.responder));
         at = open_.erase(at);
         continue;
@@ -110,7 +111,7 @@ bool LeaderCalls::Run(MonoTime now) {
         // There is no leader. Clear `sent_to`, so that the request is resent as soon as a leader is
         // elected, even if the previous leader wins again.
         open.sent_to = raft::kNoMember;
-      } else if (open.sent_to != leader || open.retry_at <= now) {
+      } else if (is_due) {
         to_send.push_back(MarkSent(at->first, open, leader, now));
       }
       ++at;

@@ -98,9 +98,9 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
-      leader_calls_.SendCall(RenewCall(c_.shared, id), step.responder());
+      leader_calls_.SendCall(RenewCall(c_.shared, id), step.responder().PartOf(responder));
       Reply from_leader = co_await step;
-      if (from_leader.error != Error::kLeaderChanged) {
+      if (from_leader.error != Error::kLeaderChanged || responder.abandoned()) {
         co_return responder.Send(std::move(from_leader));
       }
       waited = false;

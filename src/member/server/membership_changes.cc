@@ -199,9 +199,13 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
     if (removes && change.id == c_.self) {
       ProposeOwnRemoval(change, checked_at, step.responder());
     } else {
-      consensus_.ProposeConfChange(ToConfChange(change), checked_at, step.responder());
+      consensus_.ProposeConfChange(ToConfChange(change), checked_at,
+                                   step.responder().PartOf(responder));
     }
     reply = co_await step;
+    if (responder.abandoned()) {
+      break;
+    }
   }
   if (reply.error == Error::kCanceled) {
     reply = Refusal(Error::kTimeout, "other membership changes kept coming first; try again");

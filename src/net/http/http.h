@@ -150,6 +150,8 @@ class StreamSink {
   virtual bool open_ended() const { return false; }
   // Called when the whole request has arrived.
   virtual void OnEnd() = 0;
+  // Called, perhaps repeatedly, after the client has closed its side of an HTTP/1.1 connection.
+  virtual void OnHangup() {}
   // Called when data from SendBody() has moved to the socket's output queue. `bytes` is the size of
   // that data.
   virtual void OnWritten(size_t bytes) { (void)bytes; }

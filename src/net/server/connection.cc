@@ -475,6 +475,9 @@ void Connection::OnFlush() {
     return;
   }
   const bool cannot_read = hung_up_ && (input_ended_ || InputWaits());
+  if (cannot_read) {
+    session_->OnHangup();
+  }
   if (cannot_read && !session_->owes_response()) {
     if (!session_->idle()) {
       return Close();

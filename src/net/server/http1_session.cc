@@ -145,6 +145,11 @@ class Http1Session : public Session {
   bool owes_response() const override {
     return !open_ended() && (!output_.empty() || state_ == State::kResponding || BodyPaused());
   }
+  void OnHangup() override {
+    if (sink() != nullptr) {
+      sink()->OnHangup();
+    }
+  }
   bool aborted() const override { return aborted_; }
   bool OnTick(MonoTime now) override {
     const ServerOptions& o = *config_.options;

@@ -47,6 +47,8 @@ class Session {
   // Returns true if the session still has a response of finite length to send. The connection then
   // stays open even if the client has closed its sending side.
   virtual bool owes_response() const { return false; }
+  // Reports that the client has closed its sending side. Calls may be repeated.
+  virtual void OnHangup() {}
   // Returns true if the response was aborted, so the queued output can be discarded.
   virtual bool aborted() const { return false; }
   // Called once a second. Returns false if the client has timed out and the connection must be
