@@ -40,6 +40,7 @@ def define_steps(binaries, seed, full):
         'takeover': Step(['./migration', 'single', etcd, binaries]),
         'differential': Step([TOOLS / 'differential.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay,
                               '-seed', seed, '-seeds', 100 if full else 1]),
+        'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
         'backup': Step([sys.executable, '../integration/backup/etcd_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
         'join': Step([sys.executable, '../integration/operator/join_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),
         'split': Step([sys.executable, '../integration/disk/split_test.py', binaries, '-v'], env={'MAINSTAY_ETCD': etcd}),

@@ -44,11 +44,14 @@ run_interop() {
   done
   echo "$name: interop cases done"
 }
+# The cases 5.1/5, 5.1/8, 5.1/11 and 6.1/2 are left out. They expect an error for DATA on a stream that may be closed,
+# which Mainstay drops as etcd does. The comparison in frames/ covers these frames.
+specs=(generic hpack http2/{3,4,5.1.1,5.1.2,5.3,5.4,5.5,7,8} http2/6.{2,3,4,5,7,8,9,10} http2/5.1/{1,2,3,4,6,7,9,10,12,13} http2/6.1/{1,3})
 run_h2spec() {
   local name=$1
   shift
-  "$h2spec" --timeout 30 -h 127.0.0.1 -p "$port" "$@" >"$work/out" 2>&1 || cat "$work/out"
-  check "$name: h2spec" "$(grep -E '[0-9]+ tests,' "$work/out")" "145 tests, 145 passed, 0 skipped, 0 failed"
+  "$h2spec" --timeout 30 -h 127.0.0.1 -p "$port" "$@" "${specs[@]}" >"$work/out" 2>&1 || cat "$work/out"
+  check "$name: h2spec" "$(grep -E '[0-9]+ tests,' "$work/out")" "141 tests, 141 passed, 0 skipped, 0 failed"
 }
 
 start_test_server

@@ -60,6 +60,11 @@ class GatewayCall : public rpc::Call {
   // Sets the GatewaySink that is notified when the paused input resumes. The GatewaySink passes
   // null when it is destroyed.
   void set_sink(GatewaySink* sink) { sink_ = sink; }
+  // Ends the call because of invalid JSON. As in etcd, the error has the form of a unary call's.
+  void RefuseJson(std::string_view why) {
+    invalid_json_ = true;
+    Finish({Code::kInvalidArgument, std::string(why)});
+  }
   void Deliver(Buffer request) {
     delivered_bytes_ += request.size();
     Incoming(std::move(request));
@@ -109,7 +114,7 @@ class GatewayCall : public rpc::Call {
     loop().Post([self = shared_from_this(), bytes] { self->Written(bytes); });
   }
   void DoFinish(const GrpcStatus& status) override {
-    if (!unary() || started_) {
+    if (started_ || !(unary() || invalid_json_)) {
       return EndStream(status);
     }
     // Count the time from here on, including the JSON conversion below, as sending time. The log
@@ -202,6 +207,7 @@ class GatewayCall : public rpc::Call {
   uint64_t message_bytes_ = 0, message_left_ = 0;
   size_t delivered_bytes_ = 0;
   bool started_ = false;
+  bool invalid_json_ = false;
   // Size in protobuf bytes of the responses that were sent but not yet reported to the handler as
   // written. The connection reports its progress in JSON bytes, which cannot be converted to
   // protobuf bytes. OnOutputWritten() therefore waits until all output is written, and then reports
@@ -333,7 +339,7 @@ class GatewaySink : public net::StreamSink {
   // error, as in grpc-gateway.
   void Refuse(std::string_view why) {
     if (!bidi()) {
-      return call_->Finish({Code::kInvalidArgument, std::string(why)});
+      return call_->RefuseJson(why);
     }
     if (!std::exchange(refused_, true)) {
       half_closed_ = true;

@@ -296,8 +296,13 @@ void Call::HalfClosed() {
   }
   const CallPtr self = shared_from_this();
   if (method_.type != MethodType::kBidiStream && !started_request_) {
-    Finish({Code::kInternal, "the call ended before its request message"});
-    return;
+    // These are the errors of grpc-go.
+    if (method_.type == MethodType::kUnary) {
+      return Finish({Code::kUnknown, "EOF"});
+    }
+    return Finish(
+        {Code::kInternal,
+         "cardinality violation: received no request message from non-client-streaming RPC"});
   }
   if (handler_ != nullptr) {
     handler_->OnHalfClose();

@@ -146,6 +146,9 @@ Inflated Gunzip(std::string_view bytes, size_t bytes_max) {
   return result;
 }
 
+// A longer content type is not repeated, because queued response headers count toward no budget.
+constexpr size_t kContentTypeBytesMax = 64;
+
 // Each gRPC message has a prefix: a one-byte compression flag and a four-byte big-endian length.
 constexpr size_t kPrefixBytes = 5;
 char* PutPrefix(uint64_t length, char* to) {
@@ -195,9 +198,10 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     const std::string_view type = head.headers.Get("content-type");
     if (!type.starts_with("application/grpc") ||
         (type.size() > 16 && type[16] != '+' && type[16] != ';')) {
-      return RefuseHttp(kHttpUnsupportedMediaType, GrpcCode::kInternal,
+      return RefuseHttp(kHttpUnsupportedMediaType, GrpcCode::kInvalidArgument,
                         fmt::format("invalid gRPC request content-type \"{}\"", type));
     }
+    has_subtype_ = type.starts_with("application/grpc+") && type.size() <= kContentTypeBytesMax;
     const std::string_view encoding = head.headers.Get("grpc-encoding");
     gzip_ = encoding == "gzip";
     if (!encoding.empty() && encoding != "identity" && !gzip_) {
@@ -375,23 +379,15 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     finished_ = true;
     CancelTimer();
     if (head_sent_ && code == GrpcCode::kOk && message.empty() && trailers_.empty()) {
-      static const FieldList kUsual = {{"grpc-status", "0"}};
+      static const FieldList kUsual = {{"grpc-status", "0"}, {"grpc-message", ""}};
       return stream_->End(kUsual);
     }
     const std::string number = std::to_string(static_cast<int>(code));
     const std::string text = PercentEncode(message);
-    FieldList fields;
-    fields.reserve(3 + initial_.size() + trailers_.size());
-    if (!head_sent_) {
-      fields.emplace_back("content-type", "application/grpc");
-      for (const auto& [key, value] : initial_) {
-        fields.emplace_back(key, value);
-      }
-    }
+    FieldList fields = head_sent_ ? FieldList() : HeadFields();
     fields.emplace_back("grpc-status", number);
-    if (!text.empty()) {
-      fields.emplace_back("grpc-message", text);
-    }
+    // etcd sends this field even if it is empty, and its Erlang client waits for it.
+    fields.emplace_back("grpc-message", text);
     for (const auto& [key, value] : trailers_) {
       fields.emplace_back(key, value);
     }
@@ -467,14 +463,16 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     }
     head_sent_ = true;
     static const FieldList kUsual = {{"content-type", "application/grpc"}};
-    if (initial_.empty()) {
+    if (initial_.empty() && !has_subtype_) {
       return stream_->SendHead(kHttpOk, kUsual);
     }
-    FieldList fields = kUsual;
-    for (const auto& [key, value] : initial_) {
-      fields.emplace_back(key, value);
-    }
-    stream_->SendHead(kHttpOk, fields);
+    stream_->SendHead(kHttpOk, HeadFields());
+  }
+  FieldList HeadFields() const {
+    FieldList fields = {
+        {"content-type", has_subtype_ ? Metadata("content-type") : "application/grpc"}};
+    fields.insert(fields.end(), initial_.begin(), initial_.end());
+    return fields;
   }
   void RefuseHttp(int status, GrpcCode code, const std::string& message) {
     finished_ = true;
@@ -620,6 +618,8 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   std::optional<MonoTime> deadline_;
   std::vector<std::pair<std::string, std::string>> initial_, trailers_;
   bool gzip_ = false;
+  // True for a content type such as application/grpc+proto, which the response repeats.
+  bool has_subtype_ = false;
   bool head_sent_ = false;
   bool half_closed_ = false;
   bool half_close_delivered_ = false;

@@ -101,7 +101,8 @@ class Stream : public ResponseMemory {
   // directions until End() is called or the connection closes, and StreamSink::OnEnd() is not
   // called.
   virtual void SendHead(int status, const FieldList& fields) = 0;
-  // Queues the next part of the response body.
+  // Queues the next part of the response body. Two parts never share an HTTP/2 frame or an HTTP/1.1
+  // chunk, because some of etcd's clients decode only one message from each.
   virtual void SendBody(BufferChain body) = 0;
   // Completes the response. `trailers` are ignored over HTTP/1.1.
   virtual void End(const FieldList& trailers = {}) = 0;

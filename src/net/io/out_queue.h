@@ -139,9 +139,35 @@ class BodyQueue {
  public:
   size_t count() const { return chunks_.size() - first_; }
   size_t bytes() const { return bytes_; }
-  void Push(const Buffer& chunk) {
-    bytes_ += chunk.size();
-    chunks_.push_back(chunk);
+  // Appends one part of the body, such as a gRPC message.
+  void Push(const BufferChain& part) {
+    if (bytes_ > 0 && !part.empty()) {
+      chunks_.emplace_back();
+    }
+    bytes_ += part.size();
+    chunks_.insert(chunks_.end(), part.begin(), part.end());
+  }
+  // Returns the size of the whole parts that fit into `bytes_max`, or `bytes_max` if none fits.
+  size_t WholePartsBytes(size_t bytes_max) const {
+    if (bytes_ <= bytes_max) {
+      return bytes_;
+    }
+    size_t whole = 0;
+    for (size_t i = first_, bytes = 0; bytes <= bytes_max; bytes += chunks_[i++].size()) {
+      whole = chunks_[i].empty() ? bytes : whole;
+    }
+    return whole > 0 ? whole : bytes_max;
+  }
+  // Returns the remaining size of the first part, but at most `bytes_max`.
+  size_t FirstPartBytes(size_t bytes_max) const {
+    size_t bytes = 0;
+    for (size_t i = first_; i < chunks_.size() && bytes < bytes_max; ++i) {
+      if (chunks_[i].empty() && bytes > 0) {
+        break;
+      }
+      bytes += chunks_[i].size();
+    }
+    return std::min(bytes, bytes_max);
   }
   // Moves the first `length` bytes to `out`. REQUIRES: length <= bytes().
   void MoveTo(OutQueue* out, size_t length) {
@@ -183,7 +209,7 @@ class BodyQueue {
 
  private:
   static constexpr size_t kSliceBytesMax = 32 << 10;
-  absl::InlinedVector<Buffer, 2> chunks_;
+  absl::InlinedVector<Buffer, 2> chunks_;  // An empty buffer separates two parts.
   size_t first_ = 0;
   // Indexes into chunks_ for CopyWaitingSlices(). Its next call processes the chunks from `copied_`
   // up to `seen_`. Chunks before `copied_` are done, and chunks from `seen_` on arrived after its

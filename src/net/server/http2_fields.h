@@ -21,9 +21,10 @@ inline nghttp2_nv Field(std::string_view name, std::string_view value) {
 // The header and trailer fields of a successful gRPC response.
 inline constexpr FieldList::value_type kStatusOkField = {":status", "200"};
 inline constexpr FieldList::value_type kGrpcTypeField = {"content-type", "application/grpc"};
-inline constexpr FieldList::value_type kGrpcOkField = {"grpc-status", "0"};
+inline constexpr FieldList::value_type kGrpcOkFields[] = {{"grpc-status", "0"},
+                                                          {"grpc-message", ""}};
 
-// Converts a field with static storage, such as kGrpcOkField, to nghttp2's format, and tells
+// Converts a field with static storage, such as kGrpcTypeField, to nghttp2's format, and tells
 // nghttp2 not to copy its name and value.
 inline nghttp2_nv ConstantField(const FieldList::value_type& constant) {
   nghttp2_nv field = Field(constant.first, constant.second);

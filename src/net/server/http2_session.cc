@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
 #include <deque>
 #include <functional>
 
@@ -90,28 +91,13 @@ class Http2Session : public Session {
   bool OnBytes(std::string_view bytes) override {
     pings_.OnInput(host_.loop().now());
     host_.WantFlush();
-    // RFC 9113 requires a connection error if a client sends DATA on a stream that it has already
-    // ended. nghttp2 ignores such frames, so scan the frame headers here to detect them.
-    //
-    // A DATA frame needs checking if its stream is no longer open, or if an earlier RST_STREAM in
-    // `bytes` may have closed the stream (`reset`). Before each check, pass the input so far to
-    // nghttp2, so that the recorded stream states are up to date.
-    bool reset = false;
-    std::string_view rest = bytes;
-    while (const auto head = heads_.Next(&rest)) {
-      reset |= head->type == NGHTTP2_RST_STREAM;
-      const bool may_be_over =
-          reset || (head->id <= ids_.highest() && !streams_.contains(head->id));
-      if (head->type == NGHTTP2_DATA && head->id % 2 == 1 && may_be_over) {
-        if (!Feed(bytes.substr(0, bytes.size() - rest.size()))) {
-          return false;
-        }
-        bytes = rest;
-        reset = false;
-        RefuseFinished(head->id);
+    while (!bytes.empty()) {
+      const FrameSplitter::Piece piece = splitter_.Next(&bytes);
+      if ((piece.data_stream != 0 && !CloseIfEnded(piece.data_stream)) || !Feed(piece.bytes)) {
+        return false;
       }
     }
-    return Feed(bytes);
+    return true;
   }
 
   bool FillOutput(OutQueue* out, size_t bytes_max) override {
@@ -209,19 +195,26 @@ class Http2Session : public Session {
     }
     if (me.ids_.WasSkipped(id)) {
       nghttp2_session_terminate_session(session, NGHTTP2_PROTOCOL_ERROR);
-    } else if (!me.streams_.contains(id)) {
-      me.RefuseFinished(id);
+    } else if (!me.streams_.contains(id) && me.ids_.WasEndedByPeer(id)) {
+      nghttp2_session_terminate_session(session, NGHTTP2_STREAM_CLOSED);
     }
     return 0;
   }
 
-  // Handles a frame that arrived on the closed stream `id`. Closes the connection with an error if
-  // the client had ended the stream. Ignores the frame if the server had reset the stream, because
-  // the client may not have seen the reset yet.
-  void RefuseFinished(int32_t id) {
-    if (ids_.WasEndedByPeer(id)) {
-      nghttp2_session_terminate_session(session_, NGHTTP2_STREAM_CLOSED);
+  // Prepares for a DATA frame on stream `id`. If the client has already ended its request, nghttp2
+  // would close the connection, whereas etcd resets only the stream. nghttp2 drops frames on closed
+  // streams, so close the stream as if the client had reset it. Returns false if nghttp2 fails.
+  bool CloseIfEnded(int32_t id) {
+    Http2Stream* const stream = Find(id);
+    if (stream == nullptr || !stream->peer_done_) {
+      return true;
     }
+    stream->Reset(NGHTTP2_STREAM_CLOSED);
+    // The fields are the length, the type, the flags, the stream's ID and the error code.
+    char frame[13] = {0, 0, 4, NGHTTP2_RST_STREAM, NGHTTP2_FLAG_NONE};
+    StoreBE32(frame + 5, static_cast<uint32_t>(id));
+    StoreBE32(frame + 9, NGHTTP2_STREAM_CLOSED);
+    return Feed({frame, sizeof frame});
   }
 
   static int OnBeginHeaders(nghttp2_session*, const nghttp2_frame* frame, void* user) {
@@ -297,7 +290,7 @@ class Http2Session : public Session {
     if (stream == nullptr) {
       if (frame->hd.type == NGHTTP2_RST_STREAM) {
         // Record that the client has reset this stream, even though the stream is already closed.
-        // Any later frame on the stream then counts as a protocol error.
+        // A later HEADERS frame on the stream then counts as a protocol error.
         me.ids_.OnEndedByPeer(frame->hd.stream_id);
       }
       return 0;
@@ -320,7 +313,8 @@ class Http2Session : public Session {
   }
 
   bool Feed(std::string_view bytes) {
-    return nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()),
+    return bytes.empty() ||
+           nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()),
                                     bytes.size()) >= 0;
   }
 
@@ -522,13 +516,14 @@ class Http2Session : public Session {
       // make the truncated body look complete.
       return NGHTTP2_ERR_DEFERRED;
     }
-    const size_t n = std::min(length, stream.body_.bytes());
+    const size_t n = stream.body_.WholePartsBytes(length);
     if (n == stream.body_.bytes() && stream.ended_) {
       *flags |= NGHTTP2_DATA_FLAG_EOF;
       if (stream.ok_trailer_) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-        const nghttp2_nv field = ConstantField(kGrpcOkField);
-        nghttp2_submit_trailer(session, id, &field, 1);
+        const std::array fields = {ConstantField(kGrpcOkFields[0]),
+                                   ConstantField(kGrpcOkFields[1])};
+        nghttp2_submit_trailer(session, id, fields.data(), fields.size());
       } else if (!stream.trailers_.empty()) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
         absl::InlinedVector<nghttp2_nv, 4> fields;
@@ -553,8 +548,19 @@ class Http2Session : public Session {
                       void* user) {
     Http2Session& me = Self(user);
     auto& stream = *static_cast<Http2Stream*>(source->ptr);
-    me.out_->Copy({reinterpret_cast<const char*>(frame_head), 9});
-    stream.body_.MoveTo(me.out_, length);
+    // Write one frame for each part of the body. That is much cheaper than letting nghttp2 schedule
+    // each frame, and flow control does not count the additional frame headers.
+    char head[9];
+    std::memcpy(head, frame_head, sizeof head);
+    size_t left = length;
+    do {
+      const size_t bytes = stream.body_.FirstPartBytes(left);
+      left -= bytes;
+      StoreBE32(head, static_cast<uint32_t>(bytes << 8 | NGHTTP2_DATA));
+      head[4] = static_cast<char>(left == 0 ? frame_head[4] : 0);  // The flags, such as END_STREAM.
+      me.out_->Copy({head, sizeof head});
+      stream.body_.MoveTo(me.out_, bytes);
+    } while (left > 0);
     if (length > 0) {
       me.written_.emplace_back(stream.id_, length);
       me.pings_.OnResponseSent();
@@ -596,7 +602,7 @@ class Http2Session : public Session {
   MonoTime opened_{}, head_began_{};
   Http2Pings pings_;
   Http2Intake intake_;
-  FrameHeads heads_;
+  FrameSplitter splitter_;
   StreamIds ids_;
 };
 
@@ -740,9 +746,7 @@ void Http2Stream::SendBody(BufferChain body) {
   if (reset_ || (!grpc_ && head_.method == "HEAD")) {
     return;
   }
-  for (const Buffer& part : body) {
-    body_.Push(part);
-  }
+  body_.Push(body);
   expected_ = reserved_ = 0;
   ResetIfOverBudget();
   permits_.OnOutput();
@@ -752,7 +756,7 @@ void Http2Stream::SendBody(BufferChain body) {
 void Http2Stream::End(const FieldList& trailers) {
   MS_CHECK(head_sent_ && !ended_);
   ended_ = true;
-  ok_trailer_ = trailers.size() == 1 && trailers[0] == kGrpcOkField;
+  ok_trailer_ = std::ranges::equal(trailers, kGrpcOkFields);
   if (!ok_trailer_) {
     trailers_ = {trailers.begin(), trailers.end()};
   }

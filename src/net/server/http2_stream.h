@@ -100,7 +100,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   size_t postponed_bytes_ = 0;  // Likewise for Http2Session::postponed_bytes_.
   absl::AnyInvocable<void()> on_capacity_;
   BodyQueue body_;
-  // True if the only trailer is "grpc-status: 0". This common case is not stored in trailers_,
+  // True if the trailers are kGrpcOkFields. This common case is not stored in trailers_,
   // which saves an allocation.
   bool ok_trailer_ = false;
   std::vector<std::pair<std::string, std::string>> trailers_;

@@ -1,6 +1,5 @@
-// Helpers that detect HTTP/2 frames with an invalid stream ID. An ID is invalid if the client has
-// already ended that stream, or has skipped the ID by opening a higher one. nghttp2 ignores these
-// frames, but RFC 9113 (sections 5.1 and 5.1.1) requires a connection error. See decision D9.
+// Helpers for the frames that nghttp2 and etcd treat differently: HEADERS with an old stream ID, and
+// DATA after the end of a request. See decision D9.
 //
 // Threads     Use these classes only on the connection's event loop.
 // Limits      Only the last 16 skipped ranges and the last 64 ended streams are remembered. Frames
@@ -10,8 +9,6 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
-#include <cstring>
-#include <optional>
 #include <string_view>
 #include <utility>
 
@@ -19,35 +16,31 @@
 
 namespace mainstay::net {
 
-// Finds the HTTP/2 frame headers in a client's input. A header may be split across several reads.
-class FrameHeads {
+// Splits a client's input at the headers of its HTTP/2 frames. A header may span several reads.
+class FrameSplitter {
  public:
-  struct Head {
-    uint8_t type;
-    int32_t id;
+  struct Piece {
+    std::string_view bytes;   // Valid until the next call.
+    int32_t data_stream = 0;  // The stream's ID, if `bytes` is the header of a DATA frame.
   };
-  // Consumes `bytes` up to the end of the next frame header and returns that header. Returns
-  // nullopt if the input runs out first.
-  std::optional<Head> Next(std::string_view* bytes) {
-    while (!bytes->empty()) {
-      if (skip_ > 0) {
-        const size_t n = std::min(skip_, bytes->size());
-        skip_ -= n;
-        bytes->remove_prefix(n);
-        continue;
-      }
-      const size_t n = std::min(sizeof head_ - have_, bytes->size());
-      std::memcpy(head_ + have_, bytes->data(), n);
-      bytes->remove_prefix(n);
-      have_ += n;
-      if (have_ == sizeof head_) {
-        have_ = 0;
-        skip_ = LoadBE32(head_) >> 8;
-        return Head{static_cast<uint8_t>(head_[3]),
-                    static_cast<int32_t>(LoadBE32(head_ + 5) & 0x7fffffff)};
-      }
+  // Consumes the front of `input`. Returns either a whole frame header, or bytes between two
+  // headers. The result is empty while a header is incomplete.
+  Piece Next(std::string_view* input) {
+    const std::string_view front = input->substr(0, skip_ > 0 ? skip_ : sizeof head_ - have_);
+    input->remove_prefix(front.size());
+    if (skip_ > 0) {
+      skip_ -= front.size();
+      return {front};
     }
-    return std::nullopt;
+    have_ += front.copy(head_ + have_, front.size());
+    if (have_ < sizeof head_) {
+      return {};
+    }
+    have_ = 0;
+    skip_ = LoadBE32(head_) >> 8;
+    const bool is_data = head_[3] == 0;
+    return {{head_, sizeof head_},
+            is_data ? static_cast<int32_t>(LoadBE32(head_ + 5) & 0x7fffffff) : 0};
   }
 
  private:
@@ -76,7 +69,6 @@ class StreamIds {
   }
   void OnEndedByPeer(int32_t id) { ended_[ended_count_++ % ended_.size()] = id; }
 
-  int32_t highest() const { return highest_; }
   bool WasSkipped(int32_t id) const {
     return std::any_of(skipped_.begin(), skipped_.end(),
                        [id](const auto& range) { return range.first <= id && id <= range.second; });

@@ -355,45 +355,41 @@ TEST_F(Http2AbuseTest, DataBeyondTheWindowClosesTheConnectionOrTheStream) {
   EXPECT_LE(silent.body_bytes, static_cast<size_t>(kStreamWindow) + 16384);
 }
 
-// A client must not send more frames on a stream that it has ended (RFC 9113, section 5.1). The
-// server must detect this however the input is split.
-TEST_F(Http2AbuseTest, FramesOnAStreamThatTheClientEndedCloseTheConnection) {
+// As in etcd, HEADERS on a stream that the client has ended close the connection, but DATA does not.
+// This must hold however the input is split.
+TEST_F(Http2AbuseTest, LateHeadersCloseTheConnectionAndLateDataIsDropped) {
   const std::string data = Http2Frame(Http2Type::kData, 0, 1, "late");
-  for (const std::string& late : {data, Headers(1, kEndHeaders | kEndStream)}) {
-    for (const bool responded : {false, true}) {
-      Open();
-      if (responded) {
-        Send(Headers(1, kEndHeaders | kEndStream));
-        silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
-        FillOutput();
-        for (const char byte : late) {
-          Send({&byte, 1});
-        }
+  for (const std::string& late : {data, Headers(1)}) {
+    const auto check = [&](const char* when) {
+      SCOPED_TRACE(when);
+      EXPECT_EQ(silent.body_bytes, 0U);
+      if (late == data) {
+        EXPECT_FALSE(Disconnected());
       } else {
-        Send(Headers(1, kEndHeaders) + Reset(1) + late);
+        EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED);
       }
-      EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << responded;
-    }
+    };
     Open();
-    Send(Headers(1, kEndHeaders));
-    Send(Reset(1) + late);
-    EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED) << "the HEADERS frame arrived separately";
+    Send(Headers(1, kEndHeaders) + Reset(1) + late);
+    check("after a reset");
+    for (const bool resets : {false, true}) {
+      Open();
+      Send(resets ? Headers(1, kEndHeaders) : Headers(1));
+      silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
+      FillOutput();
+      for (const char byte : (resets ? Reset(1) : "") + late) {
+        Send({&byte, 1});
+      }
+      check(resets ? "after a reset that crossed the response" : "after the response");
+    }
   }
 }
 
-// A client must not send more frames on a stream that it has reset. The server must detect this
-// even if it had already sent its whole response when the reset arrived.
-TEST_F(Http2AbuseTest, FramesAfterAResetThatCrossedTheResponseCloseTheConnection) {
-  for (const std::string& late :
-       {Http2Frame(Http2Type::kData, 0, 1, "late"), Headers(1, kEndHeaders | kEndStream)}) {
-    Open();
-    Send(Headers(1, kEndHeaders));
-    silent.streams.back()->Respond(200, {}, Buffer::Copy("x"));
-    FillOutput();
-    EXPECT_EQ(silent.open, 0);
-    Send(Reset(1) + late);
-    EXPECT_EQ(GoawayCode(), NGHTTP2_STREAM_CLOSED);
-  }
+TEST_F(Http2AbuseTest, DataAfterTheEndOfARequestResetsOnlyItsStream) {
+  Open();
+  Send(Headers(1) + Headers(3) + Http2Frame(Http2Type::kData, kEndStream, 1, "late"));
+  EXPECT_FALSE(Disconnected());
+  EXPECT_EQ(silent.open, 1);
 }
 
 TEST_F(Http2AbuseTest, DataInFlightDuringAServerResetIsIgnored) {

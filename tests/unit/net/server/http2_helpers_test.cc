@@ -56,32 +56,42 @@ TEST(StreamIdsTest, RemembersTheLastSkippedAndEndedStreams) {
   EXPECT_TRUE(ids.WasEndedByPeer(3));
 }
 
-TEST(FrameHeadsTest, FindsTheSameHeadersHoweverTheInputIsSplit) {
+TEST(FrameSplitterTest, FindsTheSameHeadersHoweverTheInputIsSplit) {
   const std::string input = std::string(24, 'P') + std::string("\0\0\2\1\0\0\0\0\3xy", 11) +
                             std::string("\0\0\0\0\0\x80\0\0\5", 9);
   for (size_t split = 0; split <= input.size(); ++split) {
-    FrameHeads heads;
+    FrameSplitter splitter;
+    std::string passed;
     std::vector<int32_t> found;
     for (std::string_view part : {input.substr(0, split), input.substr(split)}) {
-      while (const auto head = heads.Next(&part)) {
-        found.push_back(head->id);
+      while (!part.empty()) {
+        const FrameSplitter::Piece piece = splitter.Next(&part);
+        passed += piece.bytes;
+        found.push_back(piece.data_stream);
       }
     }
-    EXPECT_EQ(found, (std::vector<int32_t>{3, 5})) << split;
+    std::erase(found, 0);
+    EXPECT_EQ(found, std::vector<int32_t>{5}) << split;
+    EXPECT_EQ(passed, input);
   }
 }
 
 TEST(BodyQueueTest, MovesBytesAcrossBufferBoundaries) {
   BodyQueue body;
   for (int i = 0; i < 200; ++i) {
-    body.Push(Buffer::Copy("abc"));
+    body.Push(BufferChain(Buffer::Copy("abc")));
   }
   OutQueue out;
   body.MoveTo(&out, 595);
   EXPECT_EQ(out.size(), 595u);
   EXPECT_EQ(body.bytes(), 5u);
-  EXPECT_EQ(body.count(), 2u);
-  body.MoveTo(&out, 5);
+  EXPECT_EQ(body.WholePartsBytes(1), 1u);
+  EXPECT_EQ(body.WholePartsBytes(4), 2u);
+  EXPECT_EQ(body.WholePartsBytes(9), 5u);
+  for (const size_t rest_of_part : {2u, 3u}) {
+    EXPECT_EQ(body.FirstPartBytes(100), rest_of_part);
+    body.MoveTo(&out, rest_of_part);
+  }
   EXPECT_EQ(body.count(), 0u);
 }
 
@@ -90,7 +100,7 @@ TEST(BodyQueueTest, WaitingSliceIsCopiedToReleaseItsBlock) {
   const Buffer slice = block.Slice(0, kReferenceBytesMin);
   for (const int ticks : {1, 2}) {
     BodyQueue body;
-    body.Push(slice);
+    body.Push(BufferChain(slice));
     for (int i = 0; i < ticks; ++i) {
       body.CopyWaitingSlices();
     }
