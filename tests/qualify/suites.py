@@ -61,9 +61,9 @@ def clients():
         cannot_run('the Rust client needs cargo; install the current Rust toolchain with rustup')
     etcd = prepare('building etcd', golang.build_etcd)
     old = install_etcd34()
-    run('tests/conformance/run', binaries / 'mainstay', 'python', 'node', 'rust', 'etcdctl34', 'etcdctl37',
+    run('tests/conformance/run', binaries / 'mainstay', 'python', 'node', 'java', 'rust', 'etcdctl34', 'etcdctl37',
         ETCDCTL37=etcd / 'etcdctl', PATH=f'{old}:{os.environ["PATH"]}')
-    print('The Python, Node.js and Rust clients work, and so do etcdctl 3.4 and 3.7.')
+    print('The Python, Node.js, Java and Rust clients work, and so do etcdctl 3.4 and 3.7.')
 
 
 def apiserver():
