@@ -134,12 +134,13 @@ groups:
         largest prefixes.
         See docs/operations/space-details.md.
   - alert: MainstayPrefixQuotaNearlyUsed
-    expr: max by (job, quota, prefix) (mainstay_prefix_quota_used_ratio) >= 0.8
+    expr: max by (job) (mainstay_prefix_quota_used_ratio) >= 0.8
     for: 5m
     labels: {severity: warning, check: prefix-quotas}
     annotations:
       summary: >-
-        A key prefix uses at least 80% of its quota. Delete keys or raise the quota.
+        A key prefix uses at least 80% of its quota. Find it with `mainstayctl quota list`, and
+        delete keys or raise the quota.
         See docs/operations/prefix-quotas.md.
   - alert: MainstayWritesRefusedForOverload
     expr: increase(mainstay_writes_refused_for_overload_total[10m]) > 0

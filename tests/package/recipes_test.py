@@ -7,7 +7,7 @@ import re
 import socket
 import subprocess
 
-from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate, wait_until
+from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate
 
 
 class RecipesTest(TestCase):
@@ -32,8 +32,6 @@ class RecipesTest(TestCase):
         member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem,
                      '--audit-log-file', cluster.work / 'audit.log', '--backup-to', f'file://{cluster.work}/backups')
         member.ctl('backup', 'now')
-        member.ctl('quota', 'set', '/a/', '--keys=1')
-        wait_until(lambda: 'mainstay_prefix_quota_used_ratio' in member.metrics())
         served = set(re.findall(r'mainstay_\w+', member.metrics()))
         for path in (ROOT / 'deploy/monitoring').iterdir():
             used = set(re.findall(r'mainstay_\w+', path.read_text()))

@@ -16,7 +16,6 @@ namespace {
 
 constexpr std::chrono::seconds kQuotaExportInterval{5};
 constexpr size_t kPrefixesInWarning = 3;
-constexpr char kQuotaFullnessMetric[] = "mainstay_prefix_quota_used_ratio";
 
 }  // namespace
 
@@ -38,6 +37,10 @@ SpaceMonitor::SpaceMonitor(const Context& context,
       used_ratio_(c_.metrics.AddGauge("mainstay_store_used_ratio",
                                       "Size of the store as a fraction of the quota, or of what "
                                       "the disks can hold if that is less.")),
+      // This metric has no labels, because metrics need no login and prefixes are parts of keys.
+      quota_used_ratio_(c_.metrics.AddGauge(
+          "mainstay_prefix_quota_used_ratio",
+          "Used fraction of the prefix quota that is closest to its limit, or 0 without quotas.")),
       unsupported_members_(
           c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
                               "Members that run etcd or an older Mainstay. The reserve and "
@@ -56,8 +59,9 @@ void SpaceMonitor::Tick(MonoTime now) {
   used_ratio_.Set(static_cast<double>(fill.bytes) / std::max(static_cast<double>(fill.limit), 1.0));
   WarnIfAlmostFull(view, total, now);
   ReportIfFull();
-  if (now >= next_export_ && !exporting_.load() &&
-      !(space_.quotas()->empty() && exported_.empty())) {
+  if (space_.quotas()->empty()) {
+    quota_used_ratio_.Set(0);
+  } else if (now >= next_export_ && !exporting_.load()) {
     next_export_ = now + kQuotaExportInterval;
     exporting_.store(true);
     if (!c_.maintenance_pool.TrySubmit([this] { ExportQuotas(); })) {
@@ -127,26 +131,13 @@ void SpaceMonitor::ReportIfFull() {
 }
 
 void SpaceMonitor::ExportQuotas() {
-  std::set<MetricLabels> current;
+  double fullest = 0;
   for (const QuotaUsage& measured : MeasureQuotas(store_.View(), *space_.quotas())) {
     for (const auto& [prefix, usage] : measured.fullest) {
-      const MetricLabels labels{{"quota", measured.quota.pattern},
-                                {"prefix", PrintablePrefix(prefix)}};
-      c_.metrics
-          .AddGauge(kQuotaFullnessMetric,
-                    "Used fraction of the nearer limit of a prefix quota, for the 20 fullest "
-                    "prefixes of each quota.",
-                    labels)
-          .Set(measured.quota.Fullness(usage));
-      current.insert(labels);
+      fullest = std::max(fullest, measured.quota.Fullness(usage));
     }
   }
-  for (const MetricLabels& labels : exported_) {
-    if (!current.contains(labels)) {
-      c_.metrics.Remove(kQuotaFullnessMetric, labels);
-    }
-  }
-  exported_ = std::move(current);
+  quota_used_ratio_.Set(fullest);
   exporting_.store(false);
 }
 

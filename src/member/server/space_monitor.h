@@ -7,7 +7,6 @@
 #pragma once
 
 #include <atomic>
-#include <set>
 #include <vector>
 
 #include "base/common/log_limit.h"
@@ -44,10 +43,10 @@ class SpaceMonitor {
   Gauge& live_bytes_;
   Gauge& history_bytes_;
   Gauge& used_ratio_;
+  Gauge& quota_used_ratio_;
   Gauge& unsupported_members_;
   // True while ExportQuotas() is outstanding.
   std::atomic<bool> exporting_{false};
-  std::set<MetricLabels> exported_;  // Belongs to ExportQuotas() while `exporting_` is true.
 
   // The fields below are used only on the timer thread.
   bool was_full_ = false;

@@ -2,6 +2,7 @@
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
 import concurrent.futures
 import json
+import re
 import shutil
 
 from harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
@@ -27,14 +28,15 @@ class QuotaTest(FastTestCase):
         self.assertRegex(member.ctl('quota', 'list'), r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2')
         listed, = json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']
         self.assertEqual(listed['quota'], {'pattern': '/registry/*/', 'bytes': 1572864, 'keys': 2})
-        wait_until(lambda: 'mainstay_prefix_quota_used_ratio{' in member.metrics())
+        wait_until(lambda: re.search(r'^mainstay_prefix_quota_used_ratio.* 1$', member.metrics(), re.MULTILINE))
+        self.assertNotIn('/registry', member.metrics(), 'metrics need no login, so they must not show keys')
 
         member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--warn-only')
         member.put({'/registry/pods/c': '3'})
         self.assertIn('\nmainstay_prefix_quota_warnings_total 1\n', member.metrics())
         member.ctl('quota', 'delete', '/registry/*/')
         self.assertIn('no quota has this pattern', error_of(member, 'quota', 'delete', '/registry/*/'))
-        wait_until(lambda: 'mainstay_prefix_quota_used_ratio{' not in member.metrics())
+        wait_until(lambda: '\nmainstay_prefix_quota_used_ratio 0\n' in member.metrics())
 
     def test_bad_input_gets_a_clear_error(self):
         member = self.member()
