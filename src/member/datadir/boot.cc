@@ -385,7 +385,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
     RecordFingerprint(boot.env.files, out.dir.member);
   }
-  MS_RETURN_IF_ERROR(LoadLineage(boot, log.hard_state.term > Term(1), out));
+  // The entries of a bootstrap or a restore have term 1, and every leader appends one of its own.
+  const Term last_term = log.entries.empty() ? out.applied.term : log.entries.back().term;
+  MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/last_term > Term(1), out));
   if (options.force_new_cluster && !out.dir.is_new) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));

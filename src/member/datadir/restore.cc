@@ -26,6 +26,8 @@ namespace mainstay::server {
 namespace {
 
 constexpr Term kFirstTerm{1};
+// No real cluster reaches this term. Peers would reject a much higher one from a damaged snapshot.
+constexpr Term kRestoredTermMax{uint64_t{1} << 48};
 
 // The directories that a restore uses.
 struct RestorePaths {
@@ -184,13 +186,14 @@ Status MakeLog(FileSystem& files,
                const NewMember& who,
                const std::vector<raft::Entry>& entries,
                const raft::SnapshotMeta& meta,
+               Term term,
                const RestorePaths& paths) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                       wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Record that this member has already voted in term 1, the term of the restored entries. Those
-  // entries exist without an election, so term 1 must look as if its leader had been chosen. Every
-  // restored member records a vote for the same member, the first voter in the configuration.
-  const raft::HardState state{kFirstTerm, meta.conf_state.voters.front(), meta.index};
+  // Record that this member has already voted in `term`. The restored entries exist without an
+  // election, so the term must look as if its leader had been chosen. Every restored member records
+  // a vote for the same member, the first voter in the configuration.
+  const raft::HardState state{term, meta.conf_state.voters.front(), meta.index};
   MS_RETURN_IF_ERROR(log->Append(entries, state));
   MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
   return log->Sync();
@@ -221,7 +224,10 @@ Status MakeMember(FileSystem& files,
   MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
   MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
-  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, paths));
+  // The cluster continues in the snapshot's term, because clients such as Patroni refuse members
+  // whose term has gone back. The entries stay in term 1, so they match those that etcdutl writes.
+  const Term term = std::clamp(imported.snapshot_position.term, kFirstTerm, kRestoredTermMax);
+  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, term, paths));
   MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
   return files.SyncDir(paths.part);
 }
