@@ -16,10 +16,11 @@ namespace {
 // dial every 100 ms. But if the host was down, their current attempt must time out first.
 std::chrono::milliseconds FounderWait(const Config& config) {
   constexpr std::chrono::milliseconds kRedials(300);
+  // No other host can dial these addresses.
   const auto is_local = [](const std::string& url) {
     const UrlParts parts = SplitUrl(url);
     return parts.is_unix() || parts.host == "localhost" || parts.host == "::1" ||
-           parts.host.starts_with("127.");
+           parts.host.starts_with("127.") || parts.host == "0.0.0.0" || parts.host == "::";
   };
   const auto dial_timeout =
       std::max(std::chrono::milliseconds(config.election_ms), std::chrono::milliseconds(1000));

@@ -3,7 +3,6 @@
 #include <spdlog/async.h>
 #include <spdlog/sinks/base_sink.h>
 #include <spdlog/sinks/basic_file_sink.h>
-#include <spdlog/sinks/null_sink.h>
 #include <spdlog/sinks/stdout_sinks.h>
 
 #include <algorithm>
@@ -89,13 +88,12 @@ class JournalSink : public spdlog::sinks::base_sink<std::mutex> {
 };
 
 // An spdlog sink that only counts log lines, so that Flush() can tell when all queued lines have
-// been written. It is the last sink in the list, so all other sinks have already written a line
-// when it is counted.
+// been written. The logger flushes its sinks after each line, and this sink comes last.
 class LineCounter : public spdlog::sinks::sink {
  public:
   size_t lines() const { return lines_.load(); }
-  void log(const spdlog::details::log_msg& /*msg*/) override { lines_.fetch_add(1); }
-  void flush() override {}
+  void log(const spdlog::details::log_msg& /*msg*/) override {}
+  void flush() override { lines_.fetch_add(1); }
   void set_pattern(const std::string& /*pattern*/) override {}
   void set_formatter(std::unique_ptr<spdlog::formatter> /*formatter*/) override {}
 
@@ -118,26 +116,43 @@ spdlog::level::level_enum ToSpdlog(LogLevel level) {
   }
 }
 
-class SpdlogSink : public LogSink {
+// One destination of the log. It has its own queue and thread, so it can block without affecting
+// the other destinations.
+class QueuedOutput {
  public:
-  explicit SpdlogSink(std::vector<spdlog::sink_ptr> sinks)
-      : pool_(std::make_shared<spdlog::details::thread_pool>(kQueueLines, 1)),
-        line_counter_(std::make_shared<LineCounter>()),
-        sinks_(WithLineCounter(std::move(sinks))),
-        logger_(
+  explicit QueuedOutput(const spdlog::sink_ptr& sink)
+      : logger_(
             std::make_shared<spdlog::async_logger>("mainstay",
-                                                   sinks_.begin(),
-                                                   sinks_.end(),
+                                                   spdlog::sinks_init_list{sink, written_},
                                                    pool_,
                                                    spdlog::async_overflow_policy::overrun_oldest)) {
     logger_->set_pattern("%v");
     logger_->set_level(spdlog::level::trace);
-    logger_->flush_on(spdlog::level::info);
+    logger_->flush_on(spdlog::level::trace);
   }
+  void Write(LogLevel level, std::string_view line) {
+    logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
+  }
+  // Returns the number of lines that have been written or dropped.
+  size_t finished() const { return written_->lines() + pool_->overrun_counter(); }
+
+ private:
+  std::shared_ptr<spdlog::details::thread_pool> pool_ =
+      std::make_shared<spdlog::details::thread_pool>(kQueueLines, 1);
+  std::shared_ptr<LineCounter> written_ = std::make_shared<LineCounter>();
+  std::shared_ptr<spdlog::async_logger> logger_;
+};
+
+class SpdlogSink : public LogSink {
+ public:
+  explicit SpdlogSink(const std::vector<spdlog::sink_ptr>& sinks)
+      : outputs_(sinks.begin(), sinks.end()) {}
   void Write(LogLevel level, std::string_view line) override {
     ProcessLogTail().Add(line);
     taken_.fetch_add(1);
-    logger_->log(ToSpdlog(level), spdlog::string_view_t(line.data(), line.size()));
+    for (QueuedOutput& output : outputs_) {
+      output.Write(level, line);
+    }
   }
   // Waits until every line logged so far has been written or dropped, but no longer than kFlushMax.
   // This method polls counters of written and dropped lines, because spdlog's own flush is
@@ -146,28 +161,16 @@ class SpdlogSink : public LogSink {
   void Flush() override {
     const size_t taken = taken_.load();
     const auto end = std::chrono::steady_clock::now() + kFlushMax;
-    while (line_counter_->lines() + pool_->overrun_counter() < taken) {
-      if (std::chrono::steady_clock::now() > end) {
-        return;
+    for (const QueuedOutput& output : outputs_) {
+      while (output.finished() < taken && std::chrono::steady_clock::now() < end) {
+        std::this_thread::yield();
       }
-      std::this_thread::yield();
-    }
-    for (const spdlog::sink_ptr& sink : sinks_) {
-      sink->flush();
     }
   }
 
  private:
-  std::vector<spdlog::sink_ptr> WithLineCounter(std::vector<spdlog::sink_ptr> sinks) const {
-    sinks.push_back(line_counter_);
-    return sinks;
-  }
-
   std::atomic<size_t> taken_{0};
-  std::shared_ptr<spdlog::details::thread_pool> pool_;
-  std::shared_ptr<LineCounter> line_counter_;
-  std::vector<spdlog::sink_ptr> sinks_;
-  std::shared_ptr<spdlog::async_logger> logger_;
+  std::vector<QueuedOutput> outputs_;
 };
 
 class RotatingSink : public spdlog::sinks::base_sink<std::mutex> {
@@ -194,14 +197,14 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
   std::vector<spdlog::sink_ptr> sinks;
   const std::set<std::string> outputs(config.log_outputs.begin(), config.log_outputs.end());
   if (outputs.contains("/dev/null")) {
-    sinks.push_back(std::make_shared<spdlog::sinks::null_sink_mt>());
-    return std::make_unique<SpdlogSink>(std::move(sinks));
+    return std::make_unique<SpdlogSink>(sinks);
   }
   for (const std::string& output : outputs) {
+    // spdlog's thread-safe sinks for stderr and stdout share a mutex, so one would block the other.
     if (output == "default" || output == "stderr") {
-      sinks.push_back(std::make_shared<spdlog::sinks::stderr_sink_mt>());
+      sinks.push_back(std::make_shared<spdlog::sinks::stderr_sink_st>());
     } else if (output == "stdout") {
-      sinks.push_back(std::make_shared<spdlog::sinks::stdout_sink_mt>());
+      sinks.push_back(std::make_shared<spdlog::sinks::stdout_sink_st>());
     } else if (output == "systemd/journal") {
       sinks.push_back(std::make_shared<JournalSink>());
     } else {
@@ -224,7 +227,7 @@ StatusOr<std::unique_ptr<LogSink>> OpenLogOutputs(const Config& config) {
       }
     }
   }
-  return std::make_unique<SpdlogSink>(std::move(sinks));
+  return std::make_unique<SpdlogSink>(sinks);
 }
 
 std::string RecentLogLines() {

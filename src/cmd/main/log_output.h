@@ -1,8 +1,8 @@
-// Writes the server log to the destinations in --log-outputs. A background thread does the writing,
-// so logging never blocks the caller.
+// Writes the server log to the destinations in --log-outputs. Each has a background thread, so a
+// destination that blocks delays neither the caller nor the other destinations.
 //
 // Threads     Any thread may write log lines.
-// Limits      At most 8,192 lines are queued. When the queue is full, the oldest lines are dropped.
+// Limits      Each destination queues at most 8,192 lines, and then drops the oldest ones.
 //             The last 512 KiB of the log also stay in memory, for support bundles.
 #pragma once
 

@@ -350,6 +350,10 @@ class Process {
     if (server_ == nullptr) {
       return;
     }
+    // Test harnesses remove the data directory right after SIGTERM, which fails if files appear in
+    // it meanwhile. The final flush creates files, so it lets such a removal go first.
+    constexpr std::chrono::milliseconds kRemovalTime(100);
+    const auto flush_at = std::chrono::steady_clock::now() + kRemovalTime;
     observers_.clear();
     const auto timeout = server_->options().request_timeout();
     if (ready() && !failed()) {
@@ -364,7 +368,7 @@ class Process {
     if (migration_ != nullptr) {
       migration_->Shutdown();
     }
-    server_->Stop();
+    server_->Stop([flush_at] { std::this_thread::sleep_until(flush_at); });
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
     }

@@ -83,7 +83,7 @@ void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
   });
 }
 
-void Server::Stop() {
+void Server::Stop(const std::function<void()>& before_flush) {
   if (stopped_) {
     return;
   }
@@ -118,6 +118,9 @@ void Server::Stop() {
   parts_->split_guard.OnStopped();
   if (parts_->shared.fatal.raised()) {
     return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
+  }
+  if (before_flush) {
+    before_flush();
   }
   const Status flushed = parts_->stores.backend()->Flush();
   if (!flushed.ok()) {

@@ -26,6 +26,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -151,9 +152,10 @@ class Server {
   // the WAL, take part in elections and publish the member's client URLs.
   void Start();
   // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,
-  // flushes the store and closes the WAL. Calling it again has no effect.
+  // flushes the store and closes the WAL. Calling it again has no effect. If `before_flush` is set, it
+  // runs when the tasks have ended and before the shutdown creates any file.
   // REQUIRES: No other call is in progress, and the RPC event loops make no further calls.
-  void Stop();
+  void Stop(const std::function<void()>& before_flush = nullptr);
 
   // ---- Member state
   //

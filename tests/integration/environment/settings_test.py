@@ -2,8 +2,11 @@
 """Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
 import contextlib
 import os
+import shutil
+import socket
+import time
 
-from harness import READY, FastTestCase, check_output, main, wait_until
+from harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, wait_until
 
 IGNORED = 'ignoring a variable that does not seem to be meant for Mainstay'
 BACKED_UP = 'made and verified a backup'
@@ -69,6 +72,64 @@ class SecondaryFeatureTest(Fixture):
             self.m.kill()
             self.m.start('--enable-distributed-tracing', f'--distributed-tracing-address={valid}')
             self.assertNotIn('tracing is off', self.m.log())
+
+
+class HabitTest(Fixture):
+    def test_a_blocked_log_output_does_not_silence_the_others(self):
+        os.mkfifo(self.work / 'blocked')
+        pipe = os.open(self.work / 'blocked', os.O_RDWR | os.O_NONBLOCK)
+        self.addCleanup(os.close, pipe)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(pipe, bytes(4096))
+        self.m.start(f'--log-outputs={self.work}/blocked,{self.work}/file,stderr')
+        wait_until(lambda: READY in (self.work / 'file').read_text())
+
+    def test_a_stopping_member_leaves_time_to_remove_its_directory(self):
+        self.m.start()
+        self.m.put({'key': 'value'})
+        store = self.m.dir / 'member/store'
+        before, signaled = set(store.rglob('*')), time.time()
+        self.m.stop()
+        # This is a lower bound, so a slow machine cannot fail it. The timestamps of files are coarse.
+        self.assertGreater(min(path.stat().st_mtime for path in set(store.rglob('*')) - before), signaled + 0.08)
+
+    def test_a_stopping_member_does_not_recreate_its_directory(self):
+        self.m.start()
+        self.m.put({'key': 'value'})
+        self.m.pause()
+        self.m.process.terminate()
+        shutil.rmtree(self.m.dir)
+        self.m.resume()
+        wait_until(lambda: not self.m.is_running())
+        self.assertFalse(self.m.dir.exists())
+
+    def test_a_restore_does_not_lower_the_term(self):
+        def term():
+            return int(self.m.call('kv/range', ALL_KEYS)['header']['raft_term'])
+
+        for _ in range(3):
+            self.m.stop()
+            self.m.start()
+        before = term()
+        self.m.ctl('snapshot', 'save', self.work / 'saved.db')
+        self.m.stop()
+        shutil.rmtree(self.m.dir)
+        check_output('mainstayutl', 'snapshot', 'restore', self.work / 'saved.db', *self.m.identity_flags())
+        self.m.start()
+        self.assertGreater(term(), before)
+
+    def test_a_write_whose_client_has_left_does_not_wait_for_a_leader(self):
+        *others, alone = self.cluster(3).start()
+        for member in others:
+            member.pause()
+        wait_until(lambda: '\netcd_server_has_leader 0\n' in alone.metrics())
+        connection = alone.begin_call('kv/put', {'key': encode('abandoned')})
+        connection.sock.shutdown(socket.SHUT_WR)
+        connection.sock.recv(1)  # This returns once the call has ended.
+        for member in others:
+            member.resume()
+        self.assertEqual(alone.put({'awaited': 'value'}), alone.contents())
 
 
 class PriorityTest(Fixture):

@@ -10,6 +10,7 @@
 
 #include "base/common/go_text.h"
 #include "cmd/config/flag_table.h"
+#include "cmd/main/component_options.h"
 #include "cmd/main/log_output.h"
 
 namespace mainstay::main {
@@ -40,6 +41,16 @@ TEST(FlagTest, BothDashesAndBothValueForms) {
   EXPECT_FALSE(out.config.member.pre_vote);
   EXPECT_TRUE(out.config.member.strict_reconfig_check);
   EXPECT_EQ(out.config.initial_cluster, "a=http://localhost:2380");
+}
+
+TEST(FlagTest, AFounderThatNoOtherHostCanDialWaitsOnlyBriefly) {
+  const auto wait = [](const std::string& host) {
+    return ServerOptions(Parse({"--initial-advertise-peer-urls=http://" + host + ":2380"}).config)
+        .founder_wait;
+  };
+  EXPECT_EQ(wait("0.0.0.0"), wait("127.0.0.1"));
+  EXPECT_EQ(wait("[::]"), wait("127.0.0.1"));
+  EXPECT_GT(wait("10.0.0.1"), wait("127.0.0.1"));
 }
 
 TEST(FlagTest, WildcardListenAddressAdvertisesTheDefaultHost) {
