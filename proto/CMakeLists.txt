@@ -4,7 +4,7 @@
 set(message_files
   authpb/auth.proto etcdserverpb/etcdserver.proto etcdserverpb/raft_internal.proto etcdserverpb/rpc.proto
   grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto
-  leasepb/lease.proto mainstay/peer.proto membershippb/membership.proto migrationpb/migration.proto
+  leasepb/lease.proto mainstay/peer.proto membershippb/membership.proto
   mvccpb/kv.proto otlppb/trace.proto pprofpb/profile.proto raftpb/raft.proto snappb/snap.proto
   v3electionpb/v3election.proto v3lockpb/v3lock.proto versionpb/version.proto walpb/record.proto)
 # The service mainstay.Admin has a library of its own, ms_proto_admin. It has no generated stubs,
@@ -19,7 +19,7 @@ set(admin_files
   mainstay/quota.proto
   mainstay/status.proto
   mainstay/usage.proto)
-set(service_files etcdserverpb/rpc.proto migrationpb/migration.proto
+set(service_files etcdserverpb/rpc.proto
   grpc/health/v1/health.proto v3electionpb/v3election.proto v3lockpb/v3lock.proto)
 
 find_program(PROTOC protoc REQUIRED)
@@ -83,8 +83,8 @@ foreach(file ${service_files})
   list(APPEND service_sources ${out}/proto/${stem}.grpc.pb.cc)
 endforeach()
 find_package(gRPC CONFIG REQUIRED)
-list(POP_FRONT service_sources etcd_stubs migration_stubs)
-add_library(ms_proto_grpc STATIC ${etcd_stubs} ${migration_stubs})
+list(POP_FRONT service_sources etcd_stubs)
+add_library(ms_proto_grpc STATIC ${etcd_stubs})
 target_link_libraries(ms_proto_grpc PUBLIC ms_proto gRPC::grpc++)
 mainstay_choose_optimization(ms_proto_grpc)
 # The stubs for the Health, Election and Lock services are separate because only tests use them.

@@ -7,10 +7,8 @@
 #include "base/common/error_table.h"
 #include "base/common/keys.h"
 #include "client/admin_client.h"
-#include "client/migration_client.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
-#include "proto/migrationpb/migration.grpc.pb.h"
 
 namespace mainstay::client {
 namespace {
@@ -434,32 +432,6 @@ Status AdminClient::Call(const google::protobuf::Message& request,
         queue.Next(&tag, &ok);
         return status;
       });
-}
-
-StatusOr<MigrationClient> MigrationClient::Create(Options options, CallOptions login) {
-  MS_ASSIGN_OR_RETURN(std::shared_ptr<Transport> transport, Transport::Create(std::move(options)));
-  MigrationClient client(std::move(transport));
-  MS_RETURN_IF_ERROR(client.Login(login));
-  return client;
-}
-
-Status MigrationClient::Login(CallOptions call) {
-  return transport_->Login(transport_->Deadline(call));
-}
-
-StatusOr<migrationpb::State> MigrationClient::Step(const migrationpb::StepRequest& request,
-                                                   CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &migrationpb::Migration::Stub::Step);
-}
-
-StatusOr<pb::RangeResponse> MigrationClient::Range(const pb::RangeRequest& request,
-                                                   CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Range);
-}
-
-StatusOr<pb::HashKVResponse> MigrationClient::HashKv(const pb::HashKVRequest& request,
-                                                     CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Maintenance::Stub::HashKV);
 }
 
 }  // namespace mainstay::client

@@ -60,7 +60,6 @@ def define_steps(binaries, seed, full):
             'mixed_faults': Step([*mixed, '-rounds', 100, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
             'members': Step(['./members.sh', mainstay, TOOLS]),
             'rolling': Step(['./migration', 'rolling', etcd, binaries, 100]),
-            'live': Step(['./migration', 'live', etcd, binaries, 'MigrateTest']),
         }
     return steps
 

@@ -49,7 +49,7 @@ def other_etcd():
     run('tests/conformance/migration', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
         etcd = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
-        for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
+        for mode, *arguments in ['single'], ['rolling', 100]:
             run('tests/conformance/migration', mode, etcd, binaries, *arguments)
     run('tests/conformance/migration', 'newer', prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
     print('The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.')

@@ -22,9 +22,9 @@ struct Incarnation {
               server::BackendFactory open_backend,
               server::PeerGetter get_from_peer = nullptr) {
     MS_ASSIGN_OR_RETURN(
-        server, server::Server::Open(
-                    options, {clock, files, random, process, process, process, metrics,
-                              std::move(open_backend), *peers, nullptr, std::move(get_from_peer)}));
+        server,
+        server::Server::Open(options, {clock, files, random, process, process, process, metrics,
+                                       std::move(open_backend), *peers, std::move(get_from_peer)}));
     return absl::OkStatus();
   }
   // Stops and destroys the server. This is a graceful shutdown if the disk has power.

@@ -122,13 +122,7 @@ void ProposeLogin(const CallPtr& call,
       return;
     }
     const auto& result = std::get<server::LoginResult>(reply.body);
-    // Check whether the password may have changed since LogIn() verified it. A change normally
-    // raises the auth revision. But `mainstayctl migrate` can replace all users without changing
-    // the auth revision, so compare the password hash as well.
-    const std::shared_ptr<const auth::View> users = ServerOf(*call).Users();
-    const auth::Account* const account = users->Find(login->user);
-    if (result.auth_revision != login->auth_revision || account == nullptr ||
-        account->user.password != login->password_hash) {
+    if (result.auth_revision != login->auth_revision) {
       // The password may have changed since it was verified, so start over.
       return LogIn(call, request);
     }
@@ -145,7 +139,6 @@ void LogIn(const CallPtr& call,
   if (!prepared.ok()) {
     return FinishError(call, prepared.error());
   }
-  prepared->provisional = ServerOf(*call).Members()->migrating;
   const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
   const auto valid = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(

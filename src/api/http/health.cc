@@ -20,8 +20,6 @@ namespace {
 
 using Done = absl::AnyInvocable<void(std::string_view error)>;
 
-constexpr std::string_view kAwaitsHandOver = "the cluster waits for mainstayctl migrate";
-
 std::string_view HealthAlarmName(server::AlarmType type) {
   switch (type) {
     case server::AlarmType::kNoSpace:
@@ -38,7 +36,6 @@ std::string_view HealthAlarmName(server::AlarmType type) {
 // attempting a read. Returns an empty string if `health` shows no problem.
 std::string WhyNotLinearizable(const server::HealthInfo& health) {
   return std::string(health.store_faulty                          ? ErrorText(Error::kStoreFault)
-                     : health.migrating                           ? kAwaitsHandOver
                      : health.disk_full                           ? "the disk is full"
                      : health.serving                             ? ""
                      : health.has_leader && !health.stall.empty() ? health.StallError()
@@ -107,9 +104,6 @@ void ServeHealthEndpoint(rpc::Loop& loop,
   }
   if (const std::string problem = certificate ? certificate() : ""; !problem.empty()) {
     return RespondHealth(metrics, *exchange, "TLS CERTIFICATE:" + problem);
-  }
-  if (health.migrating) {
-    return RespondHealth(metrics, *exchange, kAwaitsHandOver);
   }
   if (!health.has_leader) {
     return RespondHealth(metrics, *exchange, "RAFT NO LEADER");

@@ -50,8 +50,7 @@ std::string WithoutPassword(std::string_view request) {
 // user.
 bool NeedsUserAtApply(const server::RequestKindInfo& info) {
   return info.kind == RequestKind::kPut || info.kind == RequestKind::kDeleteRange ||
-         info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth ||
-         info.scope == server::RequestScope::kMigration;
+         info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth;
 }
 
 // Returns the request `data` without its sensitive parts. Sets `*auth_enabled` to false if the
@@ -79,7 +78,7 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {
     return PlaceholderFor(header);
   }
-  if (info.kind == RequestKind::kAuthDisable || info.kind == RequestKind::kMigrate) {
+  if (info.kind == RequestKind::kAuthDisable) {
     *auth_enabled = false;
   }
   if (info.kind == RequestKind::kAuthUserAdd || info.kind == RequestKind::kAuthUserChangePassword) {

@@ -11,6 +11,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/live_migration.h"
 #include "base/common/sha256.h"
 #include "member/apply/state_machine.h"
 #include "member/datadir/conf_state_json.h"
@@ -91,6 +92,11 @@ class StoreReplay : public Replay {
     server::DecodedEntry decoded;
     if (entry.data.empty() || !server::DecodeAnyEntry(entry.data.view(), &decoded)) {
       return absl::OkStatus();  // Skip an empty or undecodable entry, as the original cluster did.
+    }
+    if (decoded.kind == kMigrationStepField) {
+      return absl::UnimplementedError(
+          fmt::format("log entry {} is a step of a live migration; use Mainstay 0.3.0 to replay it",
+                      entry.index.value()));
     }
     if (!decoded.supported) {
       return absl::UnimplementedError(

@@ -4,7 +4,7 @@
 //
 // Threads     The class is not thread-safe.
 // Errors      Disk errors and errors of snapshot::ImportSnapshotFile() are passed on. Apply()
-//             returns Unimplemented for an entry that only a newer version can apply.
+//             returns Unimplemented for an entry that only another version can apply.
 #pragma once
 
 #include <cstdint>

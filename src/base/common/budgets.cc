@@ -21,7 +21,7 @@ struct BudgetShare {
 constexpr BudgetShare kBudgetShares[] = {
     {&Budgets::memtable_bytes, 64},      {&Budgets::sort_bytes, 8},
     {&Budgets::client_bytes, 4},         {&Budgets::peer_port_bytes, 8},
-    {&Budgets::side_port_bytes, 16},     {&Budgets::abandoned_bytes, 32},
+    {&Budgets::metrics_port_bytes, 16},  {&Budgets::abandoned_bytes, 32},
     {&Budgets::json_response_bytes, 32}, {&Budgets::connections, 112 << 10},
     {&Budgets::write_window_bytes, 32},  {&Budgets::uncommitted_bytes, 4},
     {&Budgets::received_entry_bytes, 8}, {&Budgets::entry_queue_bytes, 32},

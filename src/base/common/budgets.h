@@ -21,10 +21,10 @@ struct Budgets {
   size_t memtable_bytes = 8 << 20;  // For each of RocksDB's memtables.
   size_t sort_bytes = 512 << 20;    // Sorted and filtered ranges.
 
-  size_t client_bytes = 512 << 20;     // Requests and unsent responses on the client port.
-  size_t peer_port_bytes = 256 << 20;  // The same on the peer port.
-  size_t side_port_bytes = 64 << 20;   // The same on the metrics port, and on the migration port.
-  size_t abandoned_bytes = 128 << 20;  // Queued requests whose clients have gone.
+  size_t client_bytes = 512 << 20;         // Requests and unsent responses on the client port.
+  size_t peer_port_bytes = 256 << 20;      // The same on the peer port.
+  size_t metrics_port_bytes = 64 << 20;    // The same on the metrics port.
+  size_t abandoned_bytes = 128 << 20;      // Queued requests whose clients have gone.
   size_t json_response_bytes = 256 << 20;  // One message that the gateway converts as a whole.
   size_t connections = 100'000;            // On all ports together.
 

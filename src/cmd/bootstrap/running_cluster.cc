@@ -207,7 +207,7 @@ Status CheckCompatible(const std::vector<membership::Member>& others,
     if (ShowsOldEtcd(*json)) {
       return WithAdvice(incompatible,
                         "a member runs etcd 3.4 or older; upgrade all members to etcd 3.5, or copy "
-                        "the data into a new cluster with `mainstayctl migrate`");
+                        "the data into a new cluster with `mainstayctl make-mirror`");
     }
     if (const auto version = ClusterVersionOf(member, *json)) {
       versions.emplace_back(member.id, *version);

@@ -60,7 +60,7 @@ struct Config {
   uint64_t heartbeat_ms = 100, election_ms = 1000;
   std::vector<std::string> listen_peer_urls{"http://localhost:2380"};
   std::vector<std::string> listen_client_urls{"http://localhost:2379"};
-  std::vector<std::string> listen_client_http_urls, listen_metrics_urls, listen_migration_urls;
+  std::vector<std::string> listen_client_http_urls, listen_metrics_urls;
   Ns raft_read_timeout = std::chrono::seconds(5), raft_write_timeout = std::chrono::seconds(5);
   uint64_t memory_limit_bytes = 0, client_memory_bytes = 0;  // 0 means automatic.
   bool memory_mlock = false;
@@ -121,7 +121,7 @@ struct Config {
   // The names of the flags that were set explicitly, as opposed to left at their defaults.
   std::map<std::string, bool> set;
   bool was_set(const std::string& flag) const { return set.contains(flag); }
-  // Returns true if any client, metrics or migration listen URL uses https or unixs.
+  // Returns true if any client or metrics listen URL uses https or unixs.
   bool serves_client_tls() const;
   bool skips_v2_check() const { return v2_deprecation == "write-only-skip-check"; }
   // Returns true if the feature gate `name` is enabled, explicitly or by default.

@@ -716,10 +716,6 @@ const FlagRow kUnsafeFlags[] = {
      .value = Into(&server::Options::force_vote),
      .help = "Let a member that has lost part of its WAL vote immediately, instead of after it "
              "has fetched the missing entries. Acknowledged writes may be lost."},
-    {.name = "listen-migration-urls",
-     .value = Urls(&Config::listen_migration_urls),
-     .help = "Comma-separated URLs on which a new, empty cluster receives data from 'mainstayctl "
-             "migrate'. The cluster serves no clients until the migration hands over."},
     {.name = "raise-cluster-version",
      .value = Into(&server::Options::raise_cluster_version),
      .help = "Let this member, as leader, raise a cluster version of 3.5 or 3.6 once all members "

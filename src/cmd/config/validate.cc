@@ -53,13 +53,8 @@ std::string CheckHosts(const std::vector<std::string>& urls) {
 }
 
 std::string CheckListeners(const Config& c) {
-  const auto is_tls = [](const std::string& url) { return SplitUrl(url).is_tls(); };
-  if (std::ranges::any_of(c.listen_client_urls, is_tls) &&
-      !std::ranges::all_of(c.listen_migration_urls, is_tls)) {
-    return "--listen-migration-urls must use TLS when --listen-client-urls do";
-  }
   for (const auto* urls : {&c.listen_peer_urls, &c.listen_client_urls, &c.listen_client_http_urls,
-                           &c.listen_metrics_urls, &c.listen_migration_urls}) {
+                           &c.listen_metrics_urls}) {
     if (std::string error = CheckBind(*urls); !error.empty()) {
       return error;
     }
@@ -117,8 +112,7 @@ std::string CheckTls(Config* c) {
     }
   }
   if (c->client_tls.empty() && !c->client_tls.auto_tls) {
-    for (const auto* urls :
-         {&c->listen_client_urls, &c->listen_client_http_urls, &c->listen_migration_urls}) {
+    for (const auto* urls : {&c->listen_client_urls, &c->listen_client_http_urls}) {
       for (const std::string& url : *urls) {
         if (SplitUrl(url).is_tls()) {
           return fmt::format(
@@ -481,8 +475,7 @@ std::string CheckCallRecorders(const Config& config) {
 }  // namespace
 
 bool Config::serves_client_tls() const {
-  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls,
-                           &listen_migration_urls}) {
+  for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls}) {
     if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return SplitUrl(url).is_tls(); })) {
       return true;
     }

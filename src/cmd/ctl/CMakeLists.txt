@@ -12,7 +12,6 @@ mainstay_library(ctl
        inspect/top_view.cc
        kv/concurrency_commands.cc kv/distributed_lock.cc kv/kv_commands.cc kv/kv_requests.cc
        kv/lease_commands.cc kv/mirror_command.cc kv/txn_language.cc kv/watch_command.cc
-       migrate/migrate_command.cc migrate/migrate_copy.cc migrate/migrate_source.cc
        recovery/backup_commands.cc recovery/backup_output.cc recovery/recover_command.cc
        recovery/snapshot_commands.cc recovery/survivors.cc recovery/undelete_command.cc
        recovery/revert_command.cc recovery/undo_support.cc

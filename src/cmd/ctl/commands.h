@@ -44,7 +44,6 @@ Command LockCommand();
 Command ElectCommand();
 Command CheckCommand();
 Command MakeMirrorCommand();
-Command LiveMigrateCommand();
 
 // Returns the whole command tree of mainstayctl.
 Command MainstayctlRoot();

@@ -22,7 +22,6 @@ Command MainstayctlRoot() {
     command.extension = true;
     root.subcommands.push_back(std::move(command));
   };
-  add_extension(LiveMigrateCommand());
   add_extension(QuotaCommand());
   Command backup = BackupCommand();
   backup.elsewhere["restore"] = "use `mainstayutl restore`";

@@ -85,16 +85,7 @@ net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit&
   out.name = "metrics";
   out.kind = net::ConnectionKind::kMetrics;
   out.paced_bytes = 0;
-  out.memory_bytes_max = BudgetsOf(config).side_port_bytes;
-  return out;
-}
-
-net::ServerOptions MigrationNetOptions(const Config& config, net::ConnectionLimit& connections) {
-  net::ServerOptions out = MetricsNetOptions(config, connections);
-  out.name = out.loop_name = "migration";
-  out.kind = net::ConnectionKind::kClient;
-  out.memory_bytes_max =
-      std::max(out.memory_bytes_max, net::MemoryForRequests(config.member.max_request_bytes));
+  out.memory_bytes_max = BudgetsOf(config).metrics_port_bytes;
   return out;
 }
 

@@ -18,7 +18,5 @@ rpc::ServicesOptions RpcOptions(const Config& config);
 net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections);
 // Returns the options of the listener for --listen-metrics-urls.
 net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections);
-// Returns the options of the listener for --listen-migration-urls.
-net::ServerOptions MigrationNetOptions(const Config& config, net::ConnectionLimit& connections);
 
 }  // namespace mainstay::main

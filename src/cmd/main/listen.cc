@@ -115,8 +115,4 @@ Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* se
   return ListenOn(config.listen_metrics_urls, net::Protocols::kHttpOnly, tls, server);
 }
 
-Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server) {
-  return ListenOn(config.listen_migration_urls, net::Protocols::kGrpcOnly, tls, server);
-}
-
 }  // namespace mainstay::main

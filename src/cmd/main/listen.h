@@ -1,4 +1,4 @@
-// Creates the client, metrics and migration listeners from the --listen-*-urls and TLS flags.
+// Creates the client and metrics listeners from the --listen-*-urls and TLS flags.
 #pragma once
 
 #include <memory>
@@ -13,7 +13,7 @@ namespace mainstay::main {
 
 // The names under which net::TlsMonitor tracks a member's three sets of TLS files: for serving
 // clients, for serving peers, and for connecting to peers.
-inline constexpr char kClientRole[] = "client";  // Also used by the metrics and migration ports.
+inline constexpr char kClientRole[] = "client";  // Also used by the metrics port.
 inline constexpr char kPeerRole[] = "peer";
 inline constexpr char kPeerDialRole[] = "peer-dial";
 
@@ -39,7 +39,5 @@ Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* se
 // Binds --listen-metrics-urls. `server` must not be the net::Server of the client URLs, because
 // metrics are served before the member is ready for clients.
 Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server);
-// Binds --listen-migration-urls, which serve only gRPC.
-Status ListenMigration(const Config& config, net::TlsContext* tls, net::Server* server);
 
 }  // namespace mainstay::main

@@ -51,7 +51,6 @@
 #include "cmd/main/listen.h"
 #include "cmd/main/lock_memory.h"
 #include "cmd/main/login_tokens.h"
-#include "cmd/main/migration_port.h"
 #include "cmd/main/open_files.h"
 #include "cmd/main/peer_links.h"
 #include "cmd/main/peer_reporter.h"
@@ -93,13 +92,6 @@ constexpr int kRestartsMax = 30;
 constexpr std::chrono::minutes kStableRun(5);
 constexpr std::chrono::seconds kRestartPause(1);
 constexpr size_t kPoolPendingMax = 10000;
-// While `mainstayctl migrate` is copying data into this cluster, the member serves no clients. It
-// leaves each new connection waiting for up to this long, and then closes it with GOAWAY. A gRPC
-// client reconnects at once after a GOAWAY, so it is served as soon as the migration ends.
-//
-// The value must be well below gRPC's connect timeout of 20 seconds. A client that hits that
-// timeout would back off instead.
-constexpr std::chrono::seconds kClientHoldPeriod(5);
 // The interval at which a starting member without a quorum accepts new client connections. Such a
 // member serves only status and health requests. Accepting slowly makes a client with several
 // endpoints prefer the other members. The interval must be well below one second, the connect
@@ -238,11 +230,7 @@ class Process {
       server->AddMetrics(*metrics_);
       MS_RETURN_IF_ERROR(server->Start());
     }
-    if (migration_net_ == nullptr) {
-      return absl::OkStatus();
-    }
-    migration_ = std::make_unique<MigrationPort>(config_, *services_, std::move(migration_net_));
-    return migration_->Start();
+    return absl::OkStatus();
   }
 
   const StartStep& step() const { return step_; }
@@ -300,22 +288,11 @@ class Process {
   // that an operator can diagnose the problem. Otherwise does nothing: during an ordinary restart,
   // client connections wait in the kernel's accept queue until the member is ready.
   void ServeStatusIfStuck() {
-    if (cannot_serve_.load() && !services_->starting() && migration_ == nullptr && !migrating()) {
+    if (cannot_serve_.load() && !services_->starting()) {
       services_->set_starting(true);
       net_->Trickle(kClientTricklePeriod);
       MS_LOG(kWarn, "serving only status and health requests until this member has a quorum");
     }
-  }
-
-  Status OpenMigrationPort() { return migration_ != nullptr ? migration_->Open() : Status(); }
-  bool migrating() const { return server_->Members()->migrating; }
-  // Keeps clients waiting while `mainstayctl migrate` is copying data into this cluster, because
-  // the data is still incomplete. Each client connection is left unanswered for up to
-  // kClientHoldPeriod, and is then closed.
-  void HoldClients() {
-    net_->Hold(kClientHoldPeriod);
-    SetSystemdStatus("Waiting for `mainstayctl migrate` to hand over");
-    MS_LOG(kInfo, "serving no client until mainstayctl migrate hands over");
   }
 
   // Starts serving clients and making backups.
@@ -365,9 +342,6 @@ class Process {
       net_->Shutdown(std::min<std::chrono::nanoseconds>(timeout, std::chrono::milliseconds(500)));
     }
     backups_.reset();
-    if (migration_ != nullptr) {
-      migration_->Shutdown();
-    }
     server_->Stop([flush_at] { std::this_thread::sleep_until(flush_at); });
     if (metrics_net_ != nullptr) {
       metrics_net_->Shutdown(std::chrono::nanoseconds(0));
@@ -379,7 +353,6 @@ class Process {
     read_pool_.reset();
     maintenance_pool_.reset();
     snapshot_pool_.reset();
-    migration_.reset();
     net_.reset();
     metrics_net_.reset();
     net_loops_.clear();
@@ -426,13 +399,7 @@ class Process {
     MS_RETURN_IF_ERROR(ListenClients(config_, tls_.get(), net_.get()));
     metrics_net_ =
         std::make_unique<net::Server>(MetricsNetOptions(config_, *connections_), SystemClock());
-    MS_RETURN_IF_ERROR(ListenMetrics(config_, tls_.get(), metrics_net_.get()));
-    if (config_.listen_migration_urls.empty()) {
-      return absl::OkStatus();
-    }
-    migration_net_ =
-        std::make_unique<net::Server>(MigrationNetOptions(config_, *connections_), SystemClock());
-    return ListenMigration(config_, tls_.get(), migration_net_.get());
+    return ListenMetrics(config_, tls_.get(), metrics_net_.get());
   }
 
   // Returns why clients would reject this member's certificate, or an empty string. With
@@ -458,11 +425,6 @@ class Process {
       return absl::OkStatus();
     }
     step_ = kTakeOver;
-    if (!config_.listen_migration_urls.empty()) {
-      return takeover::RefuseTakeover(
-          options, FailedPrecondition(
-                       "--listen-migration-urls needs an empty data directory; remove the flag"));
-    }
     const std::string problem = CertificateProblem(/*with_peers=*/true);
     return problem.empty() ? absl::OkStatus()
                            : takeover::RefuseTakeover(
@@ -604,9 +566,9 @@ class Process {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(
         std::unique_ptr<server::Server> server,
-        server::Server::Open(options, {SystemClock(), files, SystemRandom(), *executor_,
-                                       *read_pool_, *maintenance_pool_, *metrics_, open, *peers_,
-                                       WakeMainThread, PeerGetterOf(call_peer_)}));
+        server::Server::Open(
+            options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_,
+                      *maintenance_pool_, *metrics_, open, *peers_, PeerGetterOf(call_peer_)}));
     if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));
@@ -666,9 +628,7 @@ class Process {
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_, metrics_net_;
-  std::unique_ptr<net::Server> migration_net_;  // Moved into migration_ at the end of Build().
   std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
-  std::unique_ptr<MigrationPort> migration_;
   std::unique_ptr<PeerReporter> peer_reporter_;
   std::optional<Promoter> promoter_;
   std::vector<std::unique_ptr<TaskHandle>> observers_;
@@ -685,30 +645,18 @@ void Wait() {
   [[maybe_unused]] const ssize_t n = ::read(g_event, &count, sizeof count);
 }
 
-// Serves clients until a stop signal arrives or the member fails. If `mainstayctl migrate` has yet
-// to finish copying an etcd cluster into this cluster, clients wait until it has finished.
-Status ServeUntilStopped(Process& process) {
+// Serves clients until a stop signal arrives or the member fails.
+void ServeUntilStopped(Process& process) {
   process.CompareFlagsWithDirectory();
-  MS_RETURN_IF_ERROR(process.OpenMigrationPort());
   struct sigaction action{};
   action.sa_handler = OnSignal;
   sigaction(SIGTERM, &action, nullptr);
   sigaction(SIGINT, &action, nullptr);
-  bool serves = !process.migrating();
-  serves ? process.Serve() : process.HoldClients();
+  process.Serve();
   NotifySystemd();
-  for (; g_signal.load() == 0 && !process.failed(); Wait()) {
-    const bool migrating = process.migrating();
-    if (serves && migrating) {
-      return FailedPrecondition(
-          "the cluster has begun to wait for mainstayctl migrate: start this member with "
-          "--listen-migration-urls too");
-    }
-    if (!migrating && !std::exchange(serves, true)) {
-      process.Serve();
-    }
+  while (g_signal.load() == 0 && !process.failed()) {
+    Wait();
   }
-  return absl::OkStatus();
 }
 
 void EnableProfiles() {
@@ -740,9 +688,8 @@ std::optional<int> RunMember(const Config& config,
     process->ServeStatusIfStuck();
     Wait();
   }
-  if (const Status ran = process->failed() ? Status() : ServeUntilStopped(*process); !ran.ok()) {
-    process.reset();  // Shut down first, so that the reason is the last line of the log.
-    return LogFatalError("the member cannot continue", ran);
+  if (!process->failed()) {
+    ServeUntilStopped(*process);
   }
   if (process->failed()) {
     const Status status = process->fatal();

@@ -47,7 +47,7 @@ constexpr std::pair<Error, std::string_view> kAdviceByError[] = {
     {Error::kMemberNotFound, "no member has this name or ID; see `member list`"},
     {Error::kBadLeaderTransferee, "the new leader must be a voting member; see `member list`"},
     {Error::kCorrupt,
-     "a CORRUPT alarm is active, because members differ or `migrate` has closed this cluster; see "
+     "a CORRUPT alarm is active, because members differ; see "
      "`alarm list` and `endpoint hashkv --cluster --compare` before you disarm it"},
 };
 
@@ -227,7 +227,7 @@ class ConnectionProbe {
     if (absl::IsDeadlineExceeded(page.status()) || Mentions(page.status(), "timeout")) {
       return Unreachable(
           "accepts connections but does not respond. The member is frozen, still starting, "
-          "waiting for `migrate`, or an etcd that has had no quorum since it started; see its log");
+          "or an etcd that has had no quorum since it started; see its log");
     }
     if (IsPeerPort(url, page)) {
       return PeerPort();
@@ -365,12 +365,6 @@ void NoteShownError(const Status& status) {
   Failures& failures = Failures::Instance();
   MutexLock lock(failures.mu);
   failures.last_shown = status;
-}
-
-void SuppressHints() {
-  Failures& failures = Failures::Instance();
-  MutexLock lock(failures.mu);
-  failures.unresponsive_endpoints.clear();
 }
 
 int ExplainFailure(int exit_code) {

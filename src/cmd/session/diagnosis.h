@@ -27,10 +27,6 @@ void NoteNoResponse(const client::Options& options,
 // it.
 void NoteShownError(const Status& status);
 
-// Forgets the endpoints that did not respond, so that ExplainFailure() does not probe them. A
-// command calls this function if its own error message already tells the user what to do.
-void SuppressHints();
-
 // Explains a failed command. If `exit_code` is not 0, it spends at most a few seconds probing the
 // endpoints that did not respond. It then prints hints to stderr, with the most important hint
 // last. Returns `exit_code` unchanged.

@@ -8,6 +8,7 @@
 #include "base/common/crc32c.h"
 #include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
+#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/wire/describe.h"
 #include "member/apply/write_origin.h"
@@ -135,12 +136,8 @@ void Applier::HandleLeadership(bool leads, Term term) {
 // The timers get a grace period, because the previous leader may keep renewing leases until it
 // notices that it was deposed. Without the grace period, a lease could expire although its client
 // has just renewed it.
-//
-// The timers stay off while `mainstayctl migrate` copies another cluster into this one, because the
-// source cluster decides when leases expire.
 void Applier::StartOfTerm(Term term) {
-  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term) &&
-      !p_.state.cluster.migrating()) {
+  if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term)) {
     const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
     p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
   }
@@ -197,6 +194,10 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   const Index index = item.entry.index;
   DecodedEntry entry;
   const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
+  if (decoded && entry.kind == kMigrationStepField) {
+    StopAt(item, FailedPrecondition(UnappliedMigrationStepError(index.value())));
+    return false;
+  }
   if (decoded && !entry.supported) {
     StopAt(item, FailedPrecondition("Raft entry " + std::to_string(index.value()) +
                                     " carries request field " + std::to_string(entry.kind) +
@@ -228,9 +229,6 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (effects.cluster_changed) {
     OnClusterChanged();
   }
-  if (effects.migration_step) {
-    AfterMigrationStep(effects, item.entry.term, start);
-  }
   if (effects.compaction) {
     compactions_begun_.push_back(*std::move(effects.compaction));
     metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
@@ -260,18 +258,6 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 void Applier::TrackCompaction(MonoTime now) {
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
-  }
-}
-
-void Applier::AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now) {
-  // Mark the write batch as full, so that the next Raft entry starts a new batch. The current entry
-  // came from `mainstayctl migrate`, and may have copied key-values in with mvcc::Store::Import().
-  // Import() requires a batch that holds no other kind of write.
-  batch_entries_ = kBatchEntriesMax;
-  TrackCompaction(now);
-  if (effects.cluster_changed) {
-    StartOfTerm(term);
-    listener_.OnMembersChanged();
   }
 }
 

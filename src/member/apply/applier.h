@@ -128,7 +128,6 @@ class Applier : public Task {
   // members would find the old mismatch again and raise a new alarm.
   bool ApplyRequest(ApplyItem& item);
   void TrackCompaction(MonoTime now);
-  void AfterMigrationStep(const ApplyEffects& effects, Term term, MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
   void StopAt(ApplyItem& item, Status why);
 

@@ -80,12 +80,12 @@ void Applier::Unpark() {
 namespace {
 
 // Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd or
-// release 0.2.0 may. A migration replaces the table, so versions do not compare across it.
+// release 0.2.0 may.
 bool LacksQuotaChanges(const membership::View& installed, const membership::View& old) {
   const auto version_in = [](const membership::View& view) {
     return DecodeQuotaTable(view.quota_table).value_or(QuotaTable()).version;
   };
-  return installed.migration == old.migration && version_in(installed) < version_in(old);
+  return version_in(installed) < version_in(old);
 }
 
 void LogApplyingSnapshot(Index applied, const raft::SnapshotMeta& meta) {

@@ -11,7 +11,6 @@
 #include "base/common/semver.h"
 #include "base/wire/parse.h"
 #include "member/apply/expansion_guard.h"
-#include "member/apply/migration_step.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/request/quota.h"
 #include "member/request/request_kinds.h"
@@ -125,8 +124,6 @@ class Execution : private mvcc::LeaseLookup {
         return Parsed(&Execution::SetMemberAttributes);
       case RequestKind::kDowngradeInfoSet:
         return Parsed(&Execution::SetDowngradeInfo);
-      case RequestKind::kMigrate:
-        return Parsed(&Execution::Migrate);
       case RequestKind::kAuthenticate:
         return Parsed(&Execution::LogIn);
       case RequestKind::kAuthEnable:
@@ -342,27 +339,6 @@ class Execution : private mvcc::LeaseLookup {
     return {};
   }
 
-  Reply Migrate(const migrationpb::StepRequest& step) {
-    const Operation admin{.access = Access::kAdmin};
-    if (const Error error = Authorize({&admin, 1}); error != Error::kOk) {
-      return {.error = error};
-    }
-    const bool was_migrating = s_.cluster.migrating();
-    MigrationOutcome outcome = ApplyMigrationStep(s_, step, context_);
-    ReattachLeasedKeys();
-    effects_.migration_step = outcome.result.refusal.empty();
-    effects_.cluster_changed = was_migrating != s_.cluster.migrating();
-    // When `mainstayctl migrate` finishes copying an etcd cluster into this one, adopt that etcd
-    // cluster's version. etcd refuses to join a cluster whose version is newer than its own. So
-    // keeping the old version lets the operator return to etcd, by replacing one member at a time.
-    if (!outcome.cluster_version.empty()) {
-      membershippb::ClusterVersionSetRequest version;
-      version.set_ver(outcome.cluster_version);
-      SetClusterVersion(version);
-    }
-    return {.body = std::move(outcome.result)};
-  }
-
   Reply LogIn(const etcdserverpb::InternalAuthenticateRequest& request) {
     return ReplyOf(s_.logins.Apply(request.name(), request.simple_token(), index_));
   }
@@ -408,13 +384,6 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
-  // Reject changes to keys, leases and users while `mainstayctl migrate` is copying another cluster
-  // into this one. Only the migration's own requests may change that data, so even auto-compaction
-  // is rejected. Logins are still allowed.
-  if (cluster.migrating() && (scope == RequestScope::kKeys || scope == RequestScope::kAuth) &&
-      entry.kind != static_cast<uint32_t>(RequestKind::kAuthenticate)) {
-    return {.error = Error::kUnhealthy, .revision = store.revision()};
-  }
   const Error forbidden = scope == RequestScope::kKeys ? ForbiddenBy(alarms, entry) : Error::kOk;
   if (forbidden != Error::kOk) {
     return {.error = forbidden, .revision = store.revision()};

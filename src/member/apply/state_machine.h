@@ -31,7 +31,6 @@ class ExpansionGuard;
 struct ApplyEffects {
   bool over_quota = false;  // The request was applied, although it exceeded this member's quota.
   bool cluster_changed = false;
-  bool migration_step = false;
   // True if the request disarmed a CORRUPT alarm. The applier then discards the past checksums
   // (StateHash) that members compare to detect corruption. Otherwise the mismatch that raised the
   // alarm would be detected again.

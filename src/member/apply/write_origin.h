@@ -11,8 +11,8 @@
 
 namespace mainstay::server {
 
-// Returns when and by whom the request in `entry` was made. The result points into the entry. Returns
-// nullopt for a step of a live migration, whose revisions were written earlier by other clients.
+// Returns when and by whom the request in `entry` was made. The result points into the entry.
+// Returns nullopt for a type of request that writes no keys.
 // REQUIRES: applying the entry has advanced the store's revision.
 std::optional<mvcc::WriteOrigin> OriginOfWrite(const DecodedEntry& entry);
 

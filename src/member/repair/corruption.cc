@@ -60,9 +60,8 @@ std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse&
 CorruptionMonitor::CorruptionMonitor(const Context& context, RepairHost& host, bool was_initialized)
     : c_(context),
       host_(host),
-      initial_(c_.options.initial_corrupt_check && was_initialized && !c_.cluster.migrating()
-                   ? Initial::kDue
-                   : Initial::kDone),
+      initial_(c_.options.initial_corrupt_check && was_initialized ? Initial::kDue
+                                                                   : Initial::kDone),
       next_periodic_(c_.clock.Now() + c_.options.corrupt_check_time),
       next_compaction_(c_.clock.Now() + c_.options.compact_hash_check_time) {}
 
@@ -71,10 +70,8 @@ bool CorruptionMonitor::Due(MonoTime* at, std::chrono::nanoseconds every, MonoTi
     return false;
   }
   *at = now + every;
-  // Skip the periodic and compaction checks on followers and during a live migration from etcd. A
-  // migration can spread one revision over several Raft entries, so two healthy members may have
-  // different hashes at the same revision.
-  return c_.shared.leadership.leads() && !c_.cluster.migrating();
+  // Only the leader runs the periodic and compaction checks.
+  return c_.shared.leadership.leads();
 }
 
 void CorruptionMonitor::Tick(MonoTime now) {

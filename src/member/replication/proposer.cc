@@ -173,12 +173,11 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
   // Enforce --max-request-bytes before Mainstay's extra header fields are added, so that the limit
-  // admits the same requests as in etcd. Requests from `mainstayctl migrate` are exempt. They carry
-  // key-values copied from another cluster, and one such key-value may already be as large as the
-  // limit. The quota table is exempt too, because it has limits of its own.
+  // admits the same requests as in etcd. The quota table is exempt, because it has limits of its
+  // own.
   if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
           c_.options.max_request_bytes &&
-      proposal.kind != RequestKind::kMigrate && proposal.kind != kQuotaRequestKind) {
+      proposal.kind != kQuotaRequestKind) {
     return Error::kRequestTooLarge;
   }
   header.client_address = proposal.info.client_address;

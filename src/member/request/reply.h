@@ -69,14 +69,6 @@ struct DowngradeResult {
   std::string version;  // The cluster version, for example "3.7".
 };
 
-// The result of one step of `mainstayctl migrate`, which copies a running cluster into this one.
-struct MigrateResult {
-  // Why the step was rejected, or empty if the step was applied. The text is always a string
-  // literal, so this string_view cannot dangle.
-  std::string_view refusal = {};
-  std::string state = {};  // An encoded migrationpb.State.
-};
-
 struct MembersResult {
   MemberId changed;  // The member that was added, removed, updated or promoted.
   std::shared_ptr<const membership::View> members;  // The membership after the change.
@@ -100,7 +92,6 @@ using ReplyBody = std::variant<std::monostate,  // No body, as in the reply to a
                                HashKvResult,
                                LoginResult,
                                DowngradeResult,
-                               MigrateResult,
                                MembersResult,
                                ErrorDetail>;
 

@@ -38,15 +38,13 @@ enum class RequestKind : uint32_t {
   kClusterMemberAttrSet = 1301,
   kDowngradeInfoSet = 1302,
   kDowngradeVersionTest = 9900,
-  kMigrate = 18000,  // A step of `mainstayctl migrate`. etcd does not have this request.
 };
 
 // The part of the replicated state that a request changes.
 enum class RequestScope : uint8_t {
-  kKeys,       // Keys and leases. An active alarm can forbid these requests.
-  kAuth,       // Users, roles and tokens.
-  kCluster,    // Versions, member attributes, alarms and lease checkpoints.
-  kMigration,  // The data that `mainstayctl migrate` copies from another cluster.
+  kKeys,     // Keys and leases. An active alarm can forbid these requests.
+  kAuth,     // Users, roles and tokens.
+  kCluster,  // Versions, member attributes, alarms and lease checkpoints.
   // The request only reads. etcd members put some reads into the Raft log. Mainstay does so only to
   // carry the prefix quotas (member/space/quota_table.h).
   kNothing,
@@ -92,7 +90,6 @@ inline constexpr RequestKindInfo kRequestKinds[] = {
     {RequestKind::kAuthRoleDelete, "AuthRoleDelete", RequestScope::kAuth},
     {RequestKind::kAuthUserList, "AuthUserList", RequestScope::kNothing},
     {RequestKind::kAuthRoleList, "AuthRoleList", RequestScope::kNothing},
-    {RequestKind::kMigrate, "Migrate", RequestScope::kMigration},
 };
 
 // Returns the element of kRequestKinds for a field number, or null if the number is unknown.

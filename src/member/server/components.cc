@@ -158,9 +158,6 @@ Components::~Components() {
 
 void Components::OnMembersChanged() {
   router->SetMembers(PeerMembers());
-  if (env.cluster_changed) {
-    env.cluster_changed();
-  }
 }
 
 transport::Members Components::PeerMembers() const {
@@ -312,7 +309,6 @@ HealthInfo Components::Health() const {
   health.stopping = shared.stopping.load();
   health.disk_stalled = shared.health.Stalled(Stage::kWal);
   health.disk_full = shared.disk.full.load();
-  health.migrating = boot.cluster->migrating();
   health.store_faulty = !shared.repair.store_ok();
   health.log_incomplete = shared.repair.log() != LogPhase::kComplete;
   health.serving = health_monitor.serving();

@@ -118,7 +118,7 @@ Round EmergencyCompactor::Run(SpaceDemand demand, MonoTime now) {
     demand.free_bytes = 0;  // Garbage goes before history.
   }
   if (demand == SpaceDemand() || !space_.compaction_policy().objection.empty() ||
-      now < next_compaction_ || c_.cluster.migrating()) {
+      now < next_compaction_) {
     co_return;
   }
   Pending<Reply> barrier(c_.mailbox);

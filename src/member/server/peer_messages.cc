@@ -13,7 +13,6 @@
 #include "member/state/version.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
-#include "proto/migrationpb/migration.pb.h"
 #include "raft/codec.h"
 #include "store/membership/member.h"
 #include "store/mvcc/request.h"
@@ -62,15 +61,6 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       membershippb::ClusterMemberAttrSetRequest request;
       return wire::Parse(entry.request, &request) && request.has_member_attributes() &&
              cluster.view()->members.contains(MemberId(request.member_id()));
-    }
-    case RequestKind::kMigrate: {
-      // Accept a migration request only during a live migration from etcd. At other times the
-      // cluster may contain an etcd member, which would panic on this unknown request type. The
-      // exception is the AWAIT step, because that step starts a live migration into an empty
-      // cluster.
-      migrationpb::StepRequest step;
-      return cluster.migrating() || (wire::Parse(entry.request, &step) &&
-                                     step.action() == migrationpb::StepRequest::AWAIT);
     }
     default:
       return CheckEtcdLimits(static_cast<RequestKind>(entry.kind), entry.request) == Error::kOk;

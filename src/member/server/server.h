@@ -115,7 +115,6 @@ struct HealthInfo {
   bool store_faulty = false;
   // The member lost Raft log entries and does not vote until it has fetched them again.
   bool log_incomplete = false;
-  bool migrating = false;  // A live migration from etcd is in progress. See membership::View.
   // False if clients should use another member. That is the case if this member has had a fatal
   // error, its disk is full, its store is faulty, or a stall has lasted for Options::lasting_stall().
   bool serving = true;

@@ -44,7 +44,7 @@ void SpaceUpgrade::Tick() {
   };
   space_.SetHasOldMembers(
       std::ranges::any_of(features_.Lacking(Feature::kQuotaTable), may_run_old_release));
-  if (busy_ || !c_.shared.repair.store_ok() || c_.cluster.migrating()) {
+  if (busy_ || !c_.shared.repair.store_ok()) {
     return;
   }
   for (const AlarmMember& alarm : alarms_.Get(kPrivateAlarm)) {

@@ -17,36 +17,6 @@ std::string_view WithoutBearer(std::string_view token) {
   return token.starts_with(kBearer) ? token.substr(kBearer.size()) : token;
 }
 
-// Separates the two parts of the user name in a JWT that is issued during `mainstayctl migrate`:
-// <user>#migration:<fingerprint of the password hash>. The migration replaces all users. The
-// fingerprint keeps the token from being valid for an imported user of the same name. Other
-// clusters have no user with such a name, so they reject the token even if they trust the same
-// signing key.
-constexpr std::string_view kProvisionalSeparator = "#migration:";
-
-// Returns the real user name for `claimed`, the name in a JWT. A JWT that was issued during
-// `mainstayctl migrate` has a name of the form <user>#migration:<fingerprint>. That name becomes
-// <user> if the fingerprint matches the user's current password hash. Any other name is returned
-// unchanged.
-std::string ResolveProvisionalName(std::string claimed, const auth::Store& users) {
-  const size_t separator = claimed.rfind(kProvisionalSeparator);
-  if (separator == std::string::npos) {
-    return claimed;
-  }
-  const std::shared_ptr<const auth::View> view = users.view();
-  const auth::Account* const account = view->Find(claimed.substr(0, separator));
-  const bool current =
-      account != nullptr && claimed.substr(separator + kProvisionalSeparator.size()) ==
-                                auth::Fingerprint(account->user.password);
-  return current ? claimed.substr(0, separator) : claimed;
-}
-
-std::string ClaimedName(const Logins::Login& login) {
-  return login.provisional ? login.user + std::string(kProvisionalSeparator) +
-                                 auth::Fingerprint(login.password_hash)
-                           : login.user;
-}
-
 }  // namespace
 
 Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
@@ -61,7 +31,7 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
   if (options_.tokens == TokenKind::kJwt) {
     std::optional<auth::Jwt::Claims> claims = options_.jwt->Verify(token, clock_.WallNow());
     if (claims.has_value()) {
-      who->username = ResolveProvisionalName(std::move(claims->user), users_);
+      who->username = std::move(claims->user);
       who->auth_revision = claims->revision;
       // Only the checks for keys look at the auth revision. Without this check, the token of a
       // deleted user or of an old password would still work for all other requests.
@@ -134,7 +104,7 @@ ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& res
     case TokenKind::kSimple:
       return login.letters + "." + std::to_string(result.index.value() - 1);
     case TokenKind::kJwt:
-      return options_.jwt->Sign({ClaimedName(login), result.auth_revision}, clock_.WallNow());
+      return options_.jwt->Sign({login.user, result.auth_revision}, clock_.WallNow());
     case TokenKind::kNone:
       break;
   }

@@ -67,11 +67,6 @@ class Logins {
     // The random part of the simple token. The whole token has the form "<letters>.<index>", where
     // <index> is a Raft index.
     std::string letters;
-    // True if the login happens while `mainstayctl migrate` is still copying another cluster into
-    // this one. Until the real users are imported, any client can create a user and log in. The JWT
-    // from such a login must not give access as an imported user of the same name. So the JWT is
-    // valid only while the user's password hash equals `password_hash`.
-    bool provisional = false;
   };
   // Starts a login by looking up `user`. Fails if authentication is off, or if the user is unknown
   // or has no password.

@@ -223,9 +223,6 @@ struct Environment {
   MetricRegistry& metrics;
   BackendFactory open_backend;
   transport::Peers& peers;  // The transport to the other members.
-  // Called on the apply thread when the membership changes. Also called when `mainstayctl migrate`
-  // starts or finishes copying another cluster into this one. Must not block.
-  std::function<void()> cluster_changed = nullptr;
   // If null, the member cannot notice that it has become a second cluster.
   PeerGetter get_from_peer = nullptr;
 };

@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
+#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
@@ -183,10 +184,14 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
   return lowered;
 }
 
-bool IsMigrationStep(const raft::Entry& entry) {
+// Fails if `entry` is a step of a live migration, on which etcd would panic.
+Status RefuseMigrationStep(const raft::Entry& entry) {
   server::DecodedEntry request;
-  return !entry.is_conf_change() && server::DecodeAnyEntry(entry.data.view(), &request) &&
-         static_cast<server::RequestKind>(request.kind) == server::RequestKind::kMigrate;
+  if (!entry.is_conf_change() && server::DecodeAnyEntry(entry.data.view(), &request) &&
+      request.kind == kMigrationStepField) {
+    return FailedPrecondition(UnappliedMigrationStepError(entry.index.value()));
+  }
+  return absl::OkStatus();
 }
 
 Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
@@ -320,16 +325,7 @@ Status ExportEtcdDir(FileSystem& files,
                       server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
-  bool migrates = plan.cluster.migrating;
-  MS_RETURN_IF_ERROR(plan.log.ForEachEntry([&](const raft::Entry& entry) {
-    migrates = migrates || IsMigrationStep(entry);
-    return absl::OkStatus();
-  }));
-  if (migrates) {
-    return FailedPrecondition(
-        "etcd cannot apply the steps of mainstayctl migrate that this member's store still lacks; "
-        "after the hand-over, start the member and stop it with SIGTERM");
-  }
+  MS_RETURN_IF_ERROR(plan.log.ForEachEntry(RefuseMigrationStep));
   MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
   MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {

@@ -37,34 +37,6 @@ constexpr size_t kBytesPerWrite = 128 << 10;
 // many new connections.
 constexpr size_t kFewSlots = 4;
 
-// The session for connections that arrive while the server is not serving clients yet (see
-// Server::Hold()). It ignores all requests, and only sends GOAWAY (HTTP/2) or status 503 (HTTP/1.1)
-// to make the client reconnect.
-class RejectingSession : public Session {
- public:
-  explicit RejectingSession(bool http2) : response_(http2 ? kHttp2 : kHttp1) {}
-  bool OnBytes(std::string_view) override { return false; }
-  bool FillOutput(OutQueue* out, size_t) override {
-    if (!response_.empty()) {
-      out->Copy(std::exchange(response_, {}));
-    }
-    return false;
-  }
-  void Shutdown() override {}
-  bool idle() const override { return true; }
-  bool OnTick(MonoTime) override { return true; }
-  void OnClosed() override {}
-
- private:
-  static constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  // Empty SETTINGS frame
-                                     0, 0, 8, 7, 0, 0, 0, 0, 0,  // GOAWAY frame header
-                                     0, 0, 0, 0, 0, 0, 0, 0};    // Last stream ID 0, NO_ERROR
-  static constexpr std::string_view kHttp2{kFrames, sizeof kFrames};
-  static constexpr std::string_view kHttp1 =
-      "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-  std::string_view response_;
-};
-
 }  // namespace
 
 Connection::Connection(int fd,
@@ -238,9 +210,8 @@ void Connection::Begin(bool http2) {
     // normal EOF instead of a fatal error. The response can then still be sent.
     SSL_set_options(io_.ssl(), SSL_OP_IGNORE_UNEXPECTED_EOF);
   }
-  session_ = reject_requests_ ? std::make_unique<RejectingSession>(http2)
-             : http2          ? NewHttp2Session(*this, {&options_, &listener_})
-                              : NewHttp1Session(*this, {&options_, &listener_});
+  session_ = http2 ? NewHttp2Session(*this, {&options_, &listener_})
+                   : NewHttp1Session(*this, {&options_, &listener_});
   WantFlush();
 }
 

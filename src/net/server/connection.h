@@ -59,9 +59,6 @@ class Connection : public Pollable, public SessionHost {
   void Shutdown();
   // Like Shutdown(), but does nothing if the client has not sent any HTTP data yet.
   void ShutdownIfServing();
-  // Makes the connection respond with GOAWAY or status 503 without reading any request, so that the
-  // client reconnects later (see Server::Hold()). Call it before adding the connection to its loop.
-  void RejectRequests() { reject_requests_ = true; }
   // Makes the connection serve one request and then shut down gracefully, so that the client does
   // not stay with this member (see Server::Trickle()). Call it before adding the connection to its
   // loop.
@@ -126,7 +123,6 @@ class Connection : public Pollable, public SessionHost {
   bool readable_ = false;  // The socket may have unread input.
   bool closing_ = false;   // True if the connection must close once all output is written.
   bool closed_ = false;
-  bool reject_requests_ = false;
   bool shutdown_after_first_request_ = false;
 };
 

@@ -67,12 +67,6 @@ struct Server::Impl {
                     std::string client,
                     ConnectionLimit::Slot slot);
   void StartAcceptors();
-  void StartHolding(std::chrono::nanoseconds period, bool trickle) {
-    hold_period.store(period);
-    trickling.store(trickle);
-    holding.store(true);
-    StartAcceptors();
-  }
   // Counts a new connection from the IP address `client`. Returns false if that address has reached
   // connections_per_client_max.
   bool Admit(const std::string& client) {
@@ -107,12 +101,8 @@ struct Server::Impl {
   std::unordered_map<std::string, size_t> by_client ABSL_GUARDED_BY(mu);
   std::atomic<size_t> next{0};
   std::atomic<bool> stopping{false};
-  std::atomic<bool> holding{false};
-  // While `holding` is true, the server is not serving clients normally, and this flag says how it
-  // treats new connections. If true (Trickle()), each may make one request. If false (Hold()), all
-  // are rejected.
-  std::atomic<bool> trickling{false};
-  std::atomic<std::chrono::nanoseconds> hold_period{};
+  std::atomic<bool> trickling{false};  // True between Trickle() and Accept().
+  std::atomic<std::chrono::nanoseconds> trickle_period{};
   // This field is declared last so that it is destroyed first. Destroying a loop destroys its
   // connections, whose destructors update the fields above.
   std::vector<std::unique_ptr<Loop>> loops;
@@ -139,10 +129,10 @@ class Server::Impl::Acceptor : public Pollable {
   int fd() const override { return fd_; }
   void OnWritable() override {}
   void OnReadable() override {
-    if (!server_.holding.load()) {
+    if (!server_.trickling.load()) {
       AcceptQueued();
     } else if (!resume_.armed()) {
-      resume_.Set(server_.hold_period.load(), [this] { AcceptQueued(); });
+      resume_.Set(server_.trickle_period.load(), [this] { AcceptQueued(); });
     }
   }
   void ResumeSoon() {
@@ -155,10 +145,10 @@ class Server::Impl::Acceptor : public Pollable {
       spare_ = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     }
     for (int n = 0; !server_.stopping.load(); ++n) {
-      if (n >= (server_.holding.load() ? kBacklog : kAcceptsPerWakeup)) {
+      if (n >= (server_.trickling.load() ? kBacklog : kAcceptsPerWakeup)) {
         return ResumeSoon();
       }
-      if (n > 0 && !server_.holding.load() && loop_.waiting_handshakes() > kAcceptsPerWakeup) {
+      if (n > 0 && !server_.trickling.load() && loop_.waiting_handshakes() > kAcceptsPerWakeup) {
         // Leave further connections in the kernel's backlog, where they take no slot.
         return resume_.Set(kAcceptPause, [this] { OnReadable(); });
       }
@@ -253,8 +243,8 @@ void Server::Impl::AssignToLoop(int fd,
   auto connection = std::make_unique<Connection>(
       fd, loop, options, listener, usage->memory, std::move(address),
       [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
-  if (holding.load()) {
-    trickling.load() ? connection->ShutdownAfterFirstRequest() : connection->RejectRequests();
+  if (trickling.load()) {
+    connection->ShutdownAfterFirstRequest();
   }
   loop.Post([this, &loop, connection = std::move(connection)]() mutable {
     Connection* raw = connection.get();
@@ -478,16 +468,14 @@ void Server::Impl::StartAcceptors() {
   }
 }
 
-void Server::Hold(std::chrono::nanoseconds period) {
-  impl_->StartHolding(period, /*trickle=*/false);
-}
-
 void Server::Trickle(std::chrono::nanoseconds period) {
-  impl_->StartHolding(period, /*trickle=*/true);
+  impl_->trickle_period.store(period);
+  impl_->trickling.store(true);
+  impl_->StartAcceptors();
 }
 
 void Server::Accept() {
-  if (!impl_->holding.exchange(false)) {
+  if (!impl_->trickling.exchange(false)) {
     return impl_->StartAcceptors();
   }
   for (const auto& loop : impl_->loops) {

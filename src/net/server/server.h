@@ -103,26 +103,19 @@ class Server {
   // called.
   Status Listen(ListenerOptions listener);
   // Sets the request handlers of all listeners, for callers that must bind the ports before the
-  // handlers exist. HTTP-only listeners ignore `grpc`. REQUIRES: Hold(), Trickle() and Accept()
+  // handlers exist. HTTP-only listeners ignore `grpc`. REQUIRES: Trickle() and Accept()
   // have not been called.
   void SetHandlers(Handler* grpc, Handler* http);
   // Returns the bound ports in the order of the Listen() calls. A Unix socket has port 0.
   std::vector<int> ports() const;
   // Starts the event loops, and makes the process ignore SIGPIPE.
   Status Start();
-  // Serves no requests until Accept() is called, but keeps clients from backing off.
-  //
-  // New connections wait in the kernel's backlog. Every `period`, the server accepts them and
-  // closes them with GOAWAY or status 503. A gRPC client reconnects immediately after a GOAWAY, so
-  // it is served as soon as Accept() is called. After a failed connection attempt, in contrast, the
-  // client would back off for up to two minutes.
-  void Hold(std::chrono::nanoseconds period);
   // Serves clients slowly until Accept() is called. A starting member that cannot reach a quorum
   // uses this mode, so that operators can query its status while ordinary clients prefer other
   // members. Each new connection waits in the kernel's backlog for up to `period`, and is closed
   // after its first request.
   void Trickle(std::chrono::nanoseconds period);
-  // Starts accepting connections normally on all listeners, and ends Hold() or Trickle().
+  // Starts accepting connections normally on all listeners, and ends Trickle().
   void Accept();
   // Gracefully closes all current connections with GOAWAY or "Connection: close", to encourage
   // clients to switch to another member. Requests in progress are completed, and the server keeps

@@ -8,7 +8,6 @@
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/sha256.h"
 
 namespace mainstay::auth {
 namespace {
@@ -71,10 +70,6 @@ bool VerifyPassword(std::string_view password, const std::string& hash) {
   return found.has_value() && found->size() == hash.size() &&
          CRYPTO_memcmp(found->data() + kSettingSize, hash.data() + kSettingSize,
                        kHashSize - kSettingSize) == 0;
-}
-
-std::string Fingerprint(std::string_view secret) {
-  return Hex(Sha256Of(secret));
 }
 
 }  // namespace mainstay::auth

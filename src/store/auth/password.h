@@ -25,9 +25,4 @@ ErrorOr<std::string> HashPassword(std::string_view password, int cost, const Sal
 // Returns true if `password` matches the bcrypt hash `hash`. Returns false if `hash` is malformed.
 bool VerifyPassword(std::string_view password, const std::string& hash);
 
-// Returns the SHA-256 of `secret` in hex. Do not use this for passwords, because SHA-256 is fast
-// enough to brute-force. Use it only for unguessable secrets, such as a random key or a salted
-// hash.
-std::string Fingerprint(std::string_view secret);
-
 }  // namespace mainstay::auth

@@ -157,28 +157,6 @@ Status LoadEntry(std::string_view bucket, std::string_view key, std::string_view
   return absl::OkStatus();
 }
 
-void Store::Replace(View next, backend::WriteBatch& batch) {
-  const std::shared_ptr<const View> old = view();
-  for (const auto& [name, account] : old->users) {
-    backend::DeleteBucketEntry(batch, kUsers, name);
-  }
-  for (const auto& [name, role] : old->roles) {
-    backend::DeleteBucketEntry(batch, kRoles, name);
-  }
-  for (const auto& [name, account] : next.users) {
-    backend::PutBucketEntry(batch, kUsers, name, Encode(account->user));
-  }
-  for (const auto& [name, role] : next.roles) {
-    backend::PutBucketEntry(batch, kRoles, name, Encode(role));
-  }
-  std::string revision;
-  AppendBE64(&revision, next.revision);
-  backend::PutBucketEntry(batch, kSettings, kRevisionKey, revision);
-  backend::PutBucketEntry(batch, kSettings, kEnabledKey,
-                          std::string(1, next.enabled ? '\1' : '\0'));
-  Publish(std::move(next));
-}
-
 Error Store::Enable(backend::WriteBatch& batch) {
   View next = *view();
   if (next.enabled) {

@@ -58,9 +58,6 @@ class Store {
   // Replaces the in-memory auth state with `loaded`. Called after a Raft snapshot has been
   // installed.
   void Adopt(View loaded) { Publish(std::move(loaded)); }
-  // Replaces the state and all its backend entries with `next`. Used when migrating from another
-  // cluster.
-  void Replace(View next, backend::WriteBatch& batch);
   // Enables authentication. Returns kRootUserNotExist or kRootRoleNotExist unless the root user
   // exists and has the root role. Does nothing if authentication is already enabled.
   Error Enable(backend::WriteBatch& batch);

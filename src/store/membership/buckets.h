@@ -13,10 +13,6 @@ inline constexpr std::string_view kRemovedBucket = "members_removed";
 inline constexpr std::string_view kClusterBucket = "cluster";
 inline constexpr std::string_view kClusterVersionKey = "clusterVersion";
 inline constexpr std::string_view kDowngradeKey = "downgrade";
-// The key that holds the progress of `mainstayctl migrate` while the migration is running.
-inline constexpr std::string_view kMigratingKey = "mainstayMigrating";
-// The key that holds the final state of `mainstayctl migrate` after the migration has finished.
-inline constexpr std::string_view kMigratedKey = "mainstayMigrated";
 // The key that holds the prefix quotas.
 inline constexpr std::string_view kQuotaTableKey = "mainstayQuotas";
 

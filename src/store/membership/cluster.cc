@@ -9,6 +9,7 @@
 #include "base/common/coding.h"
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
+#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "store/membership/buckets.h"
@@ -156,7 +157,6 @@ void Cluster::Publish(View next) {
   auto published = std::make_shared<const View>(std::move(next));
   MutexLock lock(mu_);
   view_.swap(published);
-  migrating_.store(view_->migrating, std::memory_order_release);
 }
 
 void Cluster::SetClusterId(ClusterId id) {
@@ -188,9 +188,8 @@ Status Cluster::LoadEntry(std::string_view bucket, std::string_view key, std::st
     next.cluster_version = std::string(value);
   } else if (bucket == kClusterBucket && key == kDowngradeKey) {
     MS_ASSIGN_OR_RETURN(next.downgrade, DowngradeFromJson(value));
-  } else if (bucket == kClusterBucket && (key == kMigratingKey || key == kMigratedKey)) {
-    next.migration = std::string(value);
-    next.migrating = key == kMigratingKey;
+  } else if (bucket == kClusterBucket && key == kUnfinishedMigrationKey) {
+    return FailedPrecondition(kUnfinishedMigrationError);
   } else if (bucket == kClusterBucket && key == kQuotaTableKey) {
     next.quota_table = std::string(value);
   }
@@ -277,17 +276,6 @@ void Cluster::SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch) {
   View next = *view();
   PutBucketEntry(batch, kClusterBucket, kDowngradeKey, DowngradeToJson(info));
   next.downgrade = std::move(info);
-  Publish(std::move(next));
-}
-
-void Cluster::SetMigration(std::string state, bool migrating, backend::WriteBatch& batch) {
-  View next = *view();
-  if (!migrating) {
-    DeleteBucketEntry(batch, kClusterBucket, kMigratingKey);
-  }
-  PutBucketEntry(batch, kClusterBucket, migrating ? kMigratingKey : kMigratedKey, state);
-  next.migration = std::move(state);
-  next.migrating = migrating;
   Publish(std::move(next));
 }
 

@@ -7,15 +7,14 @@
 // Invariants  I1 An ID is never both a member and removed, and a removed ID is never used again.
 //             I2 No two members share a peer URL.
 //             I3 The backend entries hold the same state as view().
-// Threads     view() and migrating() are thread-safe. The other methods run on the apply thread, or
+// Threads     view() is thread-safe. The other methods run on the apply thread, or
 //             during startup before that thread exists.
 // Errors      Validate() lists the errors of a membership change. A malformed backend entry gives
-//             DataLoss.
+//             DataLoss, and the mark of an unfinished live migration gives FailedPrecondition.
 // Limits      The cluster has at most `learners_max` learners (--max-learners).
 // Sources     docs/internals/on-disk-format.md, buckets members, members_removed and cluster.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -58,12 +57,6 @@ struct View {
   // The cluster version, for example "3.7.0". Empty until the cluster has decided on a version.
   std::string cluster_version;
   DowngradeInfo downgrade;
-  // The progress of `mainstayctl migrate`, as a serialized migrationpb.State. Empty if this cluster
-  // was never the target of a migration.
-  std::string migration = {};
-  // True while `mainstayctl migrate` is copying another cluster's data into this one. This cluster
-  // does not serve clients during that time.
-  bool migrating = false;
   // The prefix quotas (member/space/quota_table.h). Empty if the cluster has never had any.
   std::string quota_table = {};
 
@@ -140,24 +133,17 @@ class Cluster {
   void SetClusterVersion(std::string version, backend::WriteBatch& batch);
   // Sets the downgrade state, and adds the backend write to `batch`.
   void SetDowngrade(DowngradeInfo info, backend::WriteBatch& batch);
-  // Records the progress of `mainstayctl migrate` in View::migration and View::migrating. Adds the
-  // backend writes to `batch`.
-  void SetMigration(std::string state, bool migrating, backend::WriteBatch& batch);
   // Sets View::quota_table, and adds the backend write to `batch`.
   void SetQuotaTable(std::string table, backend::WriteBatch& batch);
 
   // ---- Reading the state (any thread)
   // Returns the current state. Later changes do not affect the returned view.
   std::shared_ptr<const View> view() const;
-  // Returns true while `mainstayctl migrate` is copying data into this cluster. This equals
-  // view()->migrating, but takes no lock.
-  bool migrating() const { return migrating_.load(std::memory_order_acquire); }
 
  private:
   void Publish(View next);
 
   const Options options_;
-  std::atomic<bool> migrating_{false};
   mutable Mutex mu_;
   std::shared_ptr<const View> view_ ABSL_GUARDED_BY(mu_);
 };

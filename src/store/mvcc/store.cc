@@ -391,31 +391,6 @@ void Store::WriteOrigins(backend::WriteBatch& batch) {
   impl_->journal.MoveTo(batch);
 }
 
-void Store::Import(Revision at, bool tombstone, const Record& fields, WriteContext& context) {
-  Impl& s = *impl_;
-  MS_CHECK(at.main >= s.revision && at.main > s.compact_revision);
-  const size_t size = EncodedSize(fields);
-  EncodeRecord(fields, s.arena.Reserve(size));
-  KeyVersion next;
-  next.mod = at.main;
-  next.sub = static_cast<uint32_t>(at.sub);
-  next.create = fields.create_revision;
-  next.version = fields.version;
-  next.lease = fields.lease.value();
-  next.tombstone = tombstone;
-  const Position position = s.tree.Find(fields.key);
-  const LeaseId old_lease(position.record != nullptr ? position.record->newest.Unpack().lease : 0);
-  if (old_lease != fields.lease) {
-    context.lease_changes.push_back({std::string(fields.key), old_lease, fields.lease});
-  }
-  s.Push(position, fields.key, next, s.arena.Commit(size), context);
-  s.revision = at.main;
-}
-
-void Store::SkipTo(int64_t revision) {
-  impl_->revision = std::max(impl_->revision, revision);
-}
-
 void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before_visible) {
   Impl& s = *impl_;
   s.shared->cache.recent().Add(s.batch_records.all());

@@ -489,23 +489,11 @@ class Store {
   // REQUIRES: `keys` is sorted.
   int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
   // Records in the write journal when and by whom the current revision was written.
-  // REQUIRES: the last write has advanced the revision, and was not an Import().
+  // REQUIRES: the last write has advanced the revision.
   void RecordOrigin(const WriteOrigin& origin);
   // Adds the origins that were recorded since the last call to `batch`. Call this just before the
   // batch is written, because the additions differ between members and must not be hashed.
   void WriteOrigins(backend::WriteBatch& batch);
-  // Imports one put or delete from another cluster during a migration, and keeps its original
-  // revision `at`. No watch event is produced. For a tombstone, `fields` has only the key. Unlike
-  // other writes, imports may skip revisions, and may spread one revision over several batches.
-  // REQUIRES: `at` is later than all existing versions and than compact_revision(), and the batch
-  // has no other kinds of writes.
-  void Import(Revision at, bool tombstone, const Record& fields, WriteContext& context);
-  // Raises the store's revision to at least `revision`, without writing anything. A migration from
-  // another cluster calls this before it copies that cluster's compaction revision, because
-  // Compact() rejects a future revision.
-  // REQUIRES: the caller calls Compact(revision) next. Only that call makes the new revision
-  // durable.
-  void SkipTo(int64_t revision);
   // Sets the compaction revision. Earlier revisions become unreadable at once, and CompactSome()
   // later deletes the superseded versions. Returns kCompacted if `revision` is not above
   // compact_revision(), and kFutureRev if it is above revision(). Source: Compact() in etcd's

@@ -107,8 +107,7 @@ raft::Entry PeerTraffic::Entry(Term term, Index index) {
       NewMessage("etcdserverpb.InternalRaftRequest")
           ->GetDescriptor()
           ->FindFieldByNumber(static_cast<int>(kind));
-  const std::string type(field != nullptr ? field->message_type()->full_name()
-                                          : "migrationpb.StepRequest");
+  const std::string type(field->message_type()->full_name());
   const Buffer data = server::EncodeEntry({.id = 1 + uint64_t{in_.Byte()}}, kind,
                                           BuildMessage(type, rig_.server(), in_));
   return {term, index, raft::EntryType::kNormal,

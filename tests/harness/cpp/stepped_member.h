@@ -21,8 +21,8 @@ struct SteppedMember {
     server.reset();
     fatal = absl::OkStatus();
     metrics = std::make_unique<MetricRegistry>();
-    server::Environment env{clock,    files,        random, executor, pool,         pool,
-                            *metrics, open_backend, peers,  nullptr,  get_from_peer};
+    server::Environment env{clock, files,    random,       executor, pool,
+                            pool,  *metrics, open_backend, peers,    get_from_peer};
     if (!open_backend) {
       env.open_backend = [&files](const std::string& dir) { return FileBackend::Open(files, dir); };
     }

@@ -11,7 +11,7 @@ from harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, 
 SECRET = 'confidential'
 STUCK = 'serving only status and health requests'
 PUBLIC = r'/grpc\.|.*/AuthStatus$|auth/status$'  # As in etcd, these methods need no login.
-DENIED = 'user name is empty|authentication failed|unknown service migrationpb'
+DENIED = 'user name is empty|authentication failed'
 UNAVAILABLE = DENIED + '|store is faulty|has not caught up|no connection available'
 CLOSED = 'the connection was closed'
 

@@ -78,7 +78,6 @@ class TakeoverTest(TestCase):
         def tls(name):
             return [f'--listen-metrics-urls=https://{free}', f'--cert-file={work / name}', f'--key-file={work / name}.key']
         for text, flags in (('address already in use', [f'--listen-client-urls={busy_url}']),
-                            ('needs an empty data directory', [f'--listen-migration-urls=http://{free}']),
                             ('malformed crl', [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good']),
                             ('has expired', tls('expired'))):
             self.assertIn(text, member.startup_error(*flags))

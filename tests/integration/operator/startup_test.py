@@ -34,7 +34,7 @@ class FailedStartupTest(FastTestCase):
                 ([f'--listen-client-urls={url}', '--peer-auto-tls'], listen),
                 ([f'--listen-peer-urls={url}'], listen),
                 ([f'--listen-metrics-urls={own}'], listen),
-                ([f'--listen-migration-urls={url}', f'--listen-metrics-urls=unix://{work}/socket'], listen),
+                ([f'--listen-metrics-urls={url}', f'--listen-client-urls=unix://{work}/socket'], listen),
                 (['--peer-cert-file=no-cert', '--peer-key-file=no-key'], ('failed to set up TLS', 'no-cert', 'certificate')),
                 (['--auth-token=jwt,sign-method=RS256,priv-key=no-key'], ('authentication tokens', 'no-key', '--auth-token')),
                 ([f'--data-dir={work}/locked'], ('data directory', 'belongs to user', 'owner')),

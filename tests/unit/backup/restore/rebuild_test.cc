@@ -7,6 +7,9 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 
+#include "backup/restore/replay.h"
+#include "member/request/entry_codec.h"
+#include "store/backend/backend.h"
 #include "tests/unit/backup/archive_fixture.h"
 
 namespace mainstay::backup {
@@ -14,6 +17,13 @@ namespace {
 
 using namespace std::chrono_literals;
 using ::testing::HasSubstr;
+
+TEST(BackupReplayTest, AStepOfALiveMigrationIsNotSkipped) {
+  const auto replay = Replay::Open(SystemEnvironment(), backend::NewMemoryBackend()).value();
+  const raft::Entry step{Term(1), Index(1), raft::EntryType::kNormal,
+                         server::EncodeEntry({.id = 1}, /*kind=*/18000, "")};
+  EXPECT_THAT(replay->Apply(step).ToString(), HasSubstr("Mainstay 0.3.0"));
+}
 
 TEST_F(BackupArchiveTest, RestoreSkipsABackupWithoutASnapshotOnlyIfNothingIsLost) {
   const auto restore = [this](const Moment& moment, const char* file) {
