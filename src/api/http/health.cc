@@ -35,11 +35,19 @@ std::string_view HealthAlarmName(server::AlarmType type) {
 // Returns the reason why a linearizable read would fail, judging only by `health` and without
 // attempting a read. Returns an empty string if `health` shows no problem.
 std::string WhyNotLinearizable(const server::HealthInfo& health) {
-  return std::string(health.store_faulty                          ? ErrorText(Error::kStoreFault)
-                     : health.disk_full                           ? "the disk is full"
-                     : health.serving                             ? ""
-                     : health.has_leader && !health.stall.empty() ? health.StallError()
-                                                                  : ErrorText(Error::kNoLeader));
+  if (health.store_faulty) {
+    return std::string(ErrorText(Error::kStoreFault));
+  }
+  if (health.disk_full) {
+    return "the disk is full";
+  }
+  if (health.serving) {
+    return "";
+  }
+  if (health.has_leader && !health.stall.empty()) {
+    return std::string(health.StallError());
+  }
+  return std::string(ErrorText(Error::kNoLeader));
 }
 
 // Checks that this member can serve a linearizable read, using Raft's ReadIndex. Calls `done` with

@@ -64,9 +64,9 @@ class DiskRetry {
 };
 
 // Returns a wrapper around `files` that retries opens, reads and directory listings after a
-// transient error. A write is retried only if it found no space, and a sync never. After a failed sync, the kernel may
-// have dropped the data, so a retry could falsely report success. Both arguments must outlive the
-// wrapper and the files that it opens.
+// transient error. A write is retried only if it found no space. A sync is never retried, because
+// the kernel may have dropped the data, so that a retry could falsely report success. Both arguments
+// must outlive the wrapper and the files that it opens.
 std::unique_ptr<FileSystem> NewRetryingFileSystem(FileSystem& files, DiskRetry& retry);
 
 // Returns the process-wide DiskRetry, which is never destroyed.

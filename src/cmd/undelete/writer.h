@@ -29,7 +29,9 @@ struct WriteOptions {
   std::optional<Fence> fence{};  // If its key changes, nothing more is written.
   // How long one transaction is repeated while the cluster is busy or unavailable.
   std::chrono::nanoseconds patience{};
-  // See Room. If it is set, it adds to `patience`, and a full store counts as busy.
+  // How much history an emergency compaction keeps, or nullopt if the cluster runs none. If it is
+  // set, a full store can regain space once its history is that old. "No space" is then retried
+  // like any temporary error, and all retries continue for this long in addition to `patience`.
   std::optional<std::chrono::seconds> emergency_retention{};
 };
 

@@ -32,7 +32,8 @@ struct StoredLineage {
   // says that this member has served clients, whereas a restored peer's data would not.
   bool unused = false;
   // The peers that this member had admitted when `unused` was cleared. They belong to the same
-  // restore. The list stands in for the member list until that shows that a quorum has served. It
+  // restore. After a crash in the first start, the member list may be too old to tell which peers
+  // were restored. These peers are trusted until it shows that a quorum has served clients. The set
   // is nullopt if the member was not restored, is still unused, or first ran an older version.
   std::optional<std::set<MemberId>> first_peers = std::nullopt;
 

@@ -63,15 +63,26 @@ void HealthMonitor::Tick(const ReplicationProgress& progress, MonoTime now) {
   if (longest > 0 && progress.seen_leader) {
     wary_until_ = ticks_ + kProbationStep * election_;
   }
-  const bool falters = replication > election_ / 2 && (ticks_ < wary_until_ || AllLinksLossy());
-  const bool probation = OnProbation(longest >= lasting_ && progress.seen_leader);
-  // Over lossy links the leader's commit index arrives late too, so the real lag is greater.
-  const bool trickles =
-      health.Stalled(Stage::kReplication) && leader_.ticks <= election_ / 2 && AllLinksLossy();
-  health.set_condition(std::max({wal, applier, log}) >= lasting_ ? Condition::kBlocked
-                       : longest >= lasting_ || trickles         ? Condition::kImpaired
-                       : longest > 0 || probation || falters     ? Condition::kSuspect
-                                                                 : Condition::kSound);
+  // Half an election timeout is too short to count as a stall. Such a delay is a warning only
+  // shortly after a stall, or while all links lose packets.
+  const Ticks short_delay = election_ / 2;
+  const bool stall_is_likely =
+      replication > short_delay && (ticks_ < wary_until_ || AllLinksLossy());
+  const bool stalls_recur = OnProbation(longest >= lasting_ && progress.seen_leader);
+  // Over lossy links the leader's commit index arrives late too, so the real lag is greater than
+  // the measured one. A member that still hears its leader then treats the stall as a lasting one.
+  const bool lags_on_lossy_links =
+      health.Stalled(Stage::kReplication) && leader_.ticks <= short_delay && AllLinksLossy();
+  const bool writes_are_stuck = std::max({wal, applier, log}) >= lasting_;
+  if (writes_are_stuck) {
+    health.set_condition(Condition::kBlocked);
+  } else if (longest >= lasting_ || lags_on_lossy_links) {
+    health.set_condition(Condition::kImpaired);
+  } else if (longest > 0 || stalls_recur || stall_is_likely) {
+    health.set_condition(Condition::kSuspect);
+  } else {
+    health.set_condition(Condition::kSound);
+  }
   hung_ = std::max({wal, applier, reads}) * c_.options.heartbeat >=
           kHungRequestTimeouts * c_.options.request_timeout();
   // Reconnecting is expensive, so clients are asked to do it at most once per election timeout.

@@ -15,7 +15,8 @@
 //                previous state. The proposer chooses any times, IDs and random numbers.
 // Threads     Only the owner calls Open(), Start() and Stop(). The other methods are thread-safe,
 //             and neither block nor touch the disk unless their comment says so. The member runs
-//             four tasks on Environment::executor, named raft, wal, apply and timer.
+//             six tasks on Environment::executor, named raft, wal, apply, timer, disk and split.
+//             The last one runs only if Environment::get_from_peer is set.
 // Ownership   The server owns the store, the WAL, the watch hub, the lessor and the membership. It
 //             borrows everything in the Environment.
 // Errors      Requests fail with an Error value for the client. After a fatal condition, such as a

@@ -66,8 +66,9 @@ class SpaceGate {
  private:
   struct InFlight {
     uint64_t sequence;
-    int64_t bytes, uncertain_bytes;  // See SpaceClaim.
-    int64_t disk_cost;               // See DiskState.
+    int64_t bytes;            // What the write adds to the store.
+    int64_t uncertain_bytes;  // How much more it can add through puts with ignore_value.
+    int64_t disk_cost;        // The most disk space that its Raft entry needs.
   };
 
   // Returns true if a write with `cost` stays within `budget`. Otherwise asks for more disk space.

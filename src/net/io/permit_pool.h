@@ -49,7 +49,8 @@ class PermitPool {
   Waiting waiting_ ABSL_GUARDED_BY(mu_);
   uint64_t round_ ABSL_GUARDED_BY(mu_) = 0;
   size_t lent_ ABSL_GUARDED_BY(mu_) = 0;
-  size_t lent_from_reserve_ ABSL_GUARDED_BY(mu_) = 0;  // See I2.
+  // How much is in use of the quarter that is kept for connections that want only one permit.
+  size_t lent_from_reserve_ ABSL_GUARDED_BY(mu_) = 0;
   MonoTime counting_since_ ABSL_GUARDED_BY(mu_) = kNever;
   size_t grants_counted_ ABSL_GUARDED_BY(mu_) = 0;
   int futile_seconds_ ABSL_GUARDED_BY(mu_) = 0;

@@ -121,9 +121,9 @@ class Server {
   // clients to switch to another member. Requests in progress are completed, and the server keeps
   // accepting new connections. This method is thread-safe.
   void DrainConnections();
-  // Calls `visit` for each connection that is past its TLS handshake, and closes those at once for which it returns true. This
-  // method is thread-safe and returns immediately. Each event loop then calls its own copy of `visit`,
-  // and destroys the copy afterwards.
+  // Calls `visit` for each connection that is past its TLS handshake. If `visit` returns true, the
+  // connection is closed at once. This method is thread-safe and returns immediately. Each event
+  // loop then calls its own copy of `visit`, and destroys the copy afterwards.
   void VisitConnections(const std::function<bool(const Peer&)>& visit);
   // Stops accepting connections and gracefully closes the open ones. Waits up to `timeout` for them
   // to finish, then drops the rest and stops the event loops.

@@ -17,6 +17,12 @@ namespace {
 constexpr size_t kInlineEventsMax = 4;
 constexpr size_t kInlineWatchersMax = 1024;
 constexpr size_t kStreamBytesMin = 64 << 10;
+// Clients that have stopped reading can fill all of `all_streams_bytes_max`. So that they cannot
+// block the others, clients that keep reading may still buffer the limit divided by this number.
+constexpr int64_t kReaderReserveDivisor = 16;
+// Each reader that stalls frees that reserve for the next one, so the total could grow without end.
+// The reserve therefore ends when all streams together hold this multiple of the limit.
+constexpr int64_t kHardLimitFactor = 2;
 constexpr auto kStalledCheckInterval = std::chrono::seconds(1);
 constexpr auto kIdleDelay = std::chrono::milliseconds(100);
 constexpr std::chrono::nanoseconds kProgressDefault = std::chrono::minutes(10);
@@ -540,7 +546,9 @@ bool Shard::OverByteLimit() const {
 bool Shard::CatchUpWaits() const {
   const int64_t unwritten = p_.stats->unwritten_bytes.load();
   const auto limit = static_cast<int64_t>(p_.options.all_streams_bytes_max);
-  return OverByteLimit() && (unwritten - stalled_bytes_ >= limit / 16 || unwritten / 2 >= limit);
+  const bool reserve_is_used = unwritten - stalled_bytes_ >= limit / kReaderReserveDivisor;
+  const bool at_hard_limit = unwritten / kHardLimitFactor >= limit;
+  return OverByteLimit() && (reserve_is_used || at_hard_limit);
 }
 
 bool Shard::LargeEventsWait(bool past) {

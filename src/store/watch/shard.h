@@ -285,7 +285,8 @@ class Shard : public Task {
   size_t StreamBytesMax() const;
   // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
-  // Like OverByteLimit(), but leaves a sixteenth of the limit to the clients that keep reading, until all streams hold twice the limit.
+  // Returns true if the send buffers are too full to read more past events. Unlike OverByteLimit(),
+  // it allows for a reserve that only the clients that keep reading can use.
   bool CatchUpWaits() const;
   // Returns true if events that are already in memory must wait too. All of them wait while the
   // process is short of memory, and `past` events also wait beside stalled streams.
