@@ -1,7 +1,12 @@
 // Models Raft together with Mainstay's protocol for rejoining after data loss
 // (src/raft/recovery.cc). This file defines the state, the steps and the two safety properties.
 // search.pml and five_members.pml run the steps in every possible order.
-// docs/internals/rejoin-model.md maps the rules to the code, and lists what the model leaves out.
+// docs/internals/raft.md explains the protocol.
+//
+// The result holds only within the bounds below. The model assumes that a member knows of its loss,
+// which is not so for an old copy of a data directory. It leaves out membership changes, learners,
+// snapshots and timeouts, and a follower writes, syncs and acknowledges in one step. It shows that
+// a member can rejoin, but not that it always does.
 //
 // Each step is a d_step, which Spin runs as one transition. The expression before the first `->`
 // is the step's precondition. The printf lines appear only when Spin replays a counterexample.

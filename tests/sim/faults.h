@@ -1,5 +1,5 @@
 // Faults injects the failures of a simulated run: crashes, pauses, power loss, partitions, disk
-// errors and membership changes. docs/internals/simulator.md lists them all.
+// errors and membership changes. Faults::Kinds() lists them all.
 //
 // Faults start one after another at random times, and most end after a random duration. They
 // overlap when `pause_max` is short. Some faults affect a majority, such as a power loss on all

@@ -1,5 +1,6 @@
 // SpaceChecker checks the space rules in a hostile run. It compares what the members do with the
-// SpaceModel and with their flags. docs/internals/simulator-space.md lists the checks.
+// SpaceModel and with their flags. It checks that a member shows NOSPACE only while it is full,
+// that history is deleted only as a last resort, and that every budget has a fixed total.
 //
 // A member decides on a write at an unknown moment between the request and the response. So each
 // check uses a bound that holds during that whole time.

@@ -1,6 +1,5 @@
 // Mix simulates a Kubernetes cluster, and yields the requests that its API servers send to their
-// store. It does no I/O, and the same options give the same requests. docs/internals/
-// scorecard.md lists the rates. Not thread-safe.
+// store. It does no I/O, and the same options give the same requests. Not thread-safe.
 #pragma once
 
 #include <deque>

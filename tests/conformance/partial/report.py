@@ -1,6 +1,15 @@
 """Formats the results of the partial failure scenarios. docs/internals/partial-failures.md explains the columns.
 
 A result is the JSON object that the Go program prints (see main.go), with the fields "scenario", "server" and "seconds" added.
+
+These columns need an explanation. Their times are in seconds.
+  hung    The number of requests that took 5 seconds or more.
+  pause   The longest time without a successful write.
+  watch   The longest time from the response to a write until its event.
+  back    The time from the end of the fault until no request failed or took over a second.
+  leases  The lost leases. "2x5s" means two leases of 5 seconds.
+  l.*     The same figures for the local clients, each of which uses only one member.
+  stall   The longest time for which the test itself did not run. If it is near 1, use fewer --jobs.
 """
 import collections
 
