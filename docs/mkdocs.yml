@@ -42,7 +42,6 @@ nav:
       - migration/index.md
       - migration/takeover.md
       - migration/rolling.md
-      - migration/live.md
       - migration/newer-etcd.md
       - migration/rollback.md
   - Operations:
@@ -105,7 +104,6 @@ nav:
       - backups/revert.md
       - backups/lineages.md
   - Concepts:
-      - concepts/data-model.md
       - concepts/guarantees.md
       - concepts/versions.md
       - concepts/compression.md
