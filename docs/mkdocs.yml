@@ -47,63 +47,71 @@ nav:
       - migration/rollback.md
   - Operations:
       - operations/index.md
-      - operations/install.md
-      - operations/build.md
-      - operations/bill-of-materials.md
-      - operations/bootstrap.md
-      - operations/tls.md
-      - operations/renew-certificates.md
-      - operations/ca-rotation.md
-      - operations/authentication.md
-      - operations/rolling-restart.md
-      - operations/replace-member.md
-      - operations/compaction.md
-      - operations/capacity.md
-      - operations/space-rules.md
-      - operations/space-details.md
-      - operations/overload.md
-      - operations/full-store.md
-      - operations/prefix-quotas.md
-      - operations/disk-space.md
-      - operations/snapshots.md
-      - operations/broken-link.md
-      - operations/quorum-loss.md
-      - operations/damaged-store.md
-      - operations/damaged-wal.md
-      - operations/questions.md
-      - operations/status.md
-      - operations/doctor.md
-      - operations/support-bundle.md
-      - operations/usage.md
-      - operations/clients.md
-      - operations/history.md
-      - operations/objects.md
-      - operations/console.md
-      - operations/monitoring.md
-      - operations/slow-requests.md
-      - operations/audit-log.md
-      - operations/tracing.md
-      - operations/memory.md
-      - operations/client-limits.md
-      - operations/proxy.md
-      - operations/troubleshooting.md
+      - Set up:
+          - operations/install.md
+          - operations/build.md
+          - operations/capacity.md
+          - operations/memory.md
+          - operations/bootstrap.md
+          - operations/proxy.md
+      - Secure:
+          - operations/tls.md
+          - operations/renew-certificates.md
+          - operations/ca-rotation.md
+          - operations/authentication.md
+          - operations/audit-log.md
+          - operations/bill-of-materials.md
+      - Maintain:
+          - operations/rolling-restart.md
+          - operations/replace-member.md
+          - operations/compaction.md
+          - operations/snapshots.md
+      - Monitor and inspect:
+          - operations/monitoring.md
+          - operations/tracing.md
+          - operations/console.md
+          - operations/status.md
+          - operations/doctor.md
+          - operations/usage.md
+          - operations/slow-requests.md
+          - operations/clients.md
+          - operations/history.md
+          - operations/objects.md
+          - operations/support-bundle.md
+      - Limit space and load:
+          - operations/space-rules.md
+          - operations/space-details.md
+          - operations/prefix-quotas.md
+          - operations/overload.md
+          - operations/client-limits.md
+      - Recover:
+          - operations/troubleshooting.md
+          - operations/full-store.md
+          - operations/disk-space.md
+          - operations/broken-link.md
+          - operations/quorum-loss.md
+          - operations/damaged-store.md
+          - operations/damaged-wal.md
   - Backups:
       - backups/index.md
-      - backups/tutorial.md
-      - backups/kubeadm.md
-      - backups/targets.md
-      - backups/s3.md
-      - backups/s3-credentials.md
-      - backups/s3-providers.md
-      - backups/immutable.md
-      - backups/commands.md
-      - backups/verify.md
-      - backups/restore.md
-      - backups/point-in-time.md
-      - backups/undelete.md
-      - backups/undelete-namespace.md
-      - backups/revert.md
-      - backups/lineages.md
+      - Set up:
+          - backups/kubeadm.md
+          - backups/targets.md
+          - backups/s3.md
+          - backups/s3-credentials.md
+          - backups/immutable.md
+      - Check:
+          - backups/commands.md
+          - backups/verify.md
+          - backups/tutorial.md
+      - Restore the cluster:
+          - backups/restore.md
+          - backups/point-in-time.md
+          - backups/lineages.md
+      - Undo a mistake:
+          - backups/undelete.md
+          - backups/undelete-namespace.md
+          - backups/revert.md
   - Concepts:
       - concepts/data-model.md
       - concepts/guarantees.md

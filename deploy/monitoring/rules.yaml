@@ -1,5 +1,5 @@
 # Prometheus alerts on the metrics that Mainstay exports in addition to etcd's. Use them together
-# with etcd's own rules. docs/operations/monitoring.md links each alert to its runbook.
+# with etcd's own rules. Each summary names a runbook. See docs/operations/monitoring.md.
 #
 # The label `check` names the check of `mainstayctl doctor` that reports the same condition. A
 # critical alert is a failure there. Alerts without that label describe load or past events.
