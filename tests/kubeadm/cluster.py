@@ -16,10 +16,6 @@ STACKED = 'kubernetes/kubeadm-stacked.md'
 BACKUPS = ('backups/kubeadm.md', 'Backups under kubeadm')
 MANIFEST = '/etc/kubernetes/manifests/etcd.yaml'
 PKI = '/etc/kubernetes/pki/etcd'
-# The mainstayctl of release 0.2.0 has no --certs-dir.
-REPLACEMENTS_FOR_0_2_0 = {
-    f'--certs-dir {PKI}': f'--cacert {PKI}/ca.crt --cert {PKI}/peer.crt --key {PKI}/peer.key',
-    f'ETCDCTL_CERTS_DIR={PKI}': f'ETCDCTL_CACERT={PKI}/ca.crt ETCDCTL_CERT={PKI}/peer.crt ETCDCTL_KEY={PKI}/peer.key'}
 
 # The documents of settings.yaml, by their kind.
 TEST_SETTINGS = {document['kind']: document for document in
@@ -79,10 +75,6 @@ class Cluster:
         import_image = section_blocks('operations/install.md', 'Static pod')[0]
         local_name, name = re.search(r'--base-name (\S+)', import_image)[1], published_image()
         documented_tag, tag = name.rpartition(':')[2], images.tag_of(package / 'image')
-        if tag == '0.2.0':
-            node.replacements = REPLACEMENTS_FOR_0_2_0
-            # That release's archive has another layout.
-            unpack = 'tar -xzf build/package/mainstay-*.tar.gz -C /usr/local --strip-components=1'
         node.sh(unpack.replace(documented_tag, tag))
         node.sh(import_image)
         # The published name stands for a pull. The image of an earlier release also needs the documented tag.

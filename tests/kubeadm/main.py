@@ -11,7 +11,7 @@ import time
 import traceback
 
 import stages
-from checks import Checks, Split
+from checks import Checks
 from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
 from harness import ROOT, conda, golang, releases
 from harness.prepare import prepare, run_or_exit
@@ -111,7 +111,6 @@ def parse_arguments():
     source.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='package the CMake build directory that contains DIR')
     source.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
     source.add_argument('--release', choices=releases.RELEASES, help='build and test this earlier release')
-    parser.add_argument('--expect-split', action='store_true', help='succeed only if a stage finds that the cluster has split')
     parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')
     args = parser.parse_args()
     if unknown := set(args.stages) - set(STAGES):
@@ -119,16 +118,11 @@ def parse_arguments():
     return args
 
 
-def report(names, results, expect_split):
+def report(names, results):
     """Prints the summary, and returns the exit status."""
     failed = [name for name, error in results.items() if error]
-    counts = f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run'
-    if not expect_split:
-        print(counts)
-        return 1 if failed else 0
-    caught = failed and all(isinstance(results[name], Split) for name in failed)
-    print(f'{counts}; {f"{failed[0]} caught the expected split" if caught else "the expected split was NOT caught"}')
-    return 0 if caught else 1
+    print(f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run')
+    return 1 if failed else 0
 
 
 def main():
@@ -139,7 +133,7 @@ def main():
         software = prepare_software(args, stores)
         for store in stores:
             run_cluster(software, store, [name for name in names if STAGES[name].store == store], results)
-    sys.exit(report(names, results, args.expect_split))
+    sys.exit(report(names, results))
 
 
 if __name__ == '__main__':

@@ -58,7 +58,6 @@ class Node:
         self.work, self.number, self.log = work, number, log
         self.name, self.address = f'node{number}', f'10.77.0.{number}'
         self._connection_variables, _ = section_blocks('kubernetes/replace-etcd.md', '1. Prepare')
-        self.replacements = {}  # Maps texts of the documentation to what an earlier release needs in their place.
 
     def path(self, path):
         """Returns where this machine sees the node's file `path`. That does not work for the node's own mounts."""
@@ -66,12 +65,9 @@ class Node:
 
     def sh(self, script, stdin=''):
         """Runs a Bash script as root in /root, and returns its standard output. Raises CommandFailed if it fails."""
-        variables = self._connection_variables
-        for documented, actual in self.replacements.items():
-            variables, script = variables.replace(documented, actual), script.replace(documented, actual)
         with open(self.log, 'a') as log:
             print(f'[{time.strftime("%T")}] {self.name}$ {script.strip()}', file=log, flush=True)
-            command = [SCRIPT, self.work, 'on', str(self.number), 'bash', '-eo', 'pipefail', '-c', variables + script]
+            command = [SCRIPT, self.work, 'on', str(self.number), 'bash', '-eo', 'pipefail', '-c', self._connection_variables + script]
             done = subprocess.run(command, input=stdin, capture_output=True, text=True, errors='replace', timeout=TIMEOUT_S)
             log.write(done.stdout[-8000:] + done.stderr[-8000:])
         if done.returncode != 0:

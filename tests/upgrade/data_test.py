@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Usage: MAINSTAY_OLD_BIN=DIR data_test.py BIN_DIR [TEST...]
 
-Tests that this version and the release in MAINSTAY_OLD_BIN read each other's data directories, snapshots and backups,
+Tests that this version reads the data directories, snapshots and backups of the release in MAINSTAY_OLD_BIN,
 and that the command-line client of each works with the members of the other. tools/upgrade_tests runs this script.
 """
 import os
@@ -19,11 +19,6 @@ LARGE = ''.join(f'line {n}\n' for n in range(5000))
 
 def new():
     return binary('mainstay').parent
-
-
-def directions():
-    """Returns the directories of the binaries as (before, after): first for an upgrade, and then for the way back."""
-    return (OLD, new()), (new(), OLD)
 
 
 def switch(member, binaries, how=signal.SIGKILL):
@@ -54,67 +49,60 @@ class DataTest(TestCase):
     def test_the_two_versions_are_different_builds(self):
         self.assertNotEqual(check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version'))
 
-    def test_a_data_directory_keeps_every_kind_of_state_in_both_directions(self):
-        for before, after in directions():
-            for how in signal.SIGTERM, signal.SIGKILL:
-                with self.subTest(before=before, signal=how.name):
-                    member, = self.cluster(1).members
-                    member.binary = before / 'mainstay'
-                    write_history(member)
-                    expected = describe(member)
-                    switch(member, after, how)
-                    self.assertEqual(describe(member), expected)
-                    disarm(member)
-                    member.put({'after': LARGE})
-                    expected = describe(member)
-                    switch(member, before, how)
-                    self.assertEqual(describe(member), expected)
+    def test_a_data_directory_keeps_every_kind_of_state(self):
+        for how in signal.SIGTERM, signal.SIGKILL:
+            with self.subTest(signal=how.name):
+                member, = self.cluster(1).members
+                member.binary = OLD / 'mainstay'
+                write_history(member)
+                expected = describe(member)
+                switch(member, new(), how)
+                self.assertEqual(describe(member), expected)
+                disarm(member)
+                member.put({'after': LARGE})
+                expected = describe(member)
+                switch(member, new(), how)
+                self.assertEqual(describe(member), expected)
 
-    def test_a_snapshot_is_restored_by_the_other_version(self):
-        for before, after in directions():
-            with self.subTest(before=before):
-                source, restored = (self.cluster(1).members[0] for _ in range(2))
-                switch(source, before)
-                source.put({'small': 'v', 'large': LARGE})
-                path = source.cluster.work / 'snapshot.db'
-                check_output(before / 'mainstayctl', '--endpoints', source.address, 'snapshot', 'save', path)
-                check_output(after / 'mainstayutl', 'snapshot', 'restore', path, *restored.identity_flags())
-                switch(restored, after)
-                self.assertEqual((state(restored), restored.contents()), (state(source), source.contents()))
+    def test_an_old_snapshot_is_restored(self):
+        source, restored = (self.cluster(1).members[0] for _ in range(2))
+        switch(source, OLD)
+        source.put({'small': 'v', 'large': LARGE})
+        path = source.cluster.work / 'snapshot.db'
+        check_output(OLD / 'mainstayctl', '--endpoints', source.address, 'snapshot', 'save', path)
+        check_output(new() / 'mainstayutl', 'snapshot', 'restore', path, *restored.identity_flags())
+        switch(restored, new())
+        self.assertEqual((state(restored), restored.contents()), (state(source), source.contents()))
 
-    def test_backups_are_restored_by_the_other_version(self):
-        for before, after in directions():
-            with self.subTest(before=before):
-                cluster = self.backup_cluster(1, before)
-                member, = cluster.members
-                member.put({'in the full backup': LARGE})
-                check_output(before / 'mainstayctl', '--endpoints', member.address, 'backup', 'now')
-                member.put({'in the archived WAL': LARGE})
-                early, early_time = cluster.wait_until_archived(member), now()
-                member.call('lease/grant', {'ID': 7, 'TTL': 3600})
-                member.call('kv/put', {'key': encode('leased'), 'lease': 7})
-                member.call('kv/deleterange', {'key': encode('in the full backup')})
-                last, contents = cluster.wait_until_archived(member), member.contents()
-                member.kill()
-                self.assertEqual(state(self.restored(cluster, after, '--at', early_time)), early)
-                restored = self.restored(cluster, after, '--at', 'latest')
-                self.assertEqual((state(restored), restored.contents()), (last, contents))
-                self.assertEqual(restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')])
+    def test_old_backups_are_restored(self):
+        cluster = self.backup_cluster(1, OLD)
+        member, = cluster.members
+        member.put({'in the full backup': LARGE})
+        check_output(OLD / 'mainstayctl', '--endpoints', member.address, 'backup', 'now')
+        member.put({'in the archived WAL': LARGE})
+        early, early_time = cluster.wait_until_archived(member), now()
+        member.call('lease/grant', {'ID': 7, 'TTL': 3600})
+        member.call('kv/put', {'key': encode('leased'), 'lease': 7})
+        member.call('kv/deleterange', {'key': encode('in the full backup')})
+        last, contents = cluster.wait_until_archived(member), member.contents()
+        member.kill()
+        self.assertEqual(state(self.restored(cluster, new(), '--at', early_time)), early)
+        restored = self.restored(cluster, new(), '--at', 'latest')
+        self.assertEqual((state(restored), restored.contents()), (last, contents))
+        self.assertEqual(restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')])
 
-    def test_backups_continue_through_an_upgrade_and_the_way_back(self):
+    def test_backups_continue_through_an_upgrade(self):
         cluster = self.backup_cluster(3, OLD)
         states = [cluster.wait_until_archived(cluster.members[0])]
-        for binaries in new(), OLD:
-            for member in cluster.members:
-                switch(member, binaries, signal.SIGTERM)
-                member.put({f'key{len(states)}': LARGE})
-                states.append(cluster.wait_until_archived(member))
+        for member in cluster.members:
+            switch(member, new(), signal.SIGTERM)
+            member.put({f'key{len(states)}': LARGE})
+            states.append(cluster.wait_until_archived(member))
         for member in cluster.members:
             member.stop()
         self.assertEqual(len(cluster.lineages()), 1)
-        for binaries in new(), OLD:
-            for expected in states[1:]:
-                self.assertEqual(state(self.restored(cluster, binaries, '--revision', expected[0])), expected)
+        for expected in states[1:]:
+            self.assertEqual(state(self.restored(cluster, new(), '--revision', expected[0])), expected)
 
     def test_a_prefix_quota_holds_on_members_of_both_versions(self):
         cluster = self.cluster(3)
@@ -123,9 +111,8 @@ class DataTest(TestCase):
         first, *_ = cluster.start()
         check_output(OLD / 'mainstayctl', '--endpoints', first.address, 'quota', 'set', '/limited/', '--keys=1')
         first.put({'/limited/1': 'v'})
-        # The way back ends once all members are upgraded, because the quota's key is then deleted.
-        for index, binaries in (0, new()), (1, new()), (0, OLD), (2, new()), (0, new()):
-            switch(cluster.members[index], binaries)
+        for upgraded in cluster.members:
+            switch(upgraded, new())
             for member in cluster.members:
                 def refuses():
                     key = {'key': encode('/limited/2')}

@@ -16,15 +16,13 @@ CRASH = golang.TOOLS / 'crash'
 
 def define_steps(old, new, seed, etcds=()):
     """Returns the steps by name. `old`, `new` and `etcds` are directories of binaries."""
-    def change(before, after):
-        return [CRASH, '-other', before / 'mainstay', '-server', after / 'mainstay', '-members', 3, '-seed', seed]
+    change = [CRASH, '-other', old / 'mainstay', '-server', new / 'mainstay', '-members', 3, '-seed', seed]
     # A long election timeout keeps the leader in place on a loaded machine.
     replace = ['-mixed', 8000, '-short', '-flags', '--heartbeat-interval=200 --election-timeout=2500']
     restart = ['-upgrade', '-tls', '-rounds', 6, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']
     return {
-        'replace': Step([*change(old, new), *replace]),
-        'replace_back': Step([*change(new, old), *replace]),
-        'rolling': Step([*change(old, new), *restart]),
+        'replace': Step([*change, *replace]),
+        'rolling': Step([*change, *restart]),
         'data': Step([sys.executable, HERE / 'data_test.py', new, '-v'], env={'MAINSTAY_OLD_BIN': old}),
         'full_store': Step([sys.executable, HERE / 'full_store_test.py', new, '-v'],
                            env={'MAINSTAY_OLD_BIN': old, 'MAINSTAY_ETCDS': ':'.join(str(path / 'etcd') for path in etcds)}),

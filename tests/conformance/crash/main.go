@@ -118,7 +118,7 @@ func run() error {
 	other := flag.String("other", "", "run this binary on every second member, to mix Mainstay with etcd or with another release")
 	mixed := flag.Int64("mixed", 0, "replace -other by -server and back during this many operations; see mixed.go")
 	short := flag.Bool("short", false, "with -mixed: use a light load, and do not change back")
-	upgrade := flag.Bool("upgrade", false, "upgrade from -other to -server and back, with -rounds faults after each member")
+	upgrade := flag.Bool("upgrade", false, "upgrade from -other to -server, with -rounds faults after each member")
 	extra := flag.String("flags", "", "additional flags for every member, separated by spaces")
 	flag.Parse()
 	if *dir == "" {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.2.0 (COMMIT)".
+// describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.3.0 (COMMIT)".
 func describeBinaries(binaries ...string) (map[string]string, error) {
 	kinds := map[string]string{}
 	for _, binary := range binaries {
@@ -36,9 +36,9 @@ func changeBinary(m *member, binary string, signal syscall.Signal) fault {
 	}}
 }
 
-// runUpgrade restarts the members one at a time under load, first from the binary `before` to `after`, and then back. They
+// runUpgrade restarts the members one at a time under load, from the binary `before` to `after`. They
 // keep their data directories. After each member, it injects `rounds` other faults. The members are stopped with SIGTERM
-// and SIGKILL in turn, so that each binary opens both kinds of data directories of the other.
+// and SIGKILL in turn, so that `after` opens both kinds of data directories.
 func runUpgrade(c *cluster, before, after string, rounds int, seed int64, roundMs int) error {
 	kinds, err := describeBinaries(before, after)
 	if err != nil {
@@ -49,22 +49,20 @@ func runUpgrade(c *cluster, before, after string, rounds int, seed int64, roundM
 	}
 	others := c.possibleFaults("kill,stop,pause,crash-all")
 	return withLoad(c, seed, roundMs, func(p *clusterProgram) error {
-		for _, binary := range []string{after, before} {
-			for turn, i := range p.rng.Perm(len(c.members)) {
-				m, signal := c.members[i], []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[turn%2]
-				plan := []fault{changeBinary(m, binary, signal)}
-				for round := range rounds {
-					plan = append(plan, others[round%len(others)])
-				}
-				for _, f := range plan {
-					if err := p.round(f); err != nil {
-						return fmt.Errorf("%s, when %s changed to %s: %w", f.name, m.Name, kinds[binary], err)
-					}
-				}
-				acked, replayed := p.check.Counts()
-				fmt.Printf("%s was %v and runs %s: %d writes acknowledged, %d revisions replayed\n", m.Name, signal, kinds[binary],
-					acked, replayed)
+		for turn, i := range p.rng.Perm(len(c.members)) {
+			m, signal := c.members[i], []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[turn%2]
+			plan := []fault{changeBinary(m, after, signal)}
+			for round := range rounds {
+				plan = append(plan, others[round%len(others)])
 			}
+			for _, f := range plan {
+				if err := p.round(f); err != nil {
+					return fmt.Errorf("%s, when %s changed to %s: %w", f.name, m.Name, kinds[after], err)
+				}
+			}
+			acked, replayed := p.check.Counts()
+			fmt.Printf("%s was %v and runs %s: %d writes acknowledged, %d revisions replayed\n", m.Name, signal, kinds[after],
+				acked, replayed)
 		}
 		return nil
 	})

@@ -6,7 +6,7 @@ from .prepare import cannot_run, run_or_exit
 from .process import ROOT
 
 # The commit of each release from which a rolling upgrade must work, oldest first.
-RELEASES = {'0.2.0': '47db66be5d7172f7112cf54f45c7a2c041a03509'}
+RELEASES = {'0.3.0': 'caf994d8ae501d2de40dfa0e6b709e26f4e54845'}
 
 
 def source_of(version):
