@@ -174,12 +174,8 @@ groups:
       summary: >-
         The member's certificate is expired, revoked or no longer trusted. Renew it.
         See docs/operations/renew-certificates.md.
-  # The fixed periods in the next three rules apply only to members that run Mainstay 0.2.0.
   - alert: MainstayCertificateExpiresSoon
-    expr: >-
-      mainstay_tls_certificate_due_timestamp_seconds < time() or
-      (mainstay_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
-      unless mainstay_tls_certificate_due_timestamp_seconds)
+    expr: mainstay_tls_certificate_due_timestamp_seconds < time()
     for: 5m
     labels: {severity: warning, check: member-certs}
     annotations:
@@ -187,10 +183,7 @@ groups:
         The member's certificate or one of its issuers expires soon. Renew it.
         See docs/operations/renew-certificates.md.
   - alert: MainstayCertificateAboutToExpire
-    expr: >-
-      mainstay_tls_certificate_overdue_timestamp_seconds < time() or
-      (mainstay_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400
-      unless mainstay_tls_certificate_overdue_timestamp_seconds)
+    expr: mainstay_tls_certificate_overdue_timestamp_seconds < time()
     for: 5m
     labels: {severity: critical, check: member-certs}
     annotations:
@@ -199,10 +192,7 @@ groups:
         See docs/operations/renew-certificates.md.
   # A client may be connected only briefly, so the next rule looks at the last hour.
   - alert: MainstayClientCertificateExpiresSoon
-    expr: >-
-      min_over_time(mainstay_client_certificate_due_timestamp_seconds[1h]) < time() or
-      (min_over_time(mainstay_client_certificate_expiry_timestamp_seconds[1h]) - time() < 30 * 86400
-      unless min_over_time(mainstay_client_certificate_due_timestamp_seconds[1h]))
+    expr: min_over_time(mainstay_client_certificate_due_timestamp_seconds[1h]) < time()
     labels: {severity: warning, check: client-certs}
     annotations:
       summary: >-

@@ -24,9 +24,9 @@ tests:
   - {series: 'mainstay_leader_slow_disk_handovers_total', values: 3x70 3+1x70}
   - {series: 'mainstay_tls_reload_failed', values: 0x70 1x70}
   - {series: 'mainstay_tls_certificate_invalid', values: 0x70 1x70}
-  - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds', values: 2700000x70 200000x70}
-  - {series: 'mainstay_client_certificate_expiry_timestamp_seconds', values: Inf 2700000x99 200000 2700000x40}
-  - {series: 'mainstay_tls_certificate_expiry_timestamp_seconds{role="daily"}', values: 86400x140}
+  - {series: 'mainstay_tls_certificate_due_timestamp_seconds', values: 108000x70 0x70}
+  - {series: 'mainstay_tls_certificate_overdue_timestamp_seconds', values: 108000x70 0x70}
+  - {series: 'mainstay_client_certificate_due_timestamp_seconds', values: Inf 108000x99 0 108000x40}
   - {series: 'mainstay_tls_certificate_due_timestamp_seconds{role="daily"}', values: 77760x140}
   - {series: 'mainstay_tls_certificate_overdue_timestamp_seconds{role="daily"}', values: 83520x140}
   - {series: 'mainstay_backup_lease_read_age_seconds', values: 4x70 100x70}

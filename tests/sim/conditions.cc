@@ -185,8 +185,7 @@ void DrawHostileSpace(Dice& dice, Conditions* out) {
     }
   }
   if (out->cluster.members > 1 && dice.Chance(12)) {
-    out->first_member =
-        dice.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
+    out->first_member = Network::Implementation::kEtcd;
     // Only the member's transport pretends. The server behind it must not compact either.
     auto& adjust = out->cluster.machines.front().adjust_options;
     adjust = [flags = adjust](server::Options& options) {

@@ -221,7 +221,7 @@ TEST(LineageIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
 }
 
 // Restores all three members from a snapshot, and then gives member 2 its old data directory back.
-// Checks that the restored cluster keeps its writes. Member 2 imitates etcd or an older Mainstay,
+// Checks that the restored cluster keeps its writes. Member 2 imitates etcd,
 // so it sends no lineage ID that would reveal that its data predates the restore.
 void PutOldDirectoryBack(LineageRig& rig, bool as_etcd) {
   rig.BootstrapAndSave();
@@ -281,10 +281,8 @@ TEST(LineageIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
 
 TEST(LineageIdTest, ARollingUpgradeGivesAllMembersOneId) {
   ForEachLineageSeed([](LineageRig& rig) {
-    const auto before =
-        rig.Chance(50) ? Network::Implementation::kEtcd : Network::Implementation::kOlderMainstay;
     for (const int i : {0, 1, 2}) {
-      rig.cluster.network.ActAs(i, before);
+      rig.cluster.network.ActAs(i, Network::Implementation::kEtcd);
     }
     ASSERT_TRUE(rig.Serve({0, 1, 2}));
     ASSERT_GT(rig.Write(5), 0);
@@ -303,24 +301,6 @@ TEST(LineageIdTest, ARollingUpgradeGivesAllMembersOneId) {
     EXPECT_THAT((std::vector{rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(rig.IdOf(0)));
     EXPECT_EQ(rig.node(0).server().lineage().start, LineageStart::kInherited);
     EXPECT_GT(rig.Write(1), 0);
-  });
-}
-
-TEST(LineageIdTest, NoIdIsGeneratedWhileAnOlderMainstayMayHoldOne) {
-  ForEachLineageSeed([](LineageRig& rig) {
-    ASSERT_TRUE(rig.Serve({0, 1, 2}));
-    const uint64_t id = rig.IdOf(2);
-    rig.StopAll();
-    rig.RemoveLineageFile(0);
-    rig.RemoveLineageFile(1);
-    rig.cluster.network.ActAs(2, Network::Implementation::kOlderMainstay);
-    ASSERT_TRUE(rig.Serve({0, 1, 2}));
-    rig.Run(std::chrono::seconds(5));
-    rig.node(2).Stop();
-    rig.cluster.network.ActAs(2, Network::Implementation::kCurrent);
-    ASSERT_TRUE(rig.Serve({2}));
-    rig.Run(std::chrono::seconds(3));
-    EXPECT_THAT((std::vector{rig.IdOf(0), rig.IdOf(1), rig.IdOf(2)}), ::testing::Each(id));
   });
 }
 

@@ -4,9 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "api/admin/cluster_status.h"
 #include "base/common/check.h"
-#include "member/server/space_monitor.h"
 #include "member/transport/envelope.h"
 #include "member/transport/router.h"
 
@@ -427,13 +425,8 @@ void Network::Links::SendCall(MemberId to,
       return;
     }
     Links* caller = network.Find(from, caller_incarnation);
-    if (caller != nullptr &&
-        (network.implementations_[to] == Implementation::kEtcd
-             ? call.path.starts_with("/mainstay/")
-             : !network.KnowsLineages(to) && (call.path == transport::kLineageRoute.path ||
-                                              call.path == transport::kFeaturesRoute.path ||
-                                              call.path == transport::kSpaceRoute.path ||
-                                              call.path == rpc::admin::kReportRoute.path))) {
+    if (caller != nullptr && network.implementations_[to] == Implementation::kEtcd &&
+        call.path.starts_with("/mainstay/")) {
       return caller->Complete(number, transport::CallResponse{kHttpNotFound});
     }
     if (caller != nullptr && !for_any_lineage && network.KnowsLineages(from) &&

@@ -63,9 +63,9 @@ class Network {
   void HealAll();
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
   Streams& streams() { return streams_; }
-  // The server implementations that a node can imitate. kEtcd and kOlderMainstay (version 0.1.0)
-  // neither send nor check a lineage ID. kEtcd also lacks Mainstay's additional peer endpoints.
-  enum class Implementation : uint8_t { kCurrent, kOlderMainstay, kEtcd };
+  // The server implementations that a node can imitate. kEtcd neither sends nor checks a lineage
+  // ID, and lacks Mainstay's additional peer endpoints.
+  enum class Implementation : uint8_t { kCurrent, kEtcd };
   // Makes the peer transport of `node` behave like that of `implementation` from now on.
   void ActAs(int node, Implementation implementation) { implementations_[node] = implementation; }
   // Tries to open a peer stream between the running members `a` and `b`, unless one is already

@@ -498,26 +498,22 @@ TEST_F(OverloadTest, DisarmClearsOnlyTheAlarmThatWasRaisedByHand) {
 }
 
 TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
-  for (const auto other :
-       {Network::Implementation::kEtcd, Network::Implementation::kOlderMainstay}) {
-    Start();
-    SetQuota({.pattern = "/limited/", .keys = 1});
-    cluster_->network.ActAs(follower_, other);
-    Pass(seconds(7));
-    EXPECT_THAT(At(leader_).server().space().unsupported_members(),
-                ElementsAre(At(follower_).id()));
-    EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/limited/a", ""}, {"/limited/b", ""}})),
-              Error::kOk);
-    cluster_->network.ActAs(follower_, Network::Implementation::kCurrent);
-    Pass(seconds(7));
-    EXPECT_EQ(Put(leader_, "/limited/c"), Error::kPrefixQuota);
-    cluster_->network.ActAs(follower_, other);
-    Pass(seconds(7));
-    At(follower_).Kill();
-    Pass(seconds(7));
-    FillWithLiveObjects(leader_);
-    EXPECT_EQ(Put(leader_, kLeaderLease), Error::kNoSpace);
-  }
+  Start();
+  SetQuota({.pattern = "/limited/", .keys = 1});
+  cluster_->network.ActAs(follower_, Network::Implementation::kEtcd);
+  Pass(seconds(7));
+  EXPECT_THAT(At(leader_).server().space().unsupported_members(), ElementsAre(At(follower_).id()));
+  EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/limited/a", ""}, {"/limited/b", ""}})),
+            Error::kOk);
+  cluster_->network.ActAs(follower_, Network::Implementation::kCurrent);
+  Pass(seconds(7));
+  EXPECT_EQ(Put(leader_, "/limited/c"), Error::kPrefixQuota);
+  cluster_->network.ActAs(follower_, Network::Implementation::kEtcd);
+  Pass(seconds(7));
+  At(follower_).Kill();
+  Pass(seconds(7));
+  FillWithLiveObjects(leader_);
+  EXPECT_EQ(Put(leader_, kLeaderLease), Error::kNoSpace);
 }
 
 TEST_F(OverloadTest, FullStoreRecoversWithoutTheMemberThroughWhichItWasFilled) {

@@ -26,7 +26,7 @@ inline constexpr std::string_view kTenantsPrefix = "/tenants/";
 
 class SpaceChecker {
  public:
-  // `mixed` is true if member 0 acts as etcd or as an older Mainstay.
+  // `mixed` is true if member 0 acts as etcd.
   // REQUIRES: the members have just been started for the first time.
   SpaceChecker(Cluster& cluster, bool mixed);
 

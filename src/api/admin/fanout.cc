@@ -21,7 +21,7 @@ EncodedPart PartFrom(const membership::View& cluster, server::MemberResponse res
   } else if (response.result->status == kHttpOk) {
     part.message = std::move(response.result->body);
   } else if (response.support() == server::Support::kNo) {
-    part.problem = "runs etcd or an older Mainstay";
+    part.problem = "runs etcd";
   } else if (response.result->status == kHttpInternalError && !response.result->body.empty()) {
     part.problem = server::PrintablePrefix(response.result->body);
   } else {

@@ -72,21 +72,11 @@ std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEd
     call->Finish({code, "mainstay: " + why});
     return std::nullopt;
   };
-  const server::SpaceState& space = ServerOf(*call).space();
-  const std::shared_ptr<const server::QuotaTable> current = space.quota_table();
-  if (current == nullptr) {
-    return refuse(Code::kUnavailable, "this member cannot read its quotas; use another member");
-  }
-  if (space.quotas_await_upgrade()) {
-    return refuse(Code::kFailedPrecondition,
-                  "some members still run release 0.2.0; change the quota through one of them, or "
-                  "finish the upgrade");
-  }
   if (edit.attempt > kQuotaChangeAttemptsMax) {
     return refuse(Code::kUnavailable,
                   "this member has not caught up with the newest quotas; try again");
   }
-  server::QuotaTable table = *current;
+  server::QuotaTable table = *ServerOf(*call).space().quota_table();
   const auto is_edited = [&edit](const auto& quota) { return quota.pattern == edit.pattern; };
   if (std::erase_if(table.quotas, is_edited) == 0 && !edit.quota) {
     return refuse(Code::kNotFound, "no quota has this pattern; see `mainstayctl quota list`");

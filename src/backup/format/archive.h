@@ -93,8 +93,7 @@ struct Label {
 struct LineageDir {
   ClusterId cluster{};
   // The second part of the directory's name. It is the lineage ID, or a number derived from that ID
-  // (see placement.h). It is 0 if the directory was created without a lineage ID, for example by
-  // Mainstay 0.1.0.
+  // (see placement.h). It is 0 if the directory was created without a lineage ID.
   uint64_t suffix = 0;
 
   // Returns "CLUSTER-SUFFIX/", or "CLUSTER/" if the suffix is 0.

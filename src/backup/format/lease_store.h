@@ -6,8 +6,7 @@
 // Each record names the version of duty.json that it supersedes.
 //
 // Invariants  I1 The lease is the newest record, unless that record passes verification and shows
-//                that duty.json was written after it. Older Mainstay versions, which know only
-//                duty.json, are therefore not ignored.
+//                that duty.json was written after it.
 //             I2 No record is written while duty.json can be replaced, except for a short time
 //                after the target has stopped being immutable.
 // Threads     The class is not thread-safe.

@@ -74,10 +74,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   return absl::OkStatus();
 }
 
-// Fails if it is unclear whether the operator wants the newest backups. Older Mainstay versions
-// wrote the backups from before and after a restore to the same directory. So the newest backups
+// Fails if it is unclear whether the operator wants the newest backups. A directory without a
+// lineage ID can hold backups from before and after a restore. So the newest backups
 // may come from a mistaken restore, while the wanted data is in earlier ones. `identified` is true
-// if a newer version has since confirmed that the newest backups belong to the running cluster.
+// if a member has since confirmed that the newest backups belong to the running cluster.
 Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, bool identified) {
   const Label& base = backups.back();
   if (backups.front().timeline == base.timeline) {
@@ -203,7 +203,7 @@ class Rebuilder {
       MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
     }
     if (replay_ == nullptr) {
-      // A backup of release 0.2.0 may hold the private alarm, which an export leaves out.
+      // The backup may hold the private alarm (alarms.h), which an export leaves out.
       MS_ASSIGN_OR_RETURN(const bool has_alarm, HasPrivateAlarm());
       MS_RETURN_IF_ERROR(has_alarm ? OpenReplay() : absl::OkStatus());
     }

@@ -1,7 +1,7 @@
 // backup::Placement finds the directory on the backup target to which a member writes.
 //
 // Normally the directory is named after the member's lineage ID. There are two exceptions:
-//   - A cluster that was upgraded from a version without lineage IDs keeps its old directory
+//   - A cluster that wrote backups before it had a lineage ID keeps its old directory
 //     if its WAL proves that the backups there are its own.
 //   - A cluster that runs on copied or rolled-back data has the same lineage ID as the original. It
 //     gets a separate backup directory once its WAL shows that the two have diverged.

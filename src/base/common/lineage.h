@@ -5,8 +5,7 @@
 // cluster can have the same cluster ID as the original, and all clusters that use the default flags
 // share one cluster ID.
 //
-// Version 0.2.0 called a lineage a "history". Stored formats, the peer protocol, metrics and JSON
-// output keep that word, because other versions and scripts depend on it.
+// Stored formats, the peer protocol, metrics and JSON output call a lineage a "history".
 //
 // Sources     docs/backups/lineages.md, and decision D100.
 #pragma once

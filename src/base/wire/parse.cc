@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "google/protobuf/descriptor.h"
-#include "google/protobuf/io/coded_stream.h"
 #include "google/protobuf/message.h"
 
 #include "base/common/check.h"
@@ -81,59 +80,6 @@ void Merge(std::string_view bytes, pb::Message* out) {
   MS_CHECK(r.ok());
 }
 
-// The nesting limit for CanonicalizeLegacy(), which decodes Raft entries that early Mainstay
-// versions wrote. Those versions accepted transactions nested up to 128 levels deep. Each level
-// takes two messages (RequestOp and TxnRequest).
-constexpr int kLegacyDepthMax = 1 + 2 * 128 + 2;
-
-bool MergeLegacy(std::string_view bytes, int depth, pb::Message* out) {
-  // Read with protobuf's CodedInputStream instead of WireReader. This function decodes Raft entries
-  // that early Mainstay versions wrote, and must give the same result as those versions did. Like
-  // CodedInputStream, they ignored the excess bits of a varint longer than 64 bits. WireReader
-  // would reject such a varint.
-  pb::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(bytes.data()),
-                              static_cast<int>(bytes.size()));
-  const auto rest = [&] { return bytes.substr(static_cast<size_t>(in.CurrentPosition())); };
-  bool ok = depth <= kLegacyDepthMax;
-  while (ok && !rest().empty()) {
-    uint64_t tag = 0;
-    if (!in.ReadVarint64(&tag) || tag > UINT32_MAX || tag >> 3 == 0) {
-      return false;
-    }
-    uint64_t number = 0;
-    uint32_t fixed32 = 0;
-    std::string_view value;
-    switch (static_cast<WireType>(tag & 7)) {
-      case WireType::kVarint:
-        ok = in.ReadVarint64(&number);
-        break;
-      case WireType::kFixed64:
-        ok = in.ReadLittleEndian64(&number);
-        break;
-      case WireType::kFixed32:
-        ok = in.ReadLittleEndian32(&fixed32);
-        number = fixed32;
-        break;
-      case WireType::kBytes:
-        ok = in.ReadVarint64(&number) && number <= rest().size();
-        value = rest().substr(0, std::exchange(number, 0));
-        ok = ok && in.Skip(static_cast<int>(value.size()));
-        break;
-      default:
-        return false;
-    }
-    const auto* const field = out->GetDescriptor()->FindFieldByNumber(static_cast<int>(tag >> 3));
-    if (ok && field != nullptr && field->message_type() != nullptr) {
-      pb::Message* const inner = Submessage(field, out);
-      inner->Clear();
-      ok = MergeLegacy(value, depth + 1, inner);
-    } else if (ok && field != nullptr) {
-      Store(field, number, value, out);
-    }
-  }
-  return ok;
-}
-
 }  // namespace
 
 bool Parse(const Schema& schema, std::string_view bytes, pb::Message* out) {
@@ -165,11 +111,6 @@ Buffer Canonicalize(const Schema& schema, std::string_view bytes) {
   const std::unique_ptr<pb::Message> message = NewMessage(schema);
   Merge(bytes, message.get());
   return Serialize(*message);
-}
-
-std::optional<Buffer> CanonicalizeLegacy(const Schema& schema, std::string_view bytes) {
-  const std::unique_ptr<pb::Message> message = NewMessage(schema);
-  return MergeLegacy(bytes, 1, message.get()) ? std::optional(Serialize(*message)) : std::nullopt;
 }
 
 }  // namespace mainstay::wire

@@ -40,14 +40,4 @@ Buffer Serialize(const google::protobuf::Message& message);
 // classes produce (see schema.h). REQUIRES: Readable(schema.Inspect(bytes)).
 Buffer Canonicalize(const Schema& schema, std::string_view bytes);
 
-// Re-encodes a request from an old Raft log entry in canonical form, like Canonicalize(). Early
-// Mainstay versions (up to commit 478a9be) logged client requests unchanged and decoded them by
-// different rules. This function applies those old rules, so that the entry keeps its meaning.
-// Returns nullopt if the old rules reject `bytes`.
-//
-// The old rules differ in three ways. Wire types are not checked. Varint bits beyond 64 are
-// ignored. If a submessage occurs twice, the second occurrence replaces the first instead of being
-// merged into it.
-std::optional<Buffer> CanonicalizeLegacy(const Schema& schema, std::string_view bytes);
-
 }  // namespace mainstay::wire

@@ -122,9 +122,7 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     text = name.substr(equals + 1);
     name = name.substr(0, equals);
   }
-  const auto it = std::ranges::find_if(values_, [name](const auto& flag) {
-    return flag.first == name || flag.second.spec->alias == name;
-  });
+  const auto it = values_.find(std::string(name));
   if (it == values_.end()) {
     if (name == "help") {
       help_wanted_ = true;

@@ -25,7 +25,6 @@ struct FlagSpec {
   std::string_view default_value{};  // Written as it would be on the command line.
   std::string_view usage{};          // Help text.
   bool hidden = false;  // If true, --help omits the flag, and only the `options` command lists it.
-  std::string_view alias{};  // A former name, which Parse() accepts and no help text shows.
 };
 
 // The flags that a command accepts, with their current values.

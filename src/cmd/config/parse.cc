@@ -10,7 +10,6 @@
 #include "base/release/release.h"
 #include "cmd/config/config.h"
 #include "cmd/config/flag_table.h"
-#include "cmd/config/old_variables.h"
 #include "member/state/version.h"
 
 namespace mainstay::main {
@@ -242,29 +241,22 @@ class Parser {
            "recognized and used environment variable",
            {{"variable-name", name}, {"variable-value", row.value.get(out_.config)}}});
     }
-    const std::map<std::string, std::string> old = ReadOtherPrefix(&known);
-    const std::string error = ParseOtherVariables(known);
-    return error.empty() ? ApplyOldVariables(old, &out_.config, &out_.notes) : error;
+    WarnOfWrongPrefixes(&known);
+    return ParseOtherVariables(known);
   }
 
-  // Looks for each flag's variable with the wrong one of the two prefixes. Returns the values for
-  // Mainstay's own flags by flag name, and adds those variables to `known`. Warns of the others.
-  std::map<std::string, std::string> ReadOtherPrefix(std::set<std::string>* known) {
-    std::map<std::string, std::string> old;
+  // Warns of each flag's variable that has the wrong one of the two prefixes. Adds all such names to `known`.
+  void WarnOfWrongPrefixes(std::set<std::string>* known) {
     for (const FlagRow& row : FlagTable()) {
       const bool own = IsOwnFlag(row.name);
       const std::string name = VariableWithPrefix(own ? "ETCD_" : "MAINSTAY_", row.name);
       known->insert(name);
-      const std::string value = FromEnvironment(name);
-      if (!value.empty() && own) {
-        old[std::string(row.name)] = value;
-      } else if (!value.empty()) {
+      if (!FromEnvironment(name).empty()) {
         out_.notes.push_back({true,
                               "unrecognized environment variable",
                               {{"environment-variable", name}, {"use", VariableOfFlag(row.name)}}});
       }
     }
-    return old;
   }
 
   // Handles the ETCD_* variables that match no current flag. If an ETCD_EXPERIMENTAL_* variable

@@ -136,8 +136,8 @@ int PrintAdminResponse(const Session& session,
 int FailAdminCall(const absl::Status& status) {
   if (absl::IsUnimplemented(status)) {
     return Fail(kExitError,
-                "this member runs etcd or an older Mainstay, which lacks this command; name a "
-                "current Mainstay member in --endpoints");
+                "this member runs etcd, which lacks this command; name a "
+                "Mainstay member in --endpoints");
   }
   const std::string text = ErrorText(status);
   return Fail(kExitError, Message(status).starts_with("mainstay: ") ? Message(status) : text);

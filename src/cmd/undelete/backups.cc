@@ -295,7 +295,7 @@ StatusOr<std::optional<Window>> Backups::ReadEarlierChanges(int64_t known_after,
   for (auto label = lineage_.backups.rbegin(); label != lineage_.backups.rend() && !window;
        ++label) {
     if (label != lineage_.backups.rbegin() && backup::WentBack(*label, *std::prev(label))) {
-      break;  // Mainstay 0.1.0 wrote the backups from before a restore to the same directory.
+      break;  // A directory without a lineage ID can hold backups from before a restore.
     }
     if (last_read_ && *label >= *last_read_) {
       continue;

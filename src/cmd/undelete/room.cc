@@ -94,14 +94,8 @@ StatusOr<Room> PredictRoom(const Cluster& cluster,
   }
   MS_ASSIGN_OR_RETURN(const auto space, cluster.Ask<SpaceStatusResponse>(SpaceStatusRequest()));
   const int64_t history = space.total().history_bytes();
-  server::Fill fill{space.used_bytes(), space.limit_bytes()};
-  bool compacts = space.emergency_objection().empty();
-  if (fill.bytes == 0 && fill.limit == 0) {  // Version 0.2.0 lacks these three fields.
-    fill = {space.total().live_bytes() + history,
-            space.quota_bytes() < 0 ? server::kNoLimit : space.quota_bytes()};
-    compacts = space.emergency_retention_seconds() > 0;
-  }
-  if (compacts) {
+  const server::Fill fill{space.used_bytes(), space.limit_bytes()};
+  if (space.emergency_objection().empty()) {
     room.emergency_retention = std::chrono::seconds(space.emergency_retention_seconds());
   }
   const server::Fill after{fill.bytes + needed, fill.limit};
@@ -133,7 +127,7 @@ StatusOr<Room> PredictRoom(const Cluster& cluster,
   }
   if (!space.unsupported_members().empty() && after.bytes > after.limit / 2) {
     plan.notes.emplace_back(
-        "Members that run etcd or an older Mainstay may have less room than this one. Compare "
+        "Members that run etcd may have less room than this one. Compare "
         "their sizes and quotas in `mainstayctl endpoint status --cluster`.");
   }
   return room;

@@ -226,7 +226,7 @@ class WriteSearch {
       MS_ASSIGN_OR_RETURN(backups_, past_.OpenBackups());
       MS_RETURN_IF_ERROR(backups_->AwaitRevision(until_));
     }
-    // Mainstay 0.1.0 wrote the backups from before a restore to the same directory.
+    // A directory without a lineage ID can hold backups from before a restore.
     std::span<const backup::Label> labels = backups_->lineage().backups;
     for (size_t i = labels.size(); i-- > 1;) {
       if (backup::WentBack(labels[i - 1], labels[i])) {

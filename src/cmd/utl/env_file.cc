@@ -21,7 +21,6 @@ namespace {
 constexpr uint64_t kEnvFileBytesMax = 1 << 20;
 
 constexpr const char* kCredentialVariables[] = {"MAINSTAY_BACKUP_CREDENTIALS_FILE",
-                                                "ETCD_BACKUP_CREDENTIALS_FILE",
                                                 "AWS_ACCESS_KEY_ID",
                                                 "AWS_SECRET_ACCESS_KEY",
                                                 "AWS_SESSION_TOKEN",
@@ -145,13 +144,6 @@ Status LoadEnvFile(const std::string& path) {
   if (std::ranges::any_of(kCredentialVariables, is_set)) {
     for (const char* name : kCredentialVariables) {
       ::unsetenv(name);  // NOLINT(concurrency-mt-unsafe): before any thread starts
-    }
-  }
-  // The file overrides the environment, even if it uses the old name of a variable.
-  for (const auto& [name, value] : variables) {
-    if (constexpr std::string_view kOld = "ETCD_"; name.starts_with(kOld)) {
-      // NOLINTNEXTLINE(concurrency-mt-unsafe): before any thread starts
-      ::unsetenv(("MAINSTAY_" + name.substr(kOld.size())).c_str());
     }
   }
   for (const auto& [name, value] : variables) {

@@ -412,8 +412,7 @@ Command SnapshotDiffCommand() {
                {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
                {"to-at", 0, kString, "", "like --at, for the second state"},
                {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
-               {"to-lineage", 0, kString, "", "like --lineage, for the second state",
-                /*hidden=*/false, /*alias=*/"to-history"},
+               {"to-lineage", 0, kString, "", "like --lineage, for the second state"},
                {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
           .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunDiff(in)); })};
 }

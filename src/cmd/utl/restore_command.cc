@@ -223,7 +223,6 @@ Status RepairLog(const server::Options& options, bool dry_run) {
     fmt::print("The WAL was not changed (--dry-run).\n");
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(server::UpgradeDataDir(files, dir));
   MS_RETURN_IF_ERROR(server::RebuildLog(files, options, plan));
   if (dir.has_log) {
     fmt::print("Copy:   {}/*.damaged\n", dir.wal);
@@ -253,7 +252,6 @@ Status Defragment(const std::string& data_dir) {
   options.data_dir = data_dir;
   MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
-  MS_RETURN_IF_ERROR(server::UpgradeDataDir(PosixFileSystem(), dir));
   const uint64_t before = store->FilesBytes();
   MS_RETURN_IF_ERROR(mvcc::CollectGarbage(*store, /*everything=*/true));
   MS_LOG(kInfo, "finished defragmenting directory")

@@ -96,8 +96,7 @@ std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags) {
        {"backup-credentials-file", 0, kString, "",
         "file with the S3 credentials (default: $MAINSTAY_BACKUP_CREDENTIALS_FILE)"},
        {"lineage", 0, kString, "",
-        "ID of the lineage to use if the backup target has several; see `snapshot ls --backups`",
-        /*hidden=*/false, /*alias=*/"history"},
+        "ID of the lineage to use if the backup target has several; see `snapshot ls --backups`"},
        {"cluster-id", 0, kString, "", "consider only lineages with this hexadecimal cluster ID"},
        kScratchDirFlag});
   return flags;
@@ -121,14 +120,9 @@ std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name) {
   if (flags.Has(name) && flags.Changed(name)) {
     return flags.String(name);
   }
-  // Up to version 0.2.0, every variable had the prefix ETCD_.
-  for (const std::string& variable : {VariableOfFlag(name), VariableWithPrefix("ETCD_", name)}) {
-    const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
-    if (value != nullptr && *value != '\0') {
-      return value;
-    }
-  }
-  return {};
+  const std::string variable = VariableOfFlag(name);
+  const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
+  return value != nullptr ? value : "";
 }
 
 StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {

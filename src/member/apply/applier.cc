@@ -359,7 +359,6 @@ void Applier::Publish() {
     listener_.OnCompactionBegun(std::move(begun));
   }
   compactions_begun_.clear();
-  p_.space.UpdateQuotas(p_.state.store.View());
   PublishProgress();
 }
 
@@ -517,7 +516,7 @@ void Applier::OnClusterChanged() {
   const membership::Member* self = view->Find(p_.state.self);
   saw_other_voters_ = saw_other_voters_ || view->Voters().size() > 1;
   is_learner_.store(self != nullptr && self->is_learner);
-  p_.space.LoadQuotas(view->quota_table, p_.state.store.View());
+  p_.space.LoadQuotas(view->quota_table);
   metrics_.ShowCluster(view, p_.state.self);
   metrics_.is_learner.Set(self != nullptr && self->is_learner ? 1 : 0);
 }

@@ -79,8 +79,8 @@ void Applier::Unpark() {
 
 namespace {
 
-// Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd or
-// release 0.2.0 may. A migration replaces the table, so versions do not compare across it.
+// Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd may.
+// A migration replaces the table, so versions do not compare across it.
 bool LacksQuotaChanges(const membership::View& installed, const membership::View& old) {
   const auto version_in = [](const membership::View& view) {
     return DecodeQuotaTable(view.quota_table).value_or(QuotaTable()).version;

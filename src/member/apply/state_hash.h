@@ -7,7 +7,7 @@
 //
 // Members compare how much their sums grew between two samples, and never the sums themselves. The
 // reason is that a sum need not cover the whole Raft log. It starts from scratch in a store that
-// came from a snapshot, from etcd or from an older version.
+// came from a snapshot or from etcd.
 //
 // Invariants  I1 If members apply the same entries to the same state, their sums grow by the same
 //                amount. Batch boundaries, restarts and installed snapshots do not affect this.

@@ -20,7 +20,7 @@ struct MemberResponse {
   bool ok() const { return status() == kHttpOk; }
   // Returns the body if ok(), and otherwise an empty string.
   std::string_view body() const { return ok() ? result->body : std::string_view(); }
-  // Returns whether the member has the route. etcd and older versions of Mainstay respond to an
+  // Returns whether the member has the route. etcd and Mainstay both respond to an
   // unknown route with status 404. Any other failure proves nothing.
   Support support() const {
     return ok() ? Support::kYes : status() == kHttpNotFound ? Support::kNo : Support::kUnknown;

@@ -25,7 +25,7 @@ namespace mainstay::server {
 // peer_features.cc lists the names under which the members announce these features.
 enum class Feature : uint8_t {
   kSpaceRules,  // The reserve and prefix quotas.
-  kQuotaTable,  // Prefix quotas outside the key space, and no private alarm.
+  kQuotaTable,  // Prefix quotas outside the key space.
 };
 
 // Returns the body with which this member responds on kFeaturesRoute. `quota_version` is the

@@ -268,7 +268,6 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
     return log;
   }
   ShrinkLogIfDiskIsFull(boot, out);
-  MS_RETURN_IF_ERROR(UpgradeDataDir(boot.env.files, out.dir));
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
   if (absl::IsDataLoss(log.status()) && out.store_fault.ok() && boot.acts_on_damage &&
@@ -293,7 +292,7 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.log = std::move(log.log);
 }
 
-// Loads the lineage file into `out.lineage`. etcd and older Mainstay versions write no such file.
+// Loads the lineage file into `out.lineage`. etcd writes no such file.
 // If the file is absent, its contents are inferred from the store.
 //
 // `elected` is true if the WAL shows that a leader has ever been elected.
@@ -328,13 +327,12 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
     MS_LOG(kWarn, "failed to read the lineage file; the lineage ID will come from a peer")
         .Error(Message(stored.status()));
   }
-  out.lineage.lineage.origin = ReadOrigin(files, out.dir.member);
   if (elected || served || view->members.empty() || out.store->revision() == 1) {
     return absl::OkStatus();
   }
   // The store has data, but no leader was ever elected and no member has published client URLs. So
   // the directory was just restored from a snapshot. Record the restore in the lineage file,
-  // because etcdutl and older mainstayutl versions do not write that file.
+  // because etcdutl does not write that file.
   out.lineage.lineage.start = LineageStart::kRestored;
   out.lineage.lineage.first_revision = out.store->revision();
   out.lineage.unused = true;
@@ -513,7 +511,6 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
             "; no other member has the data: {}, or restore a snapshot into a new --data-dir",
             StoreRepairAdvice(env.files, out.dir)));
   }
-  MS_RETURN_IF_ERROR(UpgradeDataDir(env.files, out.dir));
   StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
   if (absl::IsDataLoss(opened.status())) {
     return BothUnusable(options, out.store_fault, opened.status());

@@ -299,6 +299,21 @@ bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
          log->hard_state.term == Term(0);
 }
 
+// Fails if `dir`/member.id names a format that this version no longer opens.
+Status CheckFormat(FileSystem& files, const std::string& dir) {
+  const std::optional<unsigned> format = OldFormatOf(files, dir);
+  if (!format) {
+    return absl::OkStatus();
+  }
+  if (*format < kPreviousDataDirFormat) {
+    return mvcc::UnreleasedFormatError();
+  }
+  return FailedPrecondition(
+      fmt::format("{} says format {}, which this version of Mainstay no longer opens; run the "
+                  "member with Mainstay 0.3.0 first, which upgrades the directory",
+                  dir + kMemberIdFile, *format));
+}
+
 // Determines the current store, the member's identity, and whether the store may be opened.
 Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
@@ -328,20 +343,21 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
   if (owner) {
+    // The store's copy can name an outdated format, so it counts only if the other copy is lost.
+    if (!dir->identity) {
+      MS_RETURN_IF_ERROR(CheckFormat(files, dir->store));
+    }
     MS_RETURN_IF_ERROR(CheckIdentity(*dir, dir->store, *owner));
     dir->identity = owner;
   }
   return absl::OkStatus();
 }
 
-// Returns true if the member directory uses on-disk format 1 or 2, which only development builds
+// Returns true if the member directory uses on-disk format 1, which only development builds
 // wrote. `names` lists the files in the directory.
-bool HasUnreleasedFormat(FileSystem& files, const std::string& member_dir, const Names& names) {
-  // Read the format from member/member.id, and not from the copy of that file inside the store. The
-  // copy can be out of date: when a development build upgraded a directory to format 3, it did not
-  // update the copy.
+bool HasFormat1(FileSystem& files, const std::string& member_dir, const Names& names) {
   if (HasFile(names, kMemberIdFile)) {
-    return HasOldMemberId(files, member_dir);
+    return false;
   }
   // There is no member.id. Either the directory has format 1, which had no such file, or the file
   // was lost. Assume format 1 if the directory has members.copy and a store, but none of the files
@@ -392,7 +408,8 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
                               " is the `member` subdirectory of a data directory; point "
                               "--data-dir at the directory above it");
   }
-  if (HasUnreleasedFormat(files, dir.member, names)) {
+  MS_RETURN_IF_ERROR(CheckFormat(files, dir.member));
+  if (HasFormat1(files, dir.member, names)) {
     return mvcc::UnreleasedFormatError();
   }
   dir.has_log = std::any_of(log.begin(), log.end(),
@@ -454,19 +471,11 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   return dir;
 }
 
-// One copy of member.id is enough, because every version refuses a directory if either copy has a
-// newer format. The store's copy is the second choice, since the store may be unusable.
-Status UpgradeDataDir(FileSystem& files, const DataDir& dir) {
-  MS_CHECK(dir.lock != nullptr);
-  MS_ASSIGN_OR_RETURN(const bool found, UpgradeMemberId(files, dir.member));
-  return found || !dir.identity ? absl::OkStatus() : UpgradeMemberId(files, dir.store).status();
-}
-
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity) {
   MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
   for (const std::string& directory : {dir.store, dir.member}) {
-    MS_ASSIGN_OR_RETURN(const bool found, UpgradeMemberId(files, directory));
-    if (!found) {
+    MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, directory));
+    if (!found || OldFormatOf(files, directory)) {
       MS_RETURN_IF_ERROR(WriteMemberId(files, directory, identity));
     }
   }

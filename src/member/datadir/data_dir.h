@@ -111,11 +111,6 @@ bool HasMember(FileSystem& files, const Options& options);
 // that the directory is writable. Creates the subdirectories of a new data directory with mode
 // 0700.
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
-// Durably raises the directory's format number to kDataDirFormat, so that older versions refuse the
-// directory instead of mistaking new files for damage. No data is converted. Call this before
-// writing to the WAL or the store. If no copy of member.id is intact, this function does nothing,
-// and ConfirmDataDir() writes the number.
-Status UpgradeDataDir(FileSystem& files, const DataDir& dir);
 // Writes any missing or outdated copies of member.id, and deletes old stores that a snapshot has
 // replaced. Call this function only after checking that the current store matches the WAL. Until
 // that check has passed, an old store may still be needed.

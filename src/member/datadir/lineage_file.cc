@@ -109,12 +109,4 @@ Status WriteLineage(FileSystem& files, const std::string& member_dir, const Stor
   return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(json.Finish()));
 }
 
-std::string ReadOrigin(FileSystem& files, const std::string& member_dir) {
-  const auto text = ReadCheckedLine(files, member_dir + kOriginFile);
-  if (!text.ok()) {
-    MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(text.status()));
-  }
-  return text.value_or(std::nullopt).value_or("");
-}
-
 }  // namespace mainstay::server

@@ -21,9 +21,6 @@ namespace mainstay::server {
 
 // The name of the file and its JSON key "history" are fixed by the on-disk format.
 inline constexpr char kLineageFile[] = "/history";
-// A file that describes where the member's data came from (Lineage::origin). Only version 0.1.0
-// wrote this file, but later versions still read it.
-inline constexpr char kOriginFile[] = "/origin";
 
 struct StoredLineage {
   Lineage lineage;
@@ -63,9 +60,5 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
                                                    const std::string& member_dir);
 // Atomically replaces the lineage file. The file is durable when this returns OK.
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored);
-
-// Returns the text of the file member/origin, in which Mainstay 0.1.0 described where the member's
-// data came from. Returns an empty string if the file is absent or unusable.
-std::string ReadOrigin(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::server

@@ -17,9 +17,9 @@ std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDir
 }
 
 // Returns true if `text` ends with the checksum that it would have in a format that this version
-// reads.
+// knows.
 bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity) {
-  for (unsigned format = kOldestDataDirFormat; format <= kDataDirFormat; ++format) {
+  for (unsigned format = kPreviousDataDirFormat; format <= kDataDirFormat; ++format) {
     if (const std::string known = MemberIdText(identity, format);
         text.ends_with(known.substr(known.rfind(' ')))) {
       return true;
@@ -28,12 +28,9 @@ bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity
   return false;
 }
 
-struct MemberIdFile {
-  LogIdentity identity;
-  unsigned format = 0;
-};
+}  // namespace
 
-StatusOr<std::optional<MemberIdFile>> ReadMemberIdFile(FileSystem& files, const std::string& dir) {
+StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
   const std::string path = dir + kMemberIdFile;
   const StatusOr<std::string> text = ReadWholeFile(files, path, kMemberIdBytesMax);
   if (absl::IsNotFound(text.status())) {
@@ -56,7 +53,7 @@ StatusOr<std::optional<MemberIdFile>> ReadMemberIdFile(FileSystem& files, const 
                     path, format, kDataDirFormat));
   }
   if (text.ok() && *text == MemberIdText(identity, format)) {
-    return MemberIdFile{identity, format};
+    return identity;
   }
   MS_LOG(kWarn, "ignoring a damaged copy of the member's identity")
       .Str("path", path)
@@ -64,30 +61,16 @@ StatusOr<std::optional<MemberIdFile>> ReadMemberIdFile(FileSystem& files, const 
   return std::nullopt;
 }
 
-}  // namespace
-
-StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::optional<MemberIdFile> file, ReadMemberIdFile(files, dir));
-  return file ? std::optional(file->identity) : std::nullopt;
-}
-
-StatusOr<bool> UpgradeMemberId(FileSystem& files, const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::optional<MemberIdFile> file, ReadMemberIdFile(files, dir));
-  if (file && file->format < kDataDirFormat) {
-    MS_RETURN_IF_ERROR(WriteMemberId(files, dir, file->identity));
-    MS_LOG(kInfo, "upgraded the format of the data directory; older versions cannot open it")
-        .Str("path", dir + kMemberIdFile)
-        .Unsigned("old-format", file->format)
-        .Unsigned("format", kDataDirFormat);
-  }
-  return file.has_value();
-}
-
-bool HasOldMemberId(FileSystem& files, const std::string& dir) {
+std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir) {
   const std::string line =
       ReadWholeFile(files, dir + kMemberIdFile, kMemberIdBytesMax).value_or("");
-  return (line.starts_with("format 1 ") || line.starts_with("format 2 ")) &&
-         line == LineWithChecksum(line.substr(0, line.rfind(" crc ")));
+  const bool intact = line == LineWithChecksum(line.substr(0, line.rfind(" crc ")));
+  for (unsigned format = 1; intact && format < kDataDirFormat; ++format) {
+    if (line.starts_with(fmt::format("format {} ", format))) {
+      return format;
+    }
+  }
+  return std::nullopt;
 }
 
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {

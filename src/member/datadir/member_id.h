@@ -20,24 +20,19 @@
 namespace mainstay::server {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
-// The version number of the data directory's format that this version writes. Format 4 added
-// compression.
+// The version number of the data directory's format that this version writes.
 inline constexpr unsigned kDataDirFormat = 4;
-// The oldest format that this version reads. Formats 1 and 2 were never released.
-inline constexpr unsigned kOldestDataDirFormat = 3;
+// The format that Mainstay 0.3.0 upgrades. It may leave this number in the store's copy of the file.
+inline constexpr unsigned kPreviousDataDirFormat = 3;
 
 using LogIdentity = wal::Metadata;
 
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
-// Returns true if `dir`/member.id is intact and says that the data directory has one of the old
-// formats, 1 or 2.
-bool HasOldMemberId(FileSystem& files, const std::string& dir);
+// Returns the format in `dir`/member.id, if that file is intact and the format is below kDataDirFormat.
+std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
-// Durably raises the format number in `dir`/member.id to kDataDirFormat, if it is lower. Returns
-// false, and writes nothing, if the file is absent or damaged.
-StatusOr<bool> UpgradeMemberId(FileSystem& files, const std::string& dir);
 
 // Returns `text` followed by " crc ", its CRC-32C in hex and a newline.
 std::string LineWithChecksum(std::string_view text);

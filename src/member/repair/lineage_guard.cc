@@ -282,14 +282,12 @@ std::vector<MemberId> LineageGuard::ReviewPeers(MonoTime now, bool ready) {
 Round LineageGuard::AskForClaims(std::vector<MemberId> peers, bool may_generate) {
   Pending asked = c_.Ask(peers, CallOf(transport::kLineageRoute), kLineageRequestTimeout);
   const MemberResponses responses = co_await asked;
-  std::vector<MemberId> without_claim;
   {
     MutexLock lock(mu_);
     for (const MemberResponse& response : responses) {
       const MemberId id = response.member;
       if (response.support() == Support::kNo) {
         may_generate = AdmitLocked(id, "").ok() && may_generate;
-        without_claim.push_back(id);
       } else if (response.ok() && AdmitLocked(id, response.body()).ok()) {
         const std::optional<LineageClaim>& claim = Remember(id).claim;
         may_generate =
@@ -299,15 +297,7 @@ Round LineageGuard::AskForClaims(std::vector<MemberId> peers, bool may_generate)
       }
     }
   }
-  if (!may_generate) {
-    co_return;
-  }
-  // A peer without a claim runs either etcd or an older Mainstay. An older Mainstay may have an ID
-  // on disk, with which a new ID would conflict. Every version of Mainstay serves state hashes.
-  Pending probed =
-      c_.Ask(without_claim, CallOf(transport::kStateHashRoute), kLineageRequestTimeout);
-  const MemberResponses probes = co_await probed;
-  if (std::ranges::count(probes, Support::kNo, &MemberResponse::support) == std::ssize(probes)) {
+  if (may_generate) {
     GenerateId();
   }
 }
@@ -560,7 +550,7 @@ Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
       transport::kLineageMismatch, name(c_.self), name(id), reason,
       DescribeLineage(stored_.lineage),
       peer.sends_claims ? DescribeLineage(peer.claim->lineage)
-                        : "no lineage ID, because it runs etcd or an older Mainstay",
+                        : "no lineage ID, because it runs etcd",
       both_new
           ? ". If the cluster has no quorum, restore all members again, from one snapshot file "
             "or with one `mainstayutl restore --plan`"

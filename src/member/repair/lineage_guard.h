@@ -8,7 +8,7 @@
 //   - With --force-new-cluster, the member generates a random ID (member/datadir/boot.cc).
 //   - Any other member adopts the lineage ID of a peer once it follows a leader.
 //   - If all peers respond that they have no lineage ID, the member with the lowest member ID
-//     generates one. This happens after a takeover from etcd and after an upgrade from 0.1.0.
+//     generates one. This happens after a takeover from etcd.
 //
 // Whenever a member opens a stream or sends a request to a peer, it describes its lineage in a
 // LineageClaim (lineage_claim.h). An etcd peer sends no LineageClaim, so the guard builds one from

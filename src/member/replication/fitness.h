@@ -20,7 +20,7 @@ struct Fitness {
   void WriteTo(raft::Message& response) const;
   friend bool operator==(const Fitness&, const Fitness&) = default;
 
-  bool known = false;        // False for etcd and release 0.2.0, which report nothing.
+  bool known = false;        // False for etcd, which reports nothing.
   bool unfit = false;        // It is stalled, out of space or under repair.
   bool suspect = false;      // It has recently given up leadership because of a fault.
   bool impaired = false;     // It lacks a quorum of direct links that have been free of loss.

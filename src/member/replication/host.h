@@ -39,8 +39,6 @@ class ReplicationHost {
   virtual void OnHandedOver(Term term) = 0;
   // Reports a Raft tick. Must not block.
   virtual void OnTick(const ReplicationProgress&) {}
-  // May change or remove messages that their receivers could not handle. Must not block.
-  virtual void BeforeSend(std::vector<raft::Message>& messages) = 0;
 
   // ---- Called on the maintenance pool
   //

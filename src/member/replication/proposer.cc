@@ -82,63 +82,29 @@ Error Proposer::Admit(const Proposal& proposal) {
   return CheckQuota(proposal.kind, proposal.request.view());
 }
 
-void Proposer::CreateQuotaTable(Responder responder) {
-  ReadBarrier(Responder::Calling([this, done = std::move(responder)](const Reply& barrier) mutable {
-    const std::shared_ptr<const QuotaTable> table = space_.quota_table();
-    if (table == nullptr) {
-      done.Send(Error::kStoreFault);
-    } else if (barrier.error != Error::kOk || table->version > 0) {
-      done.Send(barrier.error);
-    } else {
-      ProposeQuotaChange(table, {.kind = kQuotaRequestKind,
-                                 .request = EncodeQuotaChange(*table),
-                                 .responder = std::move(done)});
-    }
-  }));
-}
-
 void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal) {
   constexpr std::chrono::seconds kPeerTimeout{1};
-  if (base == nullptr) {
-    return proposal.responder.Send(Error::kStoreFault);
-  }
   auto decide = [this, table = std::move(base),
                  change = std::move(proposal)](const MemberResponses& peers) mutable {
-    const bool converts = table->version == 0 && !table->old_keys.empty();
     for (const MemberResponse& peer : peers) {
       if (QuotaVersionIn(peer) > table->version) {
         return change.responder.Send(Error::kCanceled);
       }
-      const bool is_old =
-          table->version == 0 && peer.ok() && !FeaturesIn(peer).contains(Feature::kQuotaTable);
       // A proxy that blocks the route must not block all changes.
       const bool should_respond =
           c_.peers.ActiveSince(peer.member) != kNever && peer.status() / 100 != 4;
-      if (is_old || (peer.support() == Support::kUnknown && (converts || should_respond))) {
+      if (peer.support() == Support::kUnknown && should_respond) {
         return change.responder.Send(
             {.error = Error::kUnhealthy,
-             .body = ErrorDetail{
-                 "member " + HexId(peer.member.value()) +
-                 (is_old ? " runs release 0.2.0; finish the upgrade first"
-                         : " does not report its quotas; try again when it is back or removed")}});
+             .body =
+                 ErrorDetail{"member " + HexId(peer.member.value()) +
+                             " does not report its quotas; try again when it is back or removed"}});
       }
     }
     ErrorOr<PendingProposal> prepared = Prepare(change, c_.clock.Now());
     prepared.ok() ? SubmitOwn(*std::move(prepared)) : change.responder.Send(prepared.error());
   };
   FanOut(c_.peers, c_.Others(), CallOf(transport::kFeaturesRoute), kPeerTimeout, std::move(decide));
-}
-
-void Proposer::ProposeAfterQuotaTable(Proposal proposal) {
-  CreateQuotaTable(Responder::Calling([this, write = std::move(proposal)](Reply&& reply) mutable {
-    if (space_.has_quota_table()) {
-      Propose({&write, 1});
-    } else if (reply.error == Error::kOk || reply.error == Error::kCanceled) {
-      write.responder.Send(Error::kTimeout);
-    } else {
-      write.responder.Send(std::move(reply));
-    }
-  }));
 }
 
 ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
@@ -190,14 +156,9 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   return out;
 }
 
-bool Proposer::Examine(Proposal& proposal, PendingProposal& write, MonoTime now) {
+bool Proposer::Examine(const Proposal& proposal, PendingProposal& write, MonoTime now) {
   Admission admission =
       examiner_.Examine(proposal.kind, RequestOf(write), proposal.info.username, now, &write.claim);
-  if (admission.needs_quota_table) {
-    proposal.responder = std::move(write.waiter.responder);
-    ProposeAfterQuotaTable(std::move(proposal));
-    return false;
-  }
   if (admission.error != Error::kOk) {
     write.waiter.responder.Send(
         {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});

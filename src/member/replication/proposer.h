@@ -48,9 +48,6 @@ class Proposer final : public Consensus {
   // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if that
   // alarm is active.
   void RaiseNoSpace();
-  // Stores the first quota table, with the quotas of release 0.2.0. Replies with kOk or kCanceled
-  // once some member has a table, and otherwise with the error that prevented it.
-  void CreateQuotaTable(Responder responder);
 
   void ReadBarrier(Responder responder) override;
   void ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) override;
@@ -66,14 +63,12 @@ class Proposer final : public Consensus {
   // Proposes a change of the quota table `base`, after asking the other members for their versions.
   // Replies with kCanceled if `base` is outdated, and with kUnhealthy if that cannot be ruled out.
   void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
-  // Proposes a client's write once the quota table exists.
-  void ProposeAfterQuotaTable(Proposal proposal);
   // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
   // the result. On failure, the caller must still send the reply.
   ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
-  // Fills in the claim of a client's write. Returns false if the write is refused or postponed,
+  // Fills in the claim of a client's write. Returns false if the write is refused,
   // in which case this method sees to the reply.
-  bool Examine(Proposal& proposal, PendingProposal& write, MonoTime now);
+  bool Examine(const Proposal& proposal, PendingProposal& write, MonoTime now);
   void SubmitOwn(PendingProposal proposal);
 
   const Context& c_;

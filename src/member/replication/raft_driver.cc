@@ -439,7 +439,6 @@ void RaftDriver::HandleOutput(raft::Output output) {
   snapshots_.SendSnapshots(&output.messages);
   policy_.Annotate(output.messages);
   stamp_receiver_.Annotate(output.messages);
-  host_.BeforeSend(output.messages);
   if (!output.messages.empty()) {
     c_.peers.Send(std::move(output.messages));
   }

@@ -23,7 +23,7 @@ std::string EncodeAlarm(AlarmMember alarm) {
 
 std::optional<Buffer> DisguisePrivateAlarm(std::string_view data) {
   constexpr auto kKind = static_cast<uint32_t>(RequestKind::kAlarm);
-  // Release 0.2.0 writes the request first, so one byte rules out all other kinds.
+  // Mainstay writes the request first, so one byte rules out all other kinds.
   if (!data.starts_with(static_cast<char>(BytesTag(kKind)))) {
     return std::nullopt;
   }

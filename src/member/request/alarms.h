@@ -1,9 +1,9 @@
 // The replicated set of active alarms (NOSPACE and CORRUPT). An active alarm makes the cluster
 // reject certain writes, as in etcd.
 //
-// Release 0.2.0 marks a full store with a private alarm, on which etcd 3.5 panics. That alarm has no
-// effect here, and clients do not see it. It is still stored like any other until SpaceUpgrade drops
-// it, so that both releases have the same state hash.
+// A store, WAL or backup of Mainstay 0.3.0 may hold a private alarm, which its predecessor raised for
+// a full store. That alarm has no effect, and clients do not see it. Exports leave it out, because
+// etcd 3.5 panics on it.
 //
 // Role        The applier changes the set. Every other part of the member only reads it.
 // Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or

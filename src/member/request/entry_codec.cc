@@ -116,22 +116,11 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
   }
-  // The request is not in canonical protobuf form, so re-encode it.
-  //
-  // Only etcd and old Mainstay versions propose non-canonical requests, and etcd never sets
-  // `proposer`. So a nonzero `proposer` means an old Mainstay version. Parse the request by that
-  // version's rules, so that old and new members apply it identically.
-  std::optional<Buffer> request;
-  if (entry->header.proposer != 0) {
-    request = wire::CanonicalizeLegacy(schema, entry->request);
-  }
-  if (!request && form == wire::Form::kIrregular) {
-    request = wire::Canonicalize(schema, entry->request);
-  }
-  if (!request) {
+  if (form != wire::Form::kIrregular) {
     return false;
   }
-  entry->rewritten = *std::move(request);
+  // etcd may propose a request that is not in canonical protobuf form, so re-encode it.
+  entry->rewritten = wire::Canonicalize(schema, entry->request);
   entry->request = entry->rewritten.view();
   return true;
 }

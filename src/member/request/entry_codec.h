@@ -54,9 +54,6 @@ struct DecodedEntry {
 // Decodes `data`, the payload of a Raft entry, into `out`. Returns false if the payload is
 // malformed or holds no request. If the payload holds several requests, the result is the request
 // that etcd would apply.
-//
-// Older Mainstay versions could propose requests that are not in canonical protobuf form. Such
-// requests are parsed by the old rules, so that old and new members apply them identically.
 bool DecodeEntry(std::string_view data, DecodedEntry* out);
 
 // The schema of etcdserverpb.InternalRaftRequest.

@@ -1,7 +1,7 @@
 // Rejects requests that Mainstay could store but that exceed one of etcd's limits. Such a request
 // would crash any etcd member in the same cluster, and would make snapshots unreadable for etcd.
 //
-// The check runs before a request is proposed, and not when it is applied. Older Mainstay members
+// The check runs before a request is proposed, and not when it is applied. etcd members
 // lack the check, so rejecting a request at apply time would make the members diverge.
 //
 // Threads  CheckEtcdLimits() is pure and thread-safe.

@@ -123,7 +123,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
       space_monitor(context, space, *boot.store, *boot.alarms, features),
       emergency_compactor(context, space, *boot.store, proposer),
-      space_upgrade(context, space, *boot.store, *boot.alarms, features, proposer),
+      quota_repeater(context, space, features, proposer),
       leases(context, *boot.lessor, proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
@@ -210,7 +210,7 @@ void Components::Maintain() {
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
   if (IsReady()) {
-    space_upgrade.Tick();
+    quota_repeater.Tick();
   }
   metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();

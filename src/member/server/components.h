@@ -38,9 +38,9 @@
 #include "member/server/member_metrics.h"
 #include "member/server/membership_changes.h"
 #include "member/server/peer_host.h"
+#include "member/server/quota_repeater.h"
 #include "member/server/server.h"
 #include "member/server/space_monitor.h"
-#include "member/server/space_upgrade.h"
 #include "member/server/store_jobs.h"
 #include "member/state/logins.h"
 #include "member/state/tracked_pool.h"
@@ -90,9 +90,6 @@ class Components final : public watch::HeaderSource,
   }
   void OnTick(const ReplicationProgress& progress) override {
     health_monitor.Tick(progress, env.clock.Now());
-  }
-  void BeforeSend(std::vector<raft::Message>& messages) override {
-    space_upgrade.HidePrivateAlarms(messages);
   }
   PinnedState PinState() override { return applier.Pin(); }
   Status AdmitSnapshot(MemberId from, Index index, int64_t revision) override {
@@ -168,7 +165,7 @@ class Components final : public watch::HeaderSource,
   FlushScheduler flush_scheduler;
   SpaceMonitor space_monitor;
   EmergencyCompactor emergency_compactor;
-  SpaceUpgrade space_upgrade;
+  QuotaRepeater quota_repeater;
   LeaseRouter leases;
   LeaseHandover lease_handover;
   MembershipChanges changes;

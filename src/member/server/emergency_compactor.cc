@@ -177,7 +177,7 @@ void EmergencyCompactor::OnReports(const MemberResponses& responses) {
     if (response.support() == Support::kYes) {
       Record(response.member, response.body());
     } else if (response.support() == Support::kNo) {
-      reports_[response.member] = {.objection = "runs etcd or an older Mainstay"};
+      reports_[response.member] = {.objection = "runs etcd"};
     }
   }
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();

@@ -251,7 +251,7 @@ void ServeSpace(Components& member, PeerCall call) {
 
 void ServeFeatures(Components& member, PeerCall call) {
   const auto table = member.space.quota_table();
-  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures(table ? table->version : 0)});
+  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures(table->version)});
 }
 
 void ServeLineage(Components& member, PeerCall call) {

@@ -41,10 +41,9 @@ SpaceMonitor::SpaceMonitor(const Context& context,
       quota_used_ratio_(c_.metrics.AddGauge(
           "mainstay_prefix_quota_used_ratio",
           "Used fraction of the prefix quota that is closest to its limit, or 0 without quotas.")),
-      unsupported_members_(
-          c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
-                              "Members that run etcd or an older Mainstay. The reserve and "
-                              "prefix quotas are off unless this is 0.")) {}
+      unsupported_members_(c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
+                                               "Members that run etcd. The reserve and "
+                                               "prefix quotas are off unless this is 0.")) {}
 
 void SpaceMonitor::Tick(MonoTime now) {
   NoticeUnsupportedMembers();

@@ -44,9 +44,6 @@ struct Admission {
   std::string detail = {};  // An optional explanation of the error for the operator.
   // The write counts as unfinished until this object is destroyed, which any thread may do.
   std::shared_ptr<const void> hold = {};
-  // True if the write must be examined again once a quota table is stored. Until then, one of its
-  // keys would be taken for a quota of release 0.2.0.
-  bool needs_quota_table = false;
 };
 
 class QuotaChecker {

@@ -7,14 +7,11 @@
 #include "base/common/field_numbers.h"
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
-#include "base/common/keys.h"
-#include "base/common/log.h"
-#include "member/space/prefix_usage.h"
+#include "store/mvcc/store.h"
 
 namespace mainstay::server {
 namespace {
 
-constexpr size_t kOldQuotaBytesMax = 1024;
 // The `key` of the Range request. Its `range_end` is the table.
 constexpr std::string_view kChangeMark = "mainstay: change quotas";
 constexpr std::string_view kRepetitionMark = "mainstay: repeat quotas";
@@ -56,66 +53,26 @@ std::string EncodeQuotaTable(const QuotaTable& table) {
         .AddIfSet("warn-only", quota.warn_only)
         .End();
   }
-  return json.End()
-      .AddIfSet("old-keys", table.old_keys)
-      .AddIfSet("old-revision", table.old_revision)
-      .Finish();
+  return json.End().Finish();
 }
 
 StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
   const Json json(text);
-  QuotaTable table{.version = json["version"].Unsigned(),
-                   .old_keys = json["old-keys"].Strings(),
-                   .old_revision = json["old-revision"].Signed()};
+  QuotaTable table{.version = json["version"].Unsigned()};
   for (const Json& item : json["quotas"].Items()) {
     MS_ASSIGN_OR_RETURN(PrefixQuota quota, QuotaFromJson(item["pattern"].String(), item));
     table.quotas.push_back(std::move(quota));
   }
-  const auto is_old = [](const std::string& key) { return key.starts_with(kOldQuotaPrefix); };
-  if (!json.ok() || table.version == 0 || !std::ranges::all_of(table.old_keys, is_old) ||
-      std::max(table.quotas.size(), table.old_keys.size()) > kQuotasMax) {
+  if (!json.ok() || table.version == 0 || table.quotas.size() > kQuotasMax) {
     return InvalidArgument("the quota table is malformed");
   }
   std::ranges::stable_sort(table.quotas, {}, &PrefixQuota::pattern);
   return table;
 }
 
-StatusOr<QuotaTable> ReadOldQuotas(const mvcc::ReadView& view) {
-  const std::string end = RangeEndOfPrefix(kOldQuotaPrefix);
-  MS_ASSIGN_OR_RETURN(const ErrorOr<mvcc::RangeResult> result,
-                      view.Range({.key = kOldQuotaPrefix, .range_end = end, .limit = kQuotasMax}));
-  if (result->more) {
-    MS_LOG(kWarn, "ignoring some prefix quotas because there are too many; delete their keys")
-        .Num("quotas", result->count)
-        .Unsigned("limit", kQuotasMax);
-  }
-  QuotaTable table;
-  for (const Buffer& kv : result->kvs) {
-    mvcc::Record record;
-    if (!mvcc::DecodeRecord(kv.view(), &record)) {
-      return DataLoss("a key-value does not decode");
-    }
-    StatusOr<PrefixQuota> quota =
-        QuotaFromJson(std::string(record.key.substr(kOldQuotaPrefix.size())),
-                      Json(record.value.substr(0, kOldQuotaBytesMax)));
-    if (quota.ok()) {
-      table.quotas.push_back(*std::move(quota));
-      table.old_keys.emplace_back(record.key);
-      table.old_revision = std::max(table.old_revision, record.mod_revision);
-    } else {
-      MS_LOG(kWarn, "ignoring a malformed prefix quota; delete its key")
-          .Str("key", PrintablePrefix(record.key))
-          .Error(Message(quota.status()));
-    }
-  }
-  return table;
-}
-
 Buffer EncodeQuotaChange(QuotaTable edited) {
-  // Version 1 only says that there were no quotas. A member that lacks the cluster's table may
-  // create it, so it must be older than every table with content.
-  const bool blank = edited.quotas.empty() && edited.old_keys.empty();
-  edited.version = std::max<uint64_t>(edited.version + 1, blank ? 1 : 2);
+  // Mainstay 0.3.0 may store an empty table as version 1, which every change must supersede.
+  edited.version = std::max<uint64_t>(edited.version + 1, 2);
   return EncodeQuotaRequest(kChangeMark, edited);
 }
 

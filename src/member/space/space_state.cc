@@ -96,52 +96,22 @@ std::shared_ptr<const PrefixQuotas> SpaceState::quotas() const {
 
 std::shared_ptr<const QuotaTable> SpaceState::quota_table() const {
   MutexLock lock(mu_);
-  return table_is_current_ ? table_ : nullptr;
+  return table_;
 }
 
-void SpaceState::AdoptQuotas(QuotaTable table) {
-  MutexLock lock(mu_);
-  has_quotas_.store(!table.quotas.empty());
-  has_quota_table_.store(table.version > 0);
-  table_ = std::make_shared<QuotaTable>(std::move(table));
-  table_is_current_ = true;
-}
-
-void SpaceState::LoadQuotas(const std::string& stored, const mvcc::ReadView& view) {
-  if (std::exchange(stored_table_, stored) == stored && has_quota_table()) {
+void SpaceState::LoadQuotas(const std::string& stored) {
+  if (std::exchange(stored_table_, stored) == stored) {
     return;
   }
-  if (!stored.empty()) {
-    StatusOr<QuotaTable> table = DecodeQuotaTable(stored);
-    if (table.ok()) {
-      return AdoptQuotas(*std::move(table));
-    }
+  StatusOr<QuotaTable> table = stored.empty() ? QuotaTable() : DecodeQuotaTable(stored);
+  if (!table.ok()) {
     MS_LOG(kError, "ignoring the stored prefix quotas; set them again")
         .Error(Message(table.status()));
-  }
-  StatusOr<QuotaTable> old = ReadOldQuotas(view);
-  if (old.ok()) {
-    loaded_ = view.UsageOfPrefix(kOldQuotaPrefix);
-    return AdoptQuotas(*std::move(old));
-  }
-  if (std::exchange(loaded_, std::nullopt)) {
-    MS_LOG(kError, "failed to read the prefix quotas; trying again after the next write")
-        .Error(Message(old.status()));
+    table = QuotaTable();
   }
   MutexLock lock(mu_);
-  has_quota_table_.store(false);
-  table_is_current_ = false;
-}
-
-void SpaceState::UpdateQuotas(const mvcc::ReadView& view) {
-  if (has_quota_table()) {
-    return;
-  }
-  // Most stores have no quotas, and one search is cheaper than measuring the prefix.
-  const bool any = view.FirstKeyFrom(kOldQuotaPrefix).value_or("").starts_with(kOldQuotaPrefix);
-  if (loaded_ != (any ? view.UsageOfPrefix(kOldQuotaPrefix) : mvcc::Usage())) {
-    LoadQuotas("", view);
-  }
+  has_quotas_.store(!table->quotas.empty());
+  table_ = std::make_shared<QuotaTable>(*std::move(table));
 }
 
 }  // namespace mainstay::server

@@ -5,14 +5,13 @@
 //             WriteExaminer, SpaceGate and the API read them.
 // Invariants  I1 Nothing in this class affects how a Raft entry changes the store. Members may
 //                therefore disagree about it without diverging.
-// Threads     UpdateQuotas() and LoadQuotas() run on the apply thread. The rest is thread-safe.
+// Threads     LoadQuotas() runs on the apply thread. The rest is thread-safe.
 #pragma once
 
 #include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -107,8 +106,7 @@ class SpaceState {
 
   // ---- Mixed clusters
   //
-  // Returns the members that are known to lack the space rules, because they
-  // run etcd or an older Mainstay.
+  // Returns the members that are known to lack the space rules, because they run etcd.
   std::vector<MemberId> unsupported_members() const;
   void SetUnsupportedMembers(std::vector<MemberId> members);
   // Returns true if unsupported_members() is empty. Takes no lock.
@@ -120,33 +118,19 @@ class SpaceState {
   std::shared_ptr<const PrefixQuotas> quotas() const;
   // Returns true if there is a prefix quota to enforce. Takes no lock.
   bool enforces_quotas() const { return has_quotas_.load() && supported(); }
-  // Returns the table that holds quotas(), or null if the keys of release 0.2.0 are unreadable.
+  // Returns the table that holds quotas(). The result is never null.
   std::shared_ptr<const QuotaTable> quota_table() const;
-  // Returns true if a table is stored. Takes no lock.
-  bool has_quota_table() const { return has_quota_table_.load(); }
-  // Returns true if the quotas must stay in their old keys, because a member runs release 0.2.0.
-  bool quotas_await_upgrade() const { return !has_quota_table() && has_old_members_.load(); }
-  void SetHasOldMembers(bool any) { has_old_members_.store(any); }
-  // Adopts the quota table `stored`. If that is empty or malformed, reads the keys of release 0.2.0
-  // from `view`, which may block on the disk. After a read error, the previous quotas stay in force
-  // until UpdateQuotas() succeeds.
-  void LoadQuotas(const std::string& stored, const mvcc::ReadView& view);
-  // Follows the keys of release 0.2.0 while there is no table. Call it after every batch of writes.
-  void UpdateQuotas(const mvcc::ReadView& view);
+  // Adopts the quota table `stored`. If that is empty or malformed, there are no quotas.
+  void LoadQuotas(const std::string& stored);
 
  private:
-  void AdoptQuotas(QuotaTable table);
-
   const Options& options_;
   const SharedState& shared_;
   std::atomic<int64_t> lease_bytes_{0}, auth_bytes_{0};
   std::atomic<int64_t> quorum_disk_limit_{kNoLimit};
   std::atomic<bool> supported_{true};
-  std::atomic<bool> has_quotas_{false}, has_quota_table_{false}, has_old_members_{false};
+  std::atomic<bool> has_quotas_{false};
   std::string stored_table_;
-  // The usage of the old keys when they were loaded, or nullopt if loading failed. Every write to
-  // those keys adds a version, so it changes their usage.
-  std::optional<mvcc::Usage> loaded_ = mvcc::Usage();
 
   mutable Mutex mu_;
   CompactionPolicy policy_ ABSL_GUARDED_BY(mu_);
@@ -154,7 +138,6 @@ class SpaceState {
   SpaceDemand demand_ ABSL_GUARDED_BY(mu_);
   std::vector<MemberId> unsupported_ ABSL_GUARDED_BY(mu_);
   std::shared_ptr<const QuotaTable> table_ ABSL_GUARDED_BY(mu_) = std::make_shared<QuotaTable>();
-  bool table_is_current_ ABSL_GUARDED_BY(mu_) = true;
 };
 
 }  // namespace mainstay::server

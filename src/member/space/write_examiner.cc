@@ -187,13 +187,6 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   if (puts.empty()) {
     return {};
   }
-  const auto is_old_quota = [](const auto& put) { return put.key.starts_with(kOldQuotaPrefix); };
-  if (std::ranges::any_of(puts, is_old_quota) && !space_.has_quota_table()) {
-    return space_.quotas_await_upgrade() ? Admission{Error::kPermissionDenied,
-                                                     "release 0.2.0 keeps its quotas in these "
-                                                     "keys; upgrade all members first"}
-                                         : Admission{.needs_quota_table = true};
-  }
   const Fill fill = space_.fill();
   const bool has_quotas = space_.enforces_quotas();
   const int64_t copies = std::ranges::count(puts, true, &mvcc::PutRequest::ignore_value);

@@ -61,7 +61,7 @@ enum class AutoCompactionMode : uint8_t { kOff, kPeriodic, kRevision };
 // A member's settings. Most fields correspond to the flag of the same name.
 struct Options {
   std::string name = "default";
-  std::string release_version;  // Mainstay's own version, such as "0.2.0". It has no flag.
+  std::string release_version;  // Mainstay's own version, such as "0.3.0". It has no flag.
   std::string data_dir;
   std::string wal_dir;  // If empty, <data_dir>/member/wal is used.
   // The members with which a new cluster is bootstrapped. The list must include this member's

@@ -296,10 +296,9 @@ Status PutOwnFilesAside(FileSystem& files,
     const std::string name = "/" + plain;
     if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
         plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
-        name == wal::kSyncedMarkFile || name == server::kOriginFile ||
-        name == server::kLineageFile || name == server::kSplitFile ||
-        name == server::kForceUsedFile || name == server::kFingerprintFile ||
-        name == kKeptSnapDir) {
+        name == wal::kSyncedMarkFile || name == server::kLineageFile ||
+        name == server::kSplitFile || name == server::kForceUsedFile ||
+        name == server::kFingerprintFile || name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }

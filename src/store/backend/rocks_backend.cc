@@ -6,7 +6,6 @@
 #include <rocksdb/env.h>
 #include <rocksdb/file_checksum.h>
 #include <rocksdb/file_system.h>
-#include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/options.h>
 #include <rocksdb/slice_transform.h>
@@ -198,10 +197,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // Use large blocks, which suit scans and keep the block index at about a thousandth of the
     // data. Point lookups, which prefer small blocks, are rare.
     table.block_size = 32 << 10;
-    // Write no Bloom filters (0 bits per key), because point lookups are rare. A policy is set
-    // anyway, so that RocksDB can still use the filters in table files from older Mainstay
-    // versions.
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(0));
     table.format_version = 5;
     return table;
   }

@@ -8,7 +8,7 @@
 // - 'i': the IDs of the last two index checkpoints that this store wrote.
 // - 'j' and 'o': the write journal, which write_journal.h defines.
 //
-// Sources     docs/internals/on-disk-format.md gives the byte layout.
+// Sources     docs/internals/on-disk-format.md gives an overview.
 #pragma once
 
 #include <cstdint>

@@ -210,9 +210,8 @@ class IndexCheckpointLoader {
     }
     status_ = Read(block);
     if (status_.ok() && offset_ == 0) {
-      status_ = *block == kName + content_
-                    ? absl::OkStatus()
-                    : FailedPrecondition("this store did not write it, or an earlier version did");
+      status_ = *block == kName + content_ ? absl::OkStatus()
+                                           : FailedPrecondition("this store did not write it");
       offset_ += kBlockHeaderBytes + block->size();
       if (status_.ok()) {
         status_ = Read(block);

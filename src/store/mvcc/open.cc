@@ -54,8 +54,7 @@ Status AddCheckpointId(backend::Backend& backend, uint64_t id) {
 
 StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const IndexFile& file) {
   MS_ASSIGN_OR_RETURN(const std::string ids, ReadCheckpointIds(backend));
-  StatusOr<LoadedIndex> loaded =
-      FailedPrecondition("this store did not write it, or an earlier version did");
+  StatusOr<LoadedIndex> loaded = FailedPrecondition("this store did not write it");
   for (size_t at = 0; at + 8 <= ids.size() && absl::IsFailedPrecondition(loaded.status());
        at += 8) {
     loaded = ReadIndex(*file.files, file.path, LoadBE64(ids.data() + at));

@@ -264,8 +264,6 @@ class OneMemberTest(TestCase):
         for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--revision', old[0]), 'old'), (('--lineage', first), 'old'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--lineage', first, '--to-lineage', second), [['changed', 'k', '2', '1003']])
-        # Scripts for version 0.2.0 use these names.
-        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--history', first, '--to-history', second), [['changed', 'k', '2', '1003']])
         self.assertIn(f'"history":"{first}"', c.utl('snapshot', 'ls', '--backups', c.url, '-w', 'json'))
         m.dir = original
         self.start()

@@ -272,7 +272,7 @@ class DiskFaultTest(TestCase):
         self.assertRegex(old.log(), f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing')
         old.stop()
         # Delete the file with the lineage ID, which tells a cluster apart from its restored copies.
-        # The directory then looks as if etcd or an older Mainstay had written it.
+        # The directory then looks as if etcd had written it.
         (old.dir / 'member' / 'history').unlink()
         old.launch()
         self.assertTrue(old.wait_for_log('but never in the lineage of the other'))
@@ -412,8 +412,14 @@ class DiskFaultTest(TestCase):
             archive.extractall(member.dir)
         return member
 
-    def test_a_directory_of_format_3_opens(self):
+    def set_format(self, path, number):
+        line = path.read_text().split(' crc ')[0].replace('format 3 ', f'format {number} ')
+        path.write_text(f'{line} crc {crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF:08x}\n')
+
+    def test_a_directory_that_was_upgraded_from_format_3_opens(self):
         member = self.member_with_format_3_directory()
+        # Mainstay 0.3.0 converts no data, and may raise the number in only this copy.
+        self.set_format(member.dir / 'member' / 'member.id', 4)
         before = files(member.dir)
         self.assertEqual(check_output('mainstayutl', 'snapshot', 'get', member.dir, 'logged2').split(), ['logged2', 'v' * 100])
         self.assertEqual(files(member.dir), before)
@@ -428,34 +434,33 @@ class DiskFaultTest(TestCase):
         root = member.dir / 'member'
         return {str(path.relative_to(root)): path.read_text().split()[1] for path in root.rglob('member.id')}
 
-    def test_offline_defragmentation_raises_the_format_in_the_first_intact_copy_of_the_identity(self):
-        member = self.member_with_format_3_directory()
-        check_output('mainstayutl', 'defrag', '--data-dir', member.dir)
-        self.assertEqual(self.formats(member), {'member.id': '4', 'store/member.id': '3'})
-        (member.dir / 'member' / 'member.id').unlink()
-        check_output('mainstayutl', 'defrag', '--data-dir', member.dir)
-        self.assertEqual(self.formats(member), {'store/member.id': '4'})
-
-    def assert_rejected_as_unreleased(self, member):
+    def assert_rejected(self, member, message):
         before = files(member.dir)
-        self.assertIn('was never released', member.startup_error())
+        self.assertIn(message, member.startup_error())
         self.assertEqual(files(member.dir), before)
+
+    def test_a_directory_of_format_3_is_rejected_and_left_untouched(self):
+        member = self.member_with_format_3_directory()
+        advice = 'run the member with Mainstay 0.3.0 first'
+        self.assert_rejected(member, advice)
+        self.assertIn(advice, run('mainstayutl', 'defrag', '--data-dir', member.dir).stderr)
+        (member.dir / 'member' / 'member.id').unlink()
+        self.assert_rejected(member, advice)
 
     def test_a_directory_that_declares_format_1_or_2_is_rejected_and_left_untouched(self):
         for number in 1, 2:
             with self.subTest(format=number):
                 member = self.member_with_format_3_directory()
                 for path in member.dir.rglob('member.id'):
-                    line = path.read_text().split(' crc ')[0].replace('format 3 ', f'format {number} ')
-                    path.write_text(f'{line} crc {crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF:08x}\n')
-                self.assert_rejected_as_unreleased(member)
+                    self.set_format(path, number)
+                self.assert_rejected(member, 'was never released')
 
     def test_a_directory_with_the_layout_of_format_1_is_rejected_and_left_untouched(self):
         member = self.member_with_format_3_directory()
         # Imitate a directory of format 1 by deleting the files that later formats added.
         for name in 'member.id', 'store/member.id', 'log.newest', 'log.synced', 'snap':
             (member.dir / 'member' / name).unlink()
-        self.assert_rejected_as_unreleased(member)
+        self.assert_rejected(member, 'was never released')
 
 
 if __name__ == '__main__':

@@ -8,7 +8,7 @@ import time
 
 from harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, wait_until
 
-IGNORED = 'ignoring a variable that does not seem to be meant for Mainstay'
+IGNORED = 'unrecognized environment variable'
 BACKED_UP = 'made and verified a backup'
 
 
@@ -26,23 +26,17 @@ class VariableTest(Fixture):
                               'ETCD_JOIN': 'false', 'ETCD_REPLACE': 'true', 'ETCD_BACKUP_TO': '/backup',
                               'ETCD_MEMBER_ADDRESS': 'https://10.0.0.1:2379/'}
         self.m.start()
-        self.assertEqual({entry['variable-name'] for entry in self.m.log_entries(IGNORED)}, set(self.m.environment))
+        advice = {entry['environment-variable']: entry['use'] for entry in self.m.log_entries(IGNORED) if 'use' in entry}
+        self.assertEqual(advice, {name: name.replace('ETCD_', 'MAINSTAY_') for name in self.m.environment})
 
-    def test_backups_work_with_the_old_and_the_new_variables(self):
+    def test_backups_are_configured_by_variables(self):
         self.key.write_text('11' * 32)
         self.m.environment = {'MAINSTAY_BACKUP_LOG_EVERY': '1s', 'ETCD_BACKUP_LOG_EVERY': '1h', 'ETCD_BACKUP_KEEP': '7',
-                              'ETCD_BACKUP_TO': f'file://{self.target}', 'ETCD_BACKUP_KEY_FILE': str(self.key)}
+                              'MAINSTAY_BACKUP_TO': f'file://{self.target}', 'MAINSTAY_BACKUP_KEY_FILE': str(self.key)}
         self.m.start()
         self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
-        self.m.wait_for_entry('this variable has a new name', lambda entry: entry['use'] == 'MAINSTAY_BACKUP_TO')
         self.m.expect_log(BACKED_UP)
         check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.m.environment)
-
-    def test_old_variables_never_leave_a_member_without_its_tls(self):
-        for prefix in 'ETCD', 'MAINSTAY':
-            variables = {f'{prefix}_MEMBER_ADDRESS': self.m.address, 'ETCD_CERTS_DIR': '/missing'}
-            self.m.spawn(self.m.binary, '--data-dir', self.m.dir, env=variables)
-            self.assertIn('/missing/', self.m.wait_for_fatal_error())
 
 
 class SecondaryFeatureTest(Fixture):

@@ -195,16 +195,9 @@ StatusOr<raft::HardState> DecodeHardState(const Buffer& bytes) {
 bool CheckLogEntry(const std::string& bytes, const Message* expected) {
   server::DecodedEntry ours;
   const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
-  if (ours.header.proposer != 0) {
-    // Skip an entry whose header says that a Mainstay member proposed it. Such entries must keep
-    // the meaning that older Mainstay versions gave them, even where the protobuf library
-    // disagrees. The test OldLogsKeepTheirMeaning covers them.
-    return true;
-  }
   if (expected == nullptr) {
     // The protobuf library rejects this entry, so Mainstay's decoder must reject it too. The
-    // exception is invalid UTF-8, which must stay readable because older Mainstay versions wrote
-    // such user names to the Raft log.
+    // exception is invalid UTF-8, because the decoder does not check the header's user name.
     return !ok || server::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
   }
   const auto& theirs = static_cast<const pb::InternalRaftRequest&>(*expected);
@@ -381,7 +374,7 @@ TEST(WireTest, NestingHasLimits) {
   EXPECT_EQ(schema.Inspect(NestedTxn(kGoDepthMax + 1)), Form::kRecursionLimit);
 }
 
-TEST(WireTest, OldLogsKeepTheirMeaning) {
+TEST(WireTest, IrregularEntriesMeanWhatTheyMeanToEtcd) {
   const auto read = [](server::RequestKind kind, const std::string& request, uint64_t proposer) {
     const Buffer entry = server::EncodeEntry({.id = 1, .proposer = proposer},
                                              static_cast<uint32_t>(kind), FromColumn(request));
@@ -391,18 +384,18 @@ TEST(WireTest, OldLogsKeepTheirMeaning) {
   using enum server::RequestKind;
   const struct {
     server::RequestKind kind;
-    const char *request, *from_old_mainstay, *from_etcd;
+    const char *request, *canonical;
   } cases[] = {
-      {kPut, "0a016b+120176+1001", "0a016b", "0a016b120176"},
-      {kPut, "0a016b+1d07000000", "0a016b1807", "0a016b"},
-      {kPut, "0a016b+1887+80*8+02", "0a016b1807", "malformed"},
-      {kPut, "0a016b+7b7c", "0a016b", "0a016b"},
-      {kTxn, "120a+1203120176+12030a016b", "120512030a016b", "120812060a016b120176"},
-      {kLeaseGrant, "083c+1000+1007", "083c1007", "083c1007"},
+      {kPut, "0a016b+120176+1001", "0a016b120176"},
+      {kPut, "0a016b+1d07000000", "0a016b"},
+      {kPut, "0a016b+1887+80*8+02", "malformed"},
+      {kPut, "0a016b+7b7c", "0a016b"},
+      {kTxn, "120a+1203120176+12030a016b", "120812060a016b120176"},
+      {kLeaseGrant, "083c+1000+1007", "083c1007"},
   };
   for (const auto& c : cases) {
-    EXPECT_EQ(read(c.kind, c.request, 5), c.from_old_mainstay) << c.request;
-    EXPECT_EQ(read(c.kind, c.request, 0), c.from_etcd) << c.request;
+    EXPECT_EQ(read(c.kind, c.request, 5), c.canonical) << c.request;
+    EXPECT_EQ(read(c.kind, c.request, 0), c.canonical) << c.request;
   }
 }
 

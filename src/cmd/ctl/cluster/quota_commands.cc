@@ -143,8 +143,7 @@ int RunQuotaList(Invocation& in) {
 
 std::string SpaceSummary(const SpaceStatusResponse& status) {
   const PrefixSpace& total = status.total();
-  // Mainstay 0.2 reports neither `used_bytes` nor `limit_bytes`.
-  const int64_t used = std::max(status.used_bytes(), total.live_bytes() + total.history_bytes());
+  const int64_t used = status.used_bytes();
   const std::string mixed =
       status.unsupported_members().empty() ? "" : OffBecauseOf(status.unsupported_members());
   SummaryLines lines = {

@@ -258,14 +258,11 @@ void CheckSharedTarget(const BackupResponse& cluster, Findings& out) {
 void CheckBackupKeys(const BackupResponse& cluster, Findings& out) {
   std::vector<std::vector<std::string>> key_files;
   MembersByValue described;
-  std::vector<std::string> silent;
   for (const MemberBackups& member : cluster.members()) {
     if (member.encrypted() && member.key_ids().empty()) {
-      // A later version names no key only if it cannot load one, which it reports as an error.
-      if (member.started_ms() == 0) {
-        silent.push_back(member.name());
-      }
-    } else if (!member.target().empty()) {
+      continue;  // The member cannot load its key, which it reports as an error.
+    }
+    if (!member.target().empty()) {
       std::vector<std::string>& ids =
           key_files.emplace_back(member.key_ids().begin(), member.key_ids().end());
       if (ids.empty()) {
@@ -283,10 +280,6 @@ void CheckBackupKeys(const BackupResponse& cluster, Findings& out) {
     out.Add(Verdict::kFailure, "the backup keys differ: " + DescribeValues(described),
             "Put all of these keys into the --backup-key-file of every member, in the same order, "
             "and restart the members. See docs/backups/targets.md.");
-  } else if (!silent.empty() && silent.size() + key_files.size() > 1) {
-    out.Add(
-        Verdict::kUnknown, "the backup key of " + Join(silent, ", ") + " cannot be compared",
-        "Mainstay 0.2.0 does not identify its key. `mainstayctl backup check` tests every key.");
   }
 }
 

@@ -77,11 +77,6 @@ BackupFacts FactCollector::CollectBackups() {
     return facts;
   }
   facts.reader = *reader;
-  if (reader->started_ms() == 0) {
-    facts.listing =
-        Unavailable(reader->name() + " runs Mainstay 0.2.0, which has no quick listing");
-    return facts;
-  }
   if (reader->lease_read_ms() == 0 || !ReachesTarget(*reader)) {
     facts.listing = Unavailable(reader->name() + " has not reached its backups");
     return facts;

@@ -28,8 +28,6 @@ constexpr int64_t kJudgedSyncsMin = 20;
 // Among fewer syncs, a single slow one decides the 99th percentile.
 constexpr int64_t kPercentileSyncsMin = 200;
 constexpr int kSlowProbesMin = 3;
-// Mainstay 0.2.0 reports a moving average, which takes this long to forget a slow first probe.
-constexpr int64_t kSettledAverageSeconds = 180;
 // etcd's documentation recommends an election timeout of at least ten round trips.
 constexpr double kRoundTripsPerElectionMin = 10;
 constexpr double kClockSkewSecondsMax = 1;
@@ -181,15 +179,10 @@ using PairJudge = PairJudgment (*)(const MemberDiagnostics& from,
 // pair. Both members of a pair measure it, and the worse result counts.
 void CheckPairs(const ClusterFacts& facts, PairJudge judge, Findings& out) {
   const auto rank = [](const PairJudgment& j) { return std::pair(j.verdict, j.figure); };
-  const bool none_restarted =
-      std::ranges::all_of(facts.diagnostics.members(), [](const MemberDiagnostics& member) {
-        return member.uptime_seconds() >= kSettledAverageSeconds;
-      });
   std::map<std::set<std::string>, PairJudgment> pairs;
   for (const MemberDiagnostics& from : facts.diagnostics.members()) {
     for (const PeerMeasurement& to : from.peers()) {
-      const PairJudgment judgment =
-          judge(from, to, to.probes() == 0 ? none_restarted : to.probes() >= kSlowProbesMin);
+      const PairJudgment judgment = judge(from, to, to.probes() >= kSlowProbesMin);
       if (judgment.verdict == Verdict::kUnknown) {
         continue;
       }

@@ -89,16 +89,12 @@ std::string FingerprintOf(const std::string& issuer) {
   return issuer.substr(0, issuer.find(' '));
 }
 
-// Returns the table of all issuers, and names the members that do not report theirs.
+// Returns the table of all issuers.
 std::string IssuersText(const Session& session, const ClientsResponse& response) {
   std::map<std::string, int64_t> counts;
-  std::string unknown;
   for (const ClientsResponse::MemberTotal& member : response.totals()) {
     for (const ClientsResponse::IssuerTotal& entry : member.issuers()) {
       counts[entry.issuer()] += entry.connections();
-    }
-    if (!member.reports_issuers()) {
-      unknown += fmt::format("Issuers unknown: {} runs an older Mainstay.\n", member.member());
     }
   }
   TableRows rows;
@@ -106,8 +102,7 @@ std::string IssuersText(const Session& session, const ClientsResponse& response)
     rows.push_back({FingerprintOf(issuer), std::to_string(count),
                     OrDash(issuer.substr(issuer.find(' ') + 1))});
   }
-  return (rows.empty() ? "" : "\n") + RenderRows(session, {"issuer", "connections", "name"}, rows) +
-         unknown;
+  return (rows.empty() ? "" : "\n") + RenderRows(session, {"issuer", "connections", "name"}, rows);
 }
 
 // Returns the number of connections that ClientsRequest.issuer selects, whatever the limit is.

@@ -197,9 +197,7 @@ std::string TopSummary(const TopSample& sample) {
     connections += member.connections();
   }
   std::string text = RenderSummary(
-      {{"Reads", sample.has_traffic()
-                     ? TopTotalText(ReadCells(traffic.total()), traffic.window_millis())
-                     : "unknown, because the endpoint runs an older Mainstay"},
+      {{"Reads", TopTotalText(ReadCells(traffic.total()), traffic.window_millis())},
        {"Writes", TopTotalText(WriteCells(writes.total(), writes), writes.window_millis()) +
                       (writes.partial() ? "; too many to look back further" : "")},
        {"Latency", WorstLatencyText(traffic)},

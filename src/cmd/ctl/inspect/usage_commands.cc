@@ -200,9 +200,7 @@ StatusOr<TopSample> FetchTopSample(const ConnectedSession& to, const HotKeysRequ
                             [&] { return admin.Call<TrafficResponse>(reads, to.session.Timed()); });
   MS_ASSIGN_OR_RETURN(*sample.mutable_clients(),
                       admin.Call<ClientsResponse>(clients, to.session.Timed()));
-  if (StatusOr<TrafficResponse> traffic = pending.get(); !absl::IsUnimplemented(traffic.status())) {
-    MS_ASSIGN_OR_RETURN(*sample.mutable_traffic(), std::move(traffic));
-  }
+  MS_ASSIGN_OR_RETURN(*sample.mutable_traffic(), pending.get());
   return sample;
 }
 

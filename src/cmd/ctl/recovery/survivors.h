@@ -25,7 +25,7 @@ struct Survivor {
   bool votes = true;  // False for a learner, and for a member that waits for lost WAL entries.
   uint64_t commit_index = 0;
   // The term and the index of the last entry in the Raft log. The entries after `commit_index` may
-  // have been acknowledged too. A running etcd or Mainstay 0.2.0 does not report this.
+  // have been acknowledged too. A running etcd does not report this.
   std::optional<std::pair<uint64_t, uint64_t>> last_entry{};
   int64_t revision = 0;
   // The cluster as this member knows it. If the list needs a login, only the IDs are set.

@@ -171,7 +171,7 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
 }
 
 // StateHash is a running sum over the applied Raft entries. In a store that came from a snapshot,
-// from etcd or from an older Mainstay, the sum omits all earlier entries. The resulting difference
+// from etcd, the sum omits all earlier entries. The resulting difference
 // from other members must not count as corruption, but a difference in any later entry must.
 TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   StateHash old, fresh(backend::AppliedPosition{Index(777), Term(1)});

@@ -247,7 +247,7 @@ TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
   EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
   EXPECT_EQ(files_.List(member).value(), before);
   Touch(member + "/log.newest");
-  EXPECT_EQ(OpenError(), "") << "a directory of format 3 may have lost its member.id";
+  EXPECT_EQ(OpenError(), "") << "a current directory may have lost its member.id";
 }
 
 TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {

@@ -179,7 +179,7 @@ TEST_F(RestoreTest, TheCompactionAfterABumpIsTimedFromTheStartOfTheMember) {
   Stop();
 }
 
-// etcdutl and Mainstay 0.1.0 write no lineage file.
+// etcdutl writes no lineage file.
 TEST_F(RestoreTest, ARestoreIsRecognizedWithoutTheLineageFile) {
   ASSERT_EQ(RestoreError(), "");
   ASSERT_EQ(files_.Remove(root_ + "/m1/member" + kLineageFile), Status());

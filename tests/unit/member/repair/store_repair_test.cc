@@ -316,7 +316,7 @@ TEST_F(StoreRepairTest, ADisarmedAlarmDoesNotComeBack) {
   Pass(seconds(5));
 }
 
-// etcd members and older Mainstay members do not report a hash of their state. A missing hash must
+// etcd members do not report a hash of their state. A missing hash must
 // not count as a mismatch.
 TEST_F(StoreRepairTest, MissingReportsAreNotDifferences) {
   StartAllWithPeerCalls();

@@ -55,7 +55,6 @@ class RaftDriverTest : public ContextFixture<ConnectedPeers>, public Replication
   }
   Status OnConflict(raft::Conflict) override { return DataLoss("conflict"); }
   void OnHandedOver(Term) override {}
-  void BeforeSend(std::vector<raft::Message>&) override {}
   PinnedState PinState() override { std::abort(); }
   Status AdmitSnapshot(MemberId, Index, int64_t) override { std::abort(); }
 

@@ -22,14 +22,21 @@ TEST(PrefixQuotaTest, WildcardMatchesExactlyOnePathComponent) {
   EXPECT_EQ(PrefixQuota{"job"}.Match("jobs"), "job");
 }
 
+// Mainstay 0.3.0 may have stored these fields.
+TEST(PrefixQuotaTest, UnknownFieldsOfATableAreIgnored) {
+  const char* const text = R"({"version":2,"quotas":[{"pattern":"a","keys":1}],)"
+                           R"("old-keys":["__mainstay/quota/a"],"old-revision":4})";
+  EXPECT_EQ(DecodeQuotaTable(text).value().quotas.size(), 1U);
+}
+
 TEST(PrefixQuotaTest, MalformedQuotasAreRejected) {
   for (const char* pattern : {"", "/a/*", "/a*/", "/*b/", "/**/", "\xff"}) {
     EXPECT_FALSE(CheckQuota({pattern, 1}).ok()) << pattern;
   }
   EXPECT_FALSE(CheckQuota({"/a/", 0, 0}).ok());
   EXPECT_FALSE(CheckQuota({"/a/", -1, 1}).ok());
-  for (const char* text : {"", "[]", "{}", R"({"version":1,"old-keys":["a"]})",
-                           R"({"version":1,"quotas":[{"pattern":"a","keys":"1"}]})"}) {
+  for (const char* text :
+       {"", "[]", "{}", R"({"version":1,"quotas":[{"pattern":"a","keys":"1"}]})"}) {
     EXPECT_FALSE(DecodeQuotaTable(text).ok()) << text;
   }
   EXPECT_THAT(DecodeQuotaTable(EncodeQuotaTable({1, {{"*/", 5, 6, true}}})).value().quotas,

@@ -458,7 +458,7 @@ TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
   EXPECT_LT(SentToSecond(a), 250'000);
 }
 
-// etcd and older versions of Mainstay offer neither compression nor envelopes.
+// etcd offers neither compression nor envelopes.
 TEST(NetworkTest, AReaderThatDoesNotOfferCompressionGetsPlainEntries) {
   Node a(1), b(2);
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));

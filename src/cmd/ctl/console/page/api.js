@@ -27,8 +27,8 @@ export class SessionError extends ApiError {}
 
 function clusterError({code, message}) {
   if (code === GRPC_UNIMPLEMENTED) {
-    return new ApiError('The endpoint runs etcd or an older Mainstay.',
-      'Start the console with the endpoint of a member that runs a current Mainstay.');
+    return new ApiError('The endpoint runs etcd.',
+      'Start the console with the endpoint of a member that runs Mainstay.');
   }
   return new ApiError(TITLES_BY_GRPC_CODE[code] ?? 'The request failed.',
     `${endpoints()}: ${message}.`);

@@ -100,9 +100,7 @@ function connectionsNote({connections, totals}, parameters) {
 
 export function show([clients, watchers, slow], parameters) {
   render('view-notices',
-    missingNotice('clients', [clients, watchers, slow].flatMap((response) => response.missing)),
-    missingNotice('issuers', clients.totals.filter((total) => !total.reports_issuers)
-      .map((total) => ({name: total.member, reason: 'runs an older Mainstay'}))));
+    missingNotice('clients', [clients, watchers, slow].flatMap((response) => response.missing)));
   render('connections-note', connectionsNote(clients, parameters));
   render('connections', table(CONNECTION_COLUMNS, clients.connections, 'No connection matches.'));
   render('issuers', issuerTable(clients.totals));

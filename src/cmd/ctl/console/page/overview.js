@@ -87,7 +87,7 @@ function memberDetails(member) {
     ];
   }
   return member.version !== '' &&
-    element('div.muted', 'Runs etcd or an older Mainstay, which reports no details');
+    element('div.muted', 'Runs etcd, which reports no details');
 }
 
 function memberCard(member) {

@@ -72,7 +72,7 @@ class DoctorTest : public ::testing::Test {
     MemberReport& status = *facts_.status.add_members();
     status.set_id(id);
     status.set_name("m" + std::to_string(id));
-    status.set_version("Mainstay 0.2.0");
+    status.set_version("Mainstay 0.3.0");
     status.set_quota_bytes(1000 * kMegabyte);
     status.set_certificate_expiry(kNow + 100 * kDay);
     status.set_last_backup(kNow - 10 * kMinute);
@@ -100,6 +100,7 @@ class DoctorTest : public ::testing::Test {
     for (uint64_t other = 1; other <= 3; ++other) {
       if (other != id) {
         PeerMeasurement& peer = *own.add_peers();
+        peer.set_probes(3);
         peer.set_member("m" + std::to_string(other));
         peer.set_round_trip_seconds(0.001 * static_cast<double>(id));
       }
@@ -170,7 +171,7 @@ TEST_F(DoctorTest, TheWorstFindingDecidesTheVerdict) {
   facts_.clients = absl::UnavailableError("down");
   EXPECT_EQ(Examine(facts_).verdict(), "unknown");
   status(3).set_version("etcd 3.7.4");
-  EXPECT_EQ(Check("versions"), "warning: Mainstay 0.2.0 on m1, m2; etcd 3.7.4 on m3");
+  EXPECT_EQ(Check("versions"), "warning: Mainstay 0.3.0 on m1, m2; etcd 3.7.4 on m3");
   EXPECT_EQ(Examine(facts_).verdict(), "warning");
   facts_.status.add_alarms("NOSPACE on m1");
   EXPECT_EQ(Examine(facts_).verdict(), "failure");
@@ -318,10 +319,9 @@ TEST_F(DoctorTest, NeitherARestartNorARestoreCountsAsACompaction) {
 
 TEST_F(DoctorTest, ASlowFirstProbeIsNoEvidence) {
   member(2).clear_peers();
-  member(2).set_uptime_seconds(5);
   PeerMeasurement& to_m2 = *member(1).mutable_peers(0);
   to_m2.set_round_trip_seconds(0.7);
-  for (const int probes : {0, 1, 2}) {
+  for (const int probes : {1, 2}) {
     to_m2.set_probes(probes);
     EXPECT_EQ(Examine(facts_).verdict(), "unknown");
   }
@@ -378,9 +378,7 @@ TEST_F(DoctorTest, BackupKeysMayDifferOnlyAsInARotation) {
   saver(3).add_key_ids("bb");
   EXPECT_EQ(Examine(facts_).verdict(), "ok");
   saver(3).clear_key_ids();
-  EXPECT_THAT(Check("backup-setup"), ::testing::Not(Has("cannot be compared")));
-  saver(3).clear_started_ms();
-  EXPECT_EQ(Check("backup-setup"), "unknown: the backup key of m3 cannot be compared");
+  EXPECT_THAT(Check("backup-setup"), ::testing::Not(Has("keys differ")));
   saver(3).set_encrypted(false);
   EXPECT_THAT(Check("backup-setup"), Has("no key on m3"));
 }

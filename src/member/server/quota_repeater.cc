@@ -1,0 +1,61 @@
+#include "member/server/quota_repeater.h"
+
+#include <memory>
+#include <utility>
+
+#include "base/common/error_table.h"
+#include "base/common/log.h"
+#include "raft/types.h"
+
+namespace mainstay::server {
+
+QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
+  Readers readers{{c_.self, MonoTime(0)}};
+  for (const MemberId id : c_.Others()) {
+    const MonoTime since = c_.peers.ActiveSince(id);
+    if (since != kNever && features_.Of(id, Feature::kQuotaTable) == Support::kYes) {
+      readers[id] = since;
+    }
+  }
+  return readers;
+}
+
+void QuotaRepeater::Tick() {
+  const std::shared_ptr<const QuotaTable> table = space_.quota_table();
+  if (busy_ || !c_.shared.repair.store_ok() || table->version == 0) {
+    return;
+  }
+  // A reader can miss a repetition if it gets a snapshot from etcd. The table is
+  // therefore also repeated when the last such member has gone, which this entry stands for.
+  Readers readers = ConnectedReaders();
+  if (features_.OfAll(Feature::kQuotaTable) == Support::kYes) {
+    readers[raft::kNoMember] = MonoTime(0);
+  }
+  // A table that was kept across a snapshot is in no log yet, and the sender lacks it.
+  if (const uint64_t installs = c_.shared.installs.load();
+      std::exchange(installs_, installs) != installs) {
+    informed_.clear();
+  }
+  if (readers != informed_) {
+    Repeat(*table, readers);
+  }
+}
+
+void QuotaRepeater::Repeat(const QuotaTable& table, const Readers& readers) {
+  busy_ = true;
+  Responder responder = Responder::Calling([this, readers](const Reply& reply) {
+    c_.mailbox.Post([this, readers, error = reply.error] {
+      busy_ = false;
+      if (error == Error::kOk) {
+        informed_ = readers;
+      } else if (error != Error::kCanceled && failures_.Allow(c_.clock.Now())) {
+        MS_LOG(kWarn, "failed to replicate the prefix quotas; trying again")
+            .Error(ErrorText(error));
+      }
+    });
+  });
+  proposer_.ProposeOwn(kQuotaRequestKind, EncodeQuotaRepetition(table), Term(0),
+                       std::move(responder));
+}
+
+}  // namespace mainstay::server
