@@ -176,23 +176,23 @@ class RollbackTest(Fixture):
         self.for_each_etcd(self.roll_back, OLD, signal.SIGTERM)
 
     def catch_up(self, etcd, by_snapshot):
-        """An etcd member is down while the old release fills the store, and returns after the upgrade."""
+        """An etcd member is down while Mainstay members fill the store and set a quota."""
         *others, lagging = members = self.start(3, etcd)
 
-        def restart_others(server):
+        def take_over_others():
             for member in others:
-                # After a clean stop, a member would no longer send its applied entries.
-                member.kill(signal.SIGTERM if by_snapshot else signal.SIGKILL)
-                member.binary = server
+                member.stop()
+                member.binary = new()
             start_together(others)
         if not by_snapshot:
-            restart_others(OLD)
+            take_over_others()
             lagging.put({'after the takeover': ''})
         lagging.stop()
         others[0].put({'missed': ''})
-        restart_others(OLD)
+        if by_snapshot:
+            # After a takeover, a member no longer sends the entries that etcd had applied.
+            take_over_others()
         fill(others[0])
-        restart_others(new())
         others[0].ctl('quota', 'set', '/limited/', '--keys=1')
         lagging.start(f'--quota-backend-bytes={1 << 30}')
         self.assertEqual('applying snapshot' in lagging.log(), by_snapshot)
