@@ -79,8 +79,7 @@ void Applier::Unpark() {
 
 namespace {
 
-// Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd or
-// release 0.2.0 may.
+// Returns true if `installed` lacks quota changes that `old` has, as a snapshot from etcd may.
 bool LacksQuotaChanges(const membership::View& installed, const membership::View& old) {
   const auto version_in = [](const membership::View& view) {
     return DecodeQuotaTable(view.quota_table).value_or(QuotaTable()).version;
