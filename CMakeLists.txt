@@ -1,5 +1,5 @@
 # The top-level build file of Mainstay. docs/internals/source-layout.md describes the libraries and
-# the dependencies that are allowed between them. tools/check_layers enforces those rules.
+# the dependencies that are allowed between them. tools/dev check_layers enforces those rules.
 cmake_minimum_required(VERSION 3.25)
 project(mainstay VERSION 0.3.0 LANGUAGES C CXX)
 

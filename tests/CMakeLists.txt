@@ -1,11 +1,10 @@
 # Registers the static checks of the source tree as tests, and adds the directory of each test suite.
-add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/check_layers)
-add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/check_contracts)
-add_test(NAME python_imports COMMAND ${CMAKE_SOURCE_DIR}/tools/check_imports)
+add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_layers)
+add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_contracts)
 
 # Checks that each header compiles alone. This takes minutes, so it is a target and not a test.
 add_custom_target(check_headers
-  COMMAND ${CMAKE_SOURCE_DIR}/tools/check_headers ${CMAKE_CXX_COMPILER_LAUNCHER} ${CMAKE_CXX_COMPILER}
+  COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_headers ${CMAKE_CXX_COMPILER_LAUNCHER} ${CMAKE_CXX_COMPILER}
           -std=c++${CMAKE_CXX_STANDARD} "-I$<JOIN:$<TARGET_PROPERTY:ms_main,INCLUDE_DIRECTORIES>,;-I>"
           "-D$<JOIN:$<TARGET_PROPERTY:ms_main,COMPILE_DEFINITIONS>,;-D>"
   COMMAND_EXPAND_LISTS VERBATIM USES_TERMINAL)

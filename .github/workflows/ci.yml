@@ -1,5 +1,5 @@
 # All logic is in the repository's scripts, so that every job can also run on a developer's machine.
-# `tools/qualify workflow` checks this file. See docs/internals/release.md.
+# `tools/dev qualify workflow` checks this file. See docs/internals/release.md.
 name: CI
 
 on:
@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 2 # tools/check compares the commit with its parent.
+          fetch-depth: 2 # tools/dev check compares the commit with its parent.
           persist-credentials: false
       - uses: actions/cache@v4
         with:
@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: tools/release
+      - run: tools/dev release
       - uses: actions/upload-artifact@v4
         with:
           name: mainstay

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: endurance_test.py BIN_DIR
 
 Tests the verdict and the chart of the endurance run on invented samples.
@@ -6,9 +5,9 @@ Tests the verdict and the chart of the endurance run on invented samples.
 import random
 import xml.dom.minidom
 
-from endurance import chart, verdict
-from endurance.faults import FAULTS
-from harness import TestCase, main
+from tests.bench.endurance import chart, verdict
+from tests.bench.endurance.faults import FAULTS
+from tests.harness import TestCase, main
 
 MINUTES = [i / 12 for i in range(1, 721)]
 BOUNDED = {

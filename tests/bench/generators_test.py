@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: generators_test.py BIN_DIR
 
 Runs the load generators briefly, and checks their loads and their verification. Asserts nothing about speed.
@@ -10,7 +9,7 @@ import sys
 import tempfile
 import zlib
 
-from servers import Bench, harness
+from tests.bench.servers import Bench, harness
 
 
 def dump(directory, *flags):

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Usage: scorecard_test.py BIN_DIR
 
 Runs the scorecard at a tiny scale, and checks its verdicts and its pages. Asserts nothing about speed. The parts that need
-root or a kube-apiserver run only in tools/qualify.
+root or a kube-apiserver run only in tools/dev qualify.
 """
 import argparse
 import json
@@ -10,11 +9,11 @@ import pathlib
 import tempfile
 from xml.etree import ElementTree
 
-import harness
-from scorecard import pages
-from scorecard.__main__ import PARTS, measure_part
-from scorecard.figures import ETCD, KILLED, OURS, Row
-from servers import Bench
+from tests import harness
+from tests.bench.scorecard import pages
+from tests.bench.scorecard.__main__ import PARTS, measure_part
+from tests.bench.scorecard.figures import ETCD, KILLED, OURS, Row
+from tests.bench.servers import Bench
 
 
 class ScorecardTest(harness.TestCase):
@@ -28,7 +27,7 @@ class ScorecardTest(harness.TestCase):
             return measure_part(trials, bench, dict.fromkeys(servers, self.server), argparse.Namespace(runs=runs, scale=0.002))
 
     def command(self, parts):
-        done = harness.run(harness.ROOT / 'tools/scorecard', f'{OURS}={self.server}', f'{ETCD}={self.server}', '--only', parts,
+        done = harness.run(harness.ROOT / 'tools/dev', 'scorecard', f'{OURS}={self.server}', f'{ETCD}={self.server}', '--only', parts,
                            '--runs=1', '--scale=0.002', '--binaries', self.server.parent, '--dir', self.dir, '--kube', self.dir,
                            '--results', self.dir / 'results.json')
         return done, json.loads((self.dir / 'results.json').read_text())
@@ -71,7 +70,7 @@ class ScorecardTest(harness.TestCase):
 
     def test_pages_show_the_saved_results(self):
         for path, text in pages.render(json.loads(pages.RESULTS.read_text())).items():
-            self.assertEqual(path.read_text(), text, 'run `tools/scorecard --report`')
+            self.assertEqual(path.read_text(), text, 'run `tools/dev scorecard --report`')
 
 
 if __name__ == '__main__':

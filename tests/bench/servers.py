@@ -18,8 +18,8 @@ import sys
 import tempfile
 import time
 
-import harness
-from harness import ROOT, Cluster, Member, http_get, tls_context, wait_until
+from tests import harness
+from tests.harness import ROOT, Cluster, Member, http_get, tls_context, wait_until
 
 QUOTA = 16 << 30
 SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.

@@ -17,7 +17,7 @@ function(mainstay_fuzzer name source)
   target_link_options(${name} PRIVATE -fsanitize=fuzzer)
   add_dependencies(fuzzers ${name})
   add_test(NAME ${name}
-    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --bin ${CMAKE_BINARY_DIR}/bin --replay ${name})
+    COMMAND ${CMAKE_SOURCE_DIR}/tools/dev python ${CMAKE_CURRENT_SOURCE_DIR}/run.py --bin ${CMAKE_BINARY_DIR}/bin --replay ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 600 LABELS fuzz)
 endfunction()
 

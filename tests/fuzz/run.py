@@ -13,8 +13,8 @@ import sys
 import tempfile
 import threading
 
-from harness import ROOT
-from harness.prepare import build_preset, prepare
+from tests.harness import ROOT
+from tests.harness.prepare import build_preset, prepare
 
 SOURCES = ROOT / 'tests/fuzz'
 CORPUS_BYTES_MAX = 100_000
@@ -98,7 +98,7 @@ class Fuzzer:
 
     def replay(self):
         """Runs the committed corpus and the seeds once. Returns a summary."""
-        advice = f'Run `tools/fuzz --update {self.name}`, and commit the result.'
+        advice = f'Run `tools/dev fuzz --update {self.name}`, and commit the result.'
         if not self.corpus.exists():
             raise Failure(f'{self.corpus} is missing. {advice}')
         with tempfile.TemporaryDirectory(dir=self.work) as scratch:
@@ -135,7 +135,7 @@ class Fuzzer:
         paths = lines[2:2 + int(lines[0])]
         rows = [line.split() for line in lines[2 + len(paths):] if line.startswith('FT ')]
         if len(rows) != len(paths):
-            raise Failure(f'An input in {self.found} fails. Run `tools/fuzz {self.name}` to see which.')
+            raise Failure(f'An input in {self.found} fails. Run `tools/dev fuzz {self.name}` to see which.')
         return {pathlib.Path(paths[int(row[1])]).read_bytes(): set(row[2:]) for row in rows}
 
     def update(self):
@@ -168,7 +168,7 @@ def choose_inputs(edges_of, inputs_max):
 def parse_arguments():
     """Returns the command line's arguments. The list of fuzzers comes from CMakeLists.txt."""
     names = re.findall(r'(?m)^mainstay_fuzzer\((\w+)', (SOURCES / 'CMakeLists.txt').read_text())
-    parser = argparse.ArgumentParser(prog='tools/fuzz', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev fuzz', description=__doc__)
     parser.add_argument('--bin', type=pathlib.Path, help='use the fuzzers in this directory instead of building them')
     parser.add_argument('--seconds', type=int, default=20, help='how long each fuzzer runs (default: 20)')
     parser.add_argument('--jobs', type=int, default=os.cpu_count(), help='how many fuzzers run at once')

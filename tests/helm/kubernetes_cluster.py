@@ -3,10 +3,10 @@ import re
 import shutil
 
 import yaml
-from harness import ROOT, conda
+from tests.harness import ROOT, conda
 
-from kubeadm import images
-from kubeadm.nodes import SCRIPT, eventually, start_nodes
+from tests.kubeadm import images
+from tests.kubeadm.nodes import SCRIPT, eventually, start_nodes
 
 CHART = 'deploy/helm/mainstay'
 REPOSITORY = 'registry.example.com/mainstay/etcd'

@@ -2,11 +2,11 @@
 import datetime
 
 import yaml
-from harness.docs import section_blocks
+from tests.harness.docs import section_blocks
 
-from kubeadm.nodes import eventually, require
-from kubernetes_cluster import CHART
-from release import Release
+from tests.kubeadm.nodes import eventually, require
+from tests.helm.kubernetes_cluster import CHART
+from tests.helm.release import Release
 
 INSTALL, OPERATE, BITNAMI = (f'kubernetes/helm{suffix}.md' for suffix in ('', '-operations', '-bitnami'))
 BACKUPS = 'file:///backups'

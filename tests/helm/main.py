@@ -1,19 +1,20 @@
 """Takes the Helm chart through its life cycle under real kubelets. See docs/internals/helm-chart.md.
 
 The stage "install" always runs. The logs are in build/chart/logs.
+`tools/dev chart_tests --quick` only lints and renders the chart.
 """
 import argparse
 import pathlib
 import shutil
 import time
 
-from harness import ROOT, golang
-from harness.prepare import prepare, run_or_exit
+from tests.harness import ROOT, golang
+from tests.harness.prepare import prepare, run_or_exit
 
-import kubernetes_cluster
-from kubeadm.nodes import claim_nodes, stop_nodes
-from life_cycle import STAGES
-from release import Release
+from tests.helm import kubernetes_cluster
+from tests.kubeadm.nodes import claim_nodes, stop_nodes
+from tests.helm.life_cycle import STAGES
+from tests.helm.release import Release
 
 WORK, LOGS = ROOT / 'build/chart/nodes', ROOT / 'build/chart/logs'
 
@@ -28,7 +29,7 @@ def run_stages(node, names):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog='tools/chart_tests', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev chart_tests', description=__doc__)
     parser.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
     parser.add_argument('--helm', choices=kubernetes_cluster.HELM_VERSIONS, default=kubernetes_cluster.HELM_VERSIONS[-1])
     parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')

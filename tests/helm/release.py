@@ -2,8 +2,8 @@
 import base64
 import json
 
-from kubeadm.nodes import eventually, require
-from kubernetes_cluster import CHART
+from tests.kubeadm.nodes import eventually, require
+from tests.helm.kubernetes_cluster import CHART
 
 
 class Release:

@@ -9,9 +9,9 @@ import tempfile
 import unittest
 
 import yaml
-from harness import ROOT
+from tests.harness import ROOT
 
-from kubernetes_cluster import CHART, HELM_VERSIONS, TAG, helm
+from tests.helm.kubernetes_cluster import CHART, HELM_VERSIONS, TAG, helm
 
 OWN_SECRETS = {'tls': {'source': 'secret', 'serverSecret': 'a', 'peerSecret': 'b'}, 'auth': {'existingSecret': 'c'}}
 EVERYTHING = {

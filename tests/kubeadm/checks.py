@@ -3,9 +3,9 @@ import base64
 import json
 import secrets
 
-from cluster import STACKED, substitute
-from harness.docs import section_blocks
-from nodes import eventually, require
+from tests.kubeadm.cluster import STACKED, substitute
+from tests.harness.docs import section_blocks
+from tests.kubeadm.nodes import eventually, require
 
 NAMESPACE = 'records'
 PREFIX = f'/registry/configmaps/{NAMESPACE}/record-'

@@ -5,10 +5,10 @@ import re
 import shutil
 
 import yaml
-from harness.docs import section_blocks
+from tests.harness.docs import section_blocks
 
-import images
-from nodes import start_nodes
+from tests.kubeadm import images
+from tests.kubeadm.nodes import start_nodes
 
 # Each cluster starts with one of these versions of Kubernetes. The documentation is written for the newer one.
 OLD_KUBERNETES, KUBERNETES = '1.33.4', '1.34.3'

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import tempfile
 
-from harness.prepare import run_or_exit
+from tests.harness.prepare import run_or_exit
 
 REPOSITORY = 'registry.example.com/kubernetes'
 CONTROL_PLANE = ('kube-apiserver', 'kube-controller-manager', 'kube-scheduler')

@@ -10,12 +10,12 @@ import sys
 import time
 import traceback
 
-import stages
-from checks import Checks, Split
-from cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
-from harness import ROOT, conda, golang, releases
-from harness.prepare import prepare, run_or_exit
-from nodes import claim_nodes, stop_nodes
+from tests.kubeadm import stages
+from tests.kubeadm.checks import Checks, Split
+from tests.kubeadm.cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
+from tests.harness import ROOT, conda, golang, releases
+from tests.harness.prepare import prepare, run_or_exit
+from tests.kubeadm.nodes import claim_nodes, stop_nodes
 
 OUT = ROOT / 'build/kubeadm'
 WORK = OUT / 'nodes'
@@ -106,7 +106,7 @@ def run_cluster(software, store, names, results):
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser(prog='tools/kubeadm', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev kubeadm', description=__doc__)
     source = parser.add_mutually_exclusive_group()
     source.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='package the CMake build directory that contains DIR')
     source.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')

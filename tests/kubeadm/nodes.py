@@ -11,9 +11,9 @@ import subprocess
 import sys
 import time
 
-from harness import wait_until
-from harness.docs import section_blocks
-from harness.prepare import cannot_run
+from tests.harness import wait_until
+from tests.harness.docs import section_blocks
+from tests.harness.prepare import cannot_run
 
 SCRIPT = pathlib.Path(__file__).with_name('nodes.sh')
 # The limit of every command and every wait. Most of them take a few seconds, but test machines are often overloaded.

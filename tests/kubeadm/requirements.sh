@@ -5,4 +5,4 @@ set -eu
 cannot_run() { echo "cannot run: $1"; exit 77; }
 [ "$(id -u)" = 0 ] || cannot_run "the nodes need root; run the command with sudo"
 [ -e /sys/fs/cgroup/memory/tasks ] || cannot_run "the nodes need cgroup v1; boot with systemd.unified_cgroup_hierarchy=0"
-"$(dirname "$0")/../../tools/install_dependencies" kubeadm
+"$(dirname "$0")/../../tools/dev" install_dependencies kubeadm

@@ -5,11 +5,11 @@ import re
 import shlex
 
 import yaml
-from harness.docs import section_blocks
+from tests.harness.docs import section_blocks
 
-from checks import Split, runs_mainstay
-from cluster import KUBERNETES, MANIFEST, PKI, published_image, substitute
-from nodes import eventually, require, run_on_all
+from tests.kubeadm.checks import Split, runs_mainstay
+from tests.kubeadm.cluster import KUBERNETES, MANIFEST, PKI, published_image, substitute
+from tests.kubeadm.nodes import eventually, require, run_on_all
 
 MAINTENANCE = 'kubernetes/kubeadm-maintenance.md'
 QUORUM_LOSS = 'kubernetes/kubeadm-quorum-loss.md'

@@ -134,7 +134,7 @@ short committed;
 // Temporary variables for use within one step. They are not part of the state.
 hidden byte i, next_term;
 
-// ---- The safety properties. tools/model recognizes an assertion by the name of its variable.
+// ---- The safety properties. tools/dev model recognizes an assertion by the name of its variable.
 
 hidden byte one_leader_per_term, no_committed_entry_lost;
 

@@ -1,4 +1,4 @@
-# ./run is not a CTest test, because it needs root and external tools.
+# run.py is not a CTest test, because it needs root and external tools.
 mainstay_script_test(recipes recipes_test.py)
 mainstay_script_test(hardening hardening_test.py)
 if(NOT CMAKE_CROSSCOMPILING)
@@ -6,7 +6,7 @@ if(NOT CMAKE_CROSSCOMPILING)
     ARGS -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DBoost_USE_STATIC_LIBS=${Boost_USE_STATIC_LIBS})
 endif()
 
-add_test(NAME reference_pages COMMAND ${CMAKE_SOURCE_DIR}/tools/write_reference --check ${CMAKE_BINARY_DIR}/bin)
+add_test(NAME reference_pages COMMAND ${CMAKE_SOURCE_DIR}/tools/dev write_reference --check ${CMAKE_BINARY_DIR}/bin)
 mainstay_timeout(reference_pages 600)
 
 # The example is built with plain flags, so it cannot link an instrumented library.

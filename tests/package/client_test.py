@@ -4,7 +4,7 @@ Installs the client library, builds the documented example against that installa
 """
 import shutil
 
-from harness import ROOT, TestCase, binary, check_output, main
+from tests.harness import ROOT, TestCase, binary, check_output, main
 
 
 class ClientPackageTest(TestCase):

@@ -10,7 +10,7 @@ import struct
 import subprocess
 import tempfile
 
-from harness import ROOT, TestCase, binary, main
+from tests.harness import ROOT, TestCase, binary, main
 
 PROGRAMS = re.search(r'set\(programs (.*)\)', (ROOT / 'deploy/CMakeLists.txt').read_text())[1].split()
 # The instructions that can be the target of an indirect call: endbr64, bti c and paciasp.

@@ -7,7 +7,7 @@ import re
 import socket
 import subprocess
 
-from harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate
+from tests.harness import ROOT, TIMEOUT_S, TestCase, binary, docs, main, self_signed_certificate
 
 
 class RecipesTest(TestCase):

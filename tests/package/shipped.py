@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: shipped.py BIN_DIR [CTEST_ARGUMENT...]
 
 Runs the quick tier's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked archive. The
@@ -10,8 +9,8 @@ import shutil
 import subprocess
 import sys
 
-from harness import ROOT
-from harness.prepare import run_or_exit
+from tests.harness import ROOT
+from tests.harness.prepare import run_or_exit
 
 BUILD = ROOT / 'build/release'
 SHIPPED = BUILD / 'shipped'

@@ -5,8 +5,8 @@ import shutil
 import subprocess
 import sys
 
-from harness import ROOT, docs
-from harness.prepare import cannot_run, prepare, run_or_exit
+from tests.harness import ROOT, docs
+from tests.harness.prepare import cannot_run, prepare, run_or_exit
 
 CODENAMES = {12: 'bookworm', 13: 'trixie'}
 ROOTS = ROOT / 'build/qualify/debian'

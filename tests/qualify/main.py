@@ -6,25 +6,25 @@ this commit does not run again. The exit status is 0 only if all selected steps 
 import argparse
 import sys
 
-from harness import ROOT
-from harness.steps import exit_on_sigterm, select_steps
-from qualification import Qualification, ReleaseStep
+from tests.harness import ROOT
+from tests.harness.steps import exit_on_sigterm, select_steps
+from tests.qualify.qualification import Qualification, ReleaseStep
 
-SUITE = 'python3 tests/qualify/suites.py'
+SUITE = 'tools/dev python tests/qualify/suites.py'
 # The quick steps come first, so that most faults show early.
 STEPS = {
     'test': ReleaseStep('tools/test', minutes=20),
-    'check': ReleaseStep('tools/install_dependencies check && tools/check --all', minutes=30),
+    'check': ReleaseStep('tools/dev install_dependencies check && tools/dev check --all', minutes=30),
     'workflow': ReleaseStep(f'{SUITE} workflow', minutes=1),
-    'model': ReleaseStep('tools/model --large', minutes=3),
-    'storage': ReleaseStep('tools/storage_tests', minutes=8),
-    'upgrade': ReleaseStep('tools/upgrade_tests', minutes=15),
-    'robustness': ReleaseStep('tools/robustness', minutes=20),
-    'partial': ReleaseStep('tools/partial_failures', minutes=20),
-    'kubeadm': ReleaseStep('tools/kubeadm', minutes=40),
-    'planted_split': ReleaseStep('tools/kubeadm --release 0.2.0 --expect-split lost-disk founder-window', minutes=10),
-    'chart': ReleaseStep('tools/chart_tests --quick && tools/chart_tests', minutes=25),
-    'interop': ReleaseStep('tools/interop --full', minutes=30),
+    'model': ReleaseStep('tools/dev model --large', minutes=3),
+    'storage': ReleaseStep('tools/dev storage_tests', minutes=8),
+    'upgrade': ReleaseStep('tools/dev upgrade_tests', minutes=15),
+    'robustness': ReleaseStep('tools/dev robustness', minutes=20),
+    'partial': ReleaseStep('tools/dev partial_failures', minutes=20),
+    'kubeadm': ReleaseStep('tools/dev kubeadm', minutes=40),
+    'planted_split': ReleaseStep('tools/dev kubeadm --release 0.2.0 --expect-split lost-disk founder-window', minutes=10),
+    'chart': ReleaseStep('tools/dev chart_tests --quick && tools/dev chart_tests', minutes=25),
+    'interop': ReleaseStep('tools/dev interop --full', minutes=30),
     'other_etcd': ReleaseStep(f'{SUITE} other_etcd', minutes=10),
     'clients': ReleaseStep(f'{SUITE} clients', minutes=10),
     'apiserver': ReleaseStep(f'{SUITE} apiserver', minutes=40),
@@ -37,21 +37,21 @@ STEPS = {
     'debian12': ReleaseStep(f'{SUITE} debian12', minutes=25),
     'debian13': ReleaseStep(f'{SUITE} debian13', minutes=25),
     'conda_forge': ReleaseStep(f'{SUITE} conda_forge', minutes=80),
-    'asan': ReleaseStep('tools/sanitize address', minutes=45),
-    'tsan': ReleaseStep('tools/sanitize thread', minutes=45),
-    'coverage': ReleaseStep('tools/coverage', minutes=45),
+    'asan': ReleaseStep('tools/dev sanitize address', minutes=45),
+    'tsan': ReleaseStep('tools/dev sanitize thread', minutes=45),
+    'coverage': ReleaseStep('tools/dev coverage', minutes=45),
     'faults': ReleaseStep(f'{SUITE} faults', minutes=45),
-    'endurance': ReleaseStep('tools/endurance', minutes=65),
-    'power_cuts': ReleaseStep('tools/soak --power-cuts 10000', minutes=20),
-    'drills': ReleaseStep('tools/soak --drills', minutes=60),
-    'mutations': ReleaseStep('tools/soak --mutations', minutes=45),
-    'simulator': ReleaseStep('tools/soak', minutes=60),
-    'fuzz': ReleaseStep('tools/fuzz --seconds 600', minutes=80),
+    'endurance': ReleaseStep('tools/dev endurance', minutes=65),
+    'power_cuts': ReleaseStep('tools/dev soak --power-cuts 10000', minutes=20),
+    'drills': ReleaseStep('tools/dev soak --drills', minutes=60),
+    'mutations': ReleaseStep('tools/dev soak --mutations', minutes=45),
+    'simulator': ReleaseStep('tools/dev soak', minutes=60),
+    'fuzz': ReleaseStep('tools/dev fuzz --seconds 600', minutes=80),
 }
 
 
 def main():
-    parser = argparse.ArgumentParser(prog='tools/qualify', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev qualify', description=__doc__)
     action = parser.add_mutually_exclusive_group()
     action.add_argument('--status', action='store_true', help='print the table, and run nothing')
     action.add_argument('--again', action='store_true', help='also run the steps that have already passed')

@@ -6,8 +6,8 @@ import json
 import sys
 import time
 
-from harness.prepare import CANNOT_RUN, run_or_exit
-from harness.steps import Step, run_step
+from tests.harness.prepare import CANNOT_RUN, run_or_exit
+from tests.harness.steps import Step, run_step
 
 PASSED, FAILED, NOT_RUN = 'passed', 'FAILED', 'not run'
 SLOWDOWN = 5  # A step fails if it takes this many times as long as expected, plus BUILD_MINUTES.
@@ -53,7 +53,7 @@ class Qualification:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                sys.exit('tools/qualify is already running in this checkout. Use --status to see its results.')
+                sys.exit('tools/dev qualify is already running in this checkout. Use --status to see its results.')
             for name in names:
                 if again or not self.has_passed(name):
                     self._run_step(name)

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Tests that tools/qualify resumes, and that it never counts a step as passed that did not pass for this commit."""
+"""Tests that tools/dev qualify resumes, and that it never counts a step as passed that did not pass for this commit."""
 import contextlib
 import io
 import pathlib
@@ -7,7 +6,7 @@ import subprocess
 import tempfile
 import unittest
 
-from qualification import Qualification, ReleaseStep
+from tests.qualify.qualification import Qualification, ReleaseStep
 
 COMMIT = 'git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q --allow-empty -m change'
 

@@ -1,6 +1,6 @@
 """Usage: suites.py NAME
 
-Installs what one step of tools/qualify needs, and runs that step. These steps combine tests that have no command in tools/.
+Installs what one step of tools/dev qualify needs, and runs that step. These steps combine tests that have no command of their own.
 """
 import os
 import pathlib
@@ -9,10 +9,10 @@ import subprocess
 import sys
 import tempfile
 
-import debian
-from harness import ROOT, Cluster, conda, golang, set_bin_dir
-from harness.prepare import build_preset, cannot_run, prepare, run_or_exit
-from harness.steps import exit_on_sigterm, seed_of_commit
+from tests.qualify import debian
+from tests.harness import ROOT, Cluster, conda, golang, set_bin_dir
+from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from tests.harness.steps import exit_on_sigterm, seed_of_commit
 
 
 def run(*command, **env):
@@ -22,6 +22,11 @@ def run(*command, **env):
         sys.exit(status)
 
 
+def run_python(path, *arguments, **env):
+    """Like run(), for a Python file in tests/."""
+    run('tools/dev', 'python', path, *arguments, **env)
+
+
 def require_root(purpose):
     if os.geteuid() != 0:
         cannot_run(f'this step needs root for {purpose}; run the command with sudo')
@@ -29,7 +34,7 @@ def require_root(purpose):
 
 def build_programs(group='go'):
     """Installs a group of Debian packages and builds Mainstay's programs. Returns the directory of the programs."""
-    run('tools/install_dependencies', group)
+    run('tools/dev', 'install_dependencies', group)
     return prepare('building Mainstay', lambda: build_preset('release', 'programs'))
 
 
@@ -46,12 +51,13 @@ def install_etcd34():
 
 def other_etcd():
     binaries = build_programs()
-    run('tests/conformance/migration', 'refused', install_etcd34() / 'etcd', binaries)
+    run_python('tests/interop/migration.py', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
         etcd = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
         for mode, *arguments in ['single'], ['rolling', 100], ['live', 'MigrateTest']:
-            run('tests/conformance/migration', mode, etcd, binaries, *arguments)
-    run('tests/conformance/migration', 'newer', prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
+            run_python('tests/interop/migration.py', mode, etcd, binaries, *arguments)
+    run_python('tests/interop/migration.py', 'newer',
+               prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
     print('The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.')
 
 
@@ -73,22 +79,22 @@ def apiserver():
     set_bin_dir(binaries)
     with Cluster(1) as cluster:
         member, = cluster.start()
-        run('tests/conformance/kube/kube.py', '--apiserver-dir', kube, '--etcd', f'http://{member.address}',
-            '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
+        run_python('tests/apiserver/kube.py', '--apiserver-dir', kube, '--etcd', f'http://{member.address}',
+                   '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
     for flags in [], ['--encrypt']:
-        run('tests/conformance/kube/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
-    run('tests/conformance/kube/revert.py', '--bin', binaries, '--apiserver-dir', kube)
+        run_python('tests/apiserver/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
+    run_python('tests/apiserver/revert.py', '--bin', binaries, '--apiserver-dir', kube)
     # The limit for an outage is generous, because the speed of the machine must not decide the result.
-    run('tests/conformance/kube/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp(),
-        '--outage', 60)
+    run_python('tests/apiserver/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp(),
+               '--outage', 60)
     print('A real API server works with the store, also under faults and after an undelete or a revert.')
 
 
 def scorecard():
     require_root('a memory cgroup')
-    run('tools/install_dependencies', 'go')
+    run('tools/dev', 'install_dependencies', 'go')
     # With a results file of its own, the scorecard leaves the checkout unchanged.
-    run('tools/scorecard', '--kube', conda.kubernetes(), '--results', 'build/qualify/scorecard.json')
+    run('tools/dev', 'scorecard', '--kube', conda.kubernetes(), '--results', 'build/qualify/scorecard.json')
 
 
 def seaweedfs():
@@ -96,7 +102,7 @@ def seaweedfs():
     prepare('building the contract tests', lambda: build_preset('release', 'objstore_test'))
     weed = conda.install('seaweedfs-4.18', ['seaweedfs=4.18'], ['weed']) / 'weed'
     for test in 's3_test.py', 'cloud_test.py':
-        run(sys.executable, f'tests/integration/backup/{test}', binaries, MAINSTAY_WEED=weed)
+        run_python(f'tests/integration/backup/{test}', binaries, MAINSTAY_WEED=weed)
     print('The backup tests pass against SeaweedFS.')
 
 
@@ -118,8 +124,8 @@ def packages():
     build_preset('release', 'ms_client')  # One test runs `cmake --install`.
     scanners = conda.install('scanners-0.70-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'], ['trivy', 'pyspdxtools'])
     path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, unpack_promtool(), os.environ['PATH']]
-    run('tools/release')
-    run('tests/package/run', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
+    run('tools/dev', 'release')
+    run('tools/dev', 'package_tests', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
     print('The artifacts for amd64 and arm64 pass their tests.')
 
 
@@ -140,30 +146,30 @@ def unpack_archive(preset):
 
 
 def shipped():
-    run('tools/install_dependencies', 'test')
+    run('tools/dev', 'install_dependencies', 'test')
     prepare('building the tests', lambda: build_preset('release', 'all'))
-    run('tests/package/shipped.py', unpack_archive('release'), '-j', os.cpu_count() + 1)
+    run_python('tests/package/shipped.py', unpack_archive('release'), '-j', os.cpu_count() + 1)
 
 
 def other_host(preset):
     require_root('chroot and namespaces')
-    run('tools/install_dependencies', 'namespaces')
+    run('tools/dev', 'install_dependencies', 'namespaces')
     libc = '../x86_64-conda-linux-gnu/sysroot/lib64/libc-2.28.so'
     libraries = (conda.install('glibc-2.28', ['sysroot_linux-64=2.28'], [libc]) / libc).parent
-    run('tests/integration/backup/other_host_test.py', unpack_archive(preset), libraries)
+    run_python('tests/integration/backup/other_host_test.py', unpack_archive(preset), libraries)
     print('The copied binaries form a cluster with mutual TLS by host name, back up to S3 and restore.')
 
 
 def follow_readme(version):
     require_root('debootstrap and chroot')
-    run('tools/install_dependencies', 'debootstrap')
+    run('tools/dev', 'install_dependencies', 'debootstrap')
     debian.follow_readme(version)
 
 
 def conda_forge():
     if not shutil.which('micromamba'):
         cannot_run('the build with conda-forge needs micromamba in the PATH')
-    run('tools/install_dependencies', 'test')  # The tests run programs that the environment lacks.
+    run('tools/dev', 'install_dependencies', 'test')  # The tests run programs that the environment lacks.
     prefix, build = conda.PREFIXES / 'mainstay', ROOT / 'build/conda-forge'
     # Start anew, because the step is about the current versions.
     run('rm', '-rf', prefix, build)

@@ -1,16 +1,15 @@
-#!/usr/bin/env python3
 """Usage: MAINSTAY_OLD_BIN=DIR data_test.py BIN_DIR [TEST...]
 
 Tests that this version and the release in MAINSTAY_OLD_BIN read each other's data directories, snapshots and backups,
-and that the command-line client of each works with the members of the other. tools/upgrade_tests runs this script.
+and that the command-line client of each works with the members of the other. tools/dev upgrade_tests runs this script.
 """
 import os
 import pathlib
 import signal
 
-from harness import TestCase, binary, check_output, encode, main, run, wait_until
-from harness.backups import BackupCluster, now, state
-from harness.member_state import describe, disarm, write_history
+from tests.harness import TestCase, binary, check_output, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, now, state
+from tests.harness.member_state import describe, disarm, write_history
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve()
 # This value is large enough to be compressed in the WAL, the value log and on peer links.

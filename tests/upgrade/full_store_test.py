@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Usage: MAINSTAY_OLD_BIN=DIR MAINSTAY_ETCDS=BINARY:... full_store_test.py BIN_DIR [TEST...]
 
 Tests that a cluster with a full store and prefix quotas can be upgraded from release 0.2.0, and rolled back to each of
-the etcd binaries. tools/upgrade_tests runs this script.
+the etcd binaries. tools/dev upgrade_tests runs this script.
 """
 import json
 import os
@@ -10,8 +9,8 @@ import pathlib
 import re
 import signal
 
-from harness import FastTestCase, Member, binary, check_output, encode, main, run, wait_until
-from harness.backups import BackupCluster, now, state
+from tests.harness import FastTestCase, Member, binary, check_output, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, now, state
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve() / 'mainstay'
 ETCDS = [pathlib.Path(path) for path in os.environ['MAINSTAY_ETCDS'].split(':')]

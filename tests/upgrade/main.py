@@ -6,11 +6,10 @@ import argparse
 import pathlib
 import sys
 
-from harness import ROOT, golang, releases
-from harness.prepare import build_preset, prepare
-from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps
+from tests.harness import ROOT, golang, releases
+from tests.harness.prepare import build_preset, prepare
+from tests.harness.steps import Step, exit_on_sigterm, python, run_steps, seed_of_commit, select_steps
 
-HERE = pathlib.Path(__file__).resolve().parent
 CRASH = golang.TOOLS / 'crash'
 
 
@@ -25,14 +24,14 @@ def define_steps(old, new, seed, etcds=()):
         'replace': Step([*change(old, new), *replace]),
         'replace_back': Step([*change(new, old), *replace]),
         'rolling': Step([*change(old, new), *restart]),
-        'data': Step([sys.executable, HERE / 'data_test.py', new, '-v'], env={'MAINSTAY_OLD_BIN': old}),
-        'full_store': Step([sys.executable, HERE / 'full_store_test.py', new, '-v'],
+        'data': Step(python('tests.upgrade.data_test', new, '-v'), env={'MAINSTAY_OLD_BIN': old}),
+        'full_store': Step(python('tests.upgrade.full_store_test', new, '-v'),
                            env={'MAINSTAY_OLD_BIN': old, 'MAINSTAY_ETCDS': ':'.join(str(path / 'etcd') for path in etcds)}),
     }
 
 
 def main():
-    parser = argparse.ArgumentParser(prog='tools/upgrade_tests', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev upgrade_tests', description=__doc__)
     parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
     parser.add_argument('--seed', type=int, help='the seed of the load and the faults (default: derived from the commit)')
     parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')

@@ -1,8 +1,8 @@
 # Toolchain file for cross-compiling to arm64 with Debian's cross compiler and a sysroot of Debian's arm64 packages.
-# `tools/install_dependencies arm64` provides both. ctest runs the test binaries under qemu-user.
+# `tools/dev install_dependencies arm64` provides both. ctest runs the test binaries under qemu-user.
 get_filename_component(CMAKE_SYSROOT ${CMAKE_CURRENT_LIST_DIR}/../../build/arm64-sysroot ABSOLUTE CACHE)
 if(NOT EXISTS ${CMAKE_SYSROOT}/packages)
-  message(FATAL_ERROR "The arm64 libraries are missing. Run `tools/install_dependencies arm64`.")
+  message(FATAL_ERROR "The arm64 libraries are missing. Run `tools/dev install_dependencies arm64`.")
 endif()
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)

@@ -97,8 +97,8 @@ endfunction()
 
 # mainstay_library(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...)
 #
-# Defines the static library ms_<name> for one directory of src/. It also adds <name>_link_test, which
-# links the library on its own and so fails if a dependency is missing from DEPS or LIBS.
+# Defines the static library ms_<name> for one directory of src/. A build with tests also links the
+# library on its own, as <name>_link_test, and so fails if a dependency is missing from DEPS or LIBS.
 function(mainstay_library name)
   cmake_parse_arguments(ARG "" "" "SRCS;DEPS;LIBS" ${ARGN})
   set(target ms_${name})
@@ -124,7 +124,6 @@ function(mainstay_library name)
   endif()
   add_executable(${name}_link_test ${main})
   target_link_libraries(${name}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${target}>)
-  add_test(NAME ${name}_links_alone COMMAND ${name}_link_test)
 endfunction()
 
 # Limits the ctest test `name` to `seconds`, or to ten times as long in a sanitizer or coverage build.
@@ -144,7 +143,7 @@ function(mainstay_script_test name script)
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 300)
   endif()
-  set(interpreter python3 -B)
+  set(interpreter ${CMAKE_SOURCE_DIR}/tools/dev python)
   if(script MATCHES "\\.sh$")
     set(interpreter bash)
   endif()

@@ -4,9 +4,9 @@ import pathlib
 import sys
 import time
 
-from harness import ROOT
-from harness.prepare import build_preset, prepare, run_or_exit
-from servers import Bench, say
+from tests.harness import ROOT
+from tests.harness.prepare import build_preset, prepare, run_or_exit
+from tests.bench.servers import Bench, say
 
 from . import chart, verdict
 from .records import Records
@@ -14,7 +14,7 @@ from .run import endure
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog='tools/endurance', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev endurance', description=__doc__)
     parser.add_argument('--minutes', type=float, default=60, help='the duration of the load (default: %(default)s)')
     parser.add_argument('--rate', type=int, default=720, help='writes per second (default: %(default)s, as from 5,000 nodes)')
     parser.add_argument('--seed', type=int, default=1, help='the seed of the load, the clients and the faults (default: %(default)s)')
@@ -36,7 +36,7 @@ def main():
     records = Records(directory / 'records.jsonl')
     if not options.judge:
         if not options.bin:
-            run_or_exit(ROOT / 'tools/install_dependencies')
+            run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
             options.bin = prepare('building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload'))
         directory.mkdir(parents=True)
         say(f'The logs and the results go to {directory}.')

@@ -1,7 +1,7 @@
 """Draws each figure of a run over time."""
 import math
 
-from svg import image, text
+from tests.bench.svg import image, text
 
 from .records import STEADY
 from .verdict import FIGURES, WARM_UP, WINDOWS, Figure, floors, outcome

@@ -8,9 +8,9 @@ import statistics
 import threading
 import time
 
-import harness
-from harness.backups import state
-from servers import Server, cpu_seconds_of, proc_number, space_bytes_of
+from tests import harness
+from tests.harness.backups import state
+from tests.bench.servers import Server, cpu_seconds_of, proc_number, space_bytes_of
 
 from . import faults
 from .visitors import Visitors

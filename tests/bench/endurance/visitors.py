@@ -5,7 +5,7 @@ import http.client
 import json
 import subprocess
 
-from harness import encode
+from tests.harness import encode
 
 LEDGER = '/ledger/'
 PATIENCE_S = 3

@@ -12,9 +12,9 @@ import sys
 import time
 import traceback
 
-from harness import ROOT, check_output, golang
-from harness.prepare import build_preset, prepare, run_or_exit
-from servers import Bench, common_options, say
+from tests.harness import ROOT, check_output, golang
+from tests.harness.prepare import build_preset, prepare, run_or_exit
+from tests.bench.servers import Bench, common_options, say
 
 from . import cluster, floods, pages, reads, writes
 from .candidate import Candidate
@@ -87,7 +87,7 @@ def find_servers(options):
     """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them."""
     servers = {OURS: None, ETCD: None} | {name: pathlib.Path(path).resolve() for name, path in options.servers}
     if not servers[OURS]:
-        run_or_exit(ROOT / 'tools/install_dependencies')
+        run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
         servers[OURS] = prepare('building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')) / 'mainstay'
     if not servers[ETCD]:
         # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
@@ -98,7 +98,7 @@ def find_servers(options):
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog='tools/scorecard', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev scorecard', description=__doc__)
     parser.add_argument('servers', metavar='NAME=BINARY', nargs='*', type=lambda text: text.split('=', 1),
                         help=f'the servers to measure; {OURS} and {ETCD} are built unless they are named')
     parser.add_argument('--only', metavar='PART,...', type=lambda text: text.split(','), default=list(PARTS),

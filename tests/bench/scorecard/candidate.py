@@ -6,8 +6,8 @@ import signal
 import threading
 import time
 
-from harness import encode
-from servers import Server, finish
+from tests.harness import encode
+from tests.bench.servers import Server, finish
 
 MB = 1e6
 ONE = {'connections': 1, 'streams': 1}  # The flags of `load` for one request at a time.

@@ -1,5 +1,5 @@
 """Draws Mainstay's figures as shares of etcd's."""
-from svg import image, text
+from tests.bench.svg import image, text
 
 from .figures import AHEAD, BEHIND, TIE
 

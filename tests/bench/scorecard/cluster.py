@@ -3,7 +3,7 @@ import functools
 import signal
 import time
 
-from harness import wait_until
+from tests.harness import wait_until
 
 from .candidate import quiet_client, revision_of, usage
 

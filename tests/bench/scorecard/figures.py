@@ -2,7 +2,7 @@
 import dataclasses
 import statistics
 
-from report import number
+from tests.bench.report import number
 
 OURS, ETCD = 'Mainstay', 'etcd'
 KILLED = 'killed'  # The value of a run in which the member exceeded its memory limit.

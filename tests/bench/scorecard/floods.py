@@ -1,8 +1,8 @@
 """The trials in which one client floods the server: beside a quiet client, and against a member with little memory."""
 import functools
 
-from harness import wait_until
-from servers import Server
+from tests.harness import wait_until
+from tests.bench.servers import Server
 
 from .candidate import quiet_client, usage
 from .cgroup import MemoryCgroup

@@ -3,8 +3,8 @@ import collections
 import json
 import re
 
-import report
-from harness import ROOT
+from tests.bench import report
+from tests.harness import ROOT
 
 from . import chart
 from .figures import AHEAD, BEHIND, ETCD, OURS, TIE, UNKNOWN, Row, rows_of

@@ -7,8 +7,8 @@ import statistics
 import subprocess
 import time
 
-from harness import conda
-from harness.apiserver import RUN_APISERVER, Api
+from tests.harness import conda
+from tests.harness.apiserver import RUN_APISERVER, Api
 
 from .candidate import MB, ONE, quiet_client, revision_of, usage
 

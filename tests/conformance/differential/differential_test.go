@@ -84,7 +84,7 @@ func TestRandomRequestsGetTheSameResponses(t *testing.T) {
 					t.Fatalf("the requests never reached these outcomes: %q", missingOutcomes(p.reached))
 				}
 				if err := g.round(); err != nil {
-					t.Fatalf("%v\nTo repeat: tools/interop --seed %d differential", err, seed)
+					t.Fatalf("%v\nTo repeat: tools/dev interop --seed %d differential", err, seed)
 				}
 			}
 			var lines []string

@@ -1,7 +1,7 @@
 // Command partial runs one scenario of a partial network or disk failure against Mainstay or etcd. It checks that the
 // cluster stays safe and recovers, and records what the clients notice. See docs/internals/partial-failures.md.
 //
-// Start it through tools/partial_failures, which gives it its own network, mount and PID namespaces. It is the first
+// Start it through tools/dev partial_failures, which gives it its own network, mount and PID namespaces. It is the first
 // process of that PID namespace, so its exit ends the members and leaves nothing behind.
 //
 // The command writes its result to the file result.json, and exits with 0 whenever it has done so.
@@ -120,7 +120,7 @@ func main() {
 		log.Fatalf("there is no scenario %q", *name)
 	}
 	if os.Getpid() != 1 {
-		log.Fatal("this program needs its own namespaces; start it through tools/partial_failures")
+		log.Fatal("this program needs its own namespaces; start it through tools/dev partial_failures")
 	}
 	s := all[i]
 	s.flags = append(s.flags, strings.Fields(*flags)...)

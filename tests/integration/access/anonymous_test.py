@@ -6,7 +6,7 @@ import re
 import shutil
 import socket
 
-from harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, wait_until
+from tests.harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, wait_until
 
 SECRET = 'confidential'
 STUCK = 'serving only status and health requests'

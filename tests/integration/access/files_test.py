@@ -4,7 +4,7 @@ import shutil
 import ssl
 import subprocess
 
-from harness import FastTestCase, check_output, http_get, main, wait_until
+from tests.harness import FastTestCase, check_output, http_get, main, wait_until
 
 
 class FilesTest(FastTestCase):

@@ -4,7 +4,7 @@ import re
 import socket
 import time
 
-from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
 
 NAME = {'name': encode('q')}
 

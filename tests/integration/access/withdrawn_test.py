@@ -2,7 +2,7 @@
 import json
 import socket
 
-from harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, encode, http2, main, wait_until
 
 PREFIX = {'key': encode('app'), 'range_end': encode('apq')}
 KEY = {'key': encode('app/x')}

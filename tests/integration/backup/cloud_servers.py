@@ -8,7 +8,7 @@ import socket
 import threading
 import urllib.parse
 
-from s3_servers import BUCKET, KEY_ID, SECRET, Handler, authorization, error, exchange, xml
+from tests.integration.backup.s3_servers import BUCKET, KEY_ID, SECRET, Handler, authorization, error, exchange, xml
 
 WEB_TOKEN, CONTAINER_TOKEN, METADATA_TOKEN = 'hush-web/token+', 'hush-container-token', 'hush-metadata-token'
 

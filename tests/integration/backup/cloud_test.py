@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: cloud_test.py BIN_DIR [TEST...]
 
 Tests backups under the conditions of a cloud account: roles instead of keys, proxies, regions and bucket policies.
@@ -10,10 +9,10 @@ import socket
 import ssl
 import unittest.mock
 
-from cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
-from harness import Cluster, TestCase, main, self_signed_certificate, wait_until
-from harness.backups import BackupCluster, metric
-from s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.integration.backup.cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
+from tests.harness import Cluster, TestCase, main, self_signed_certificate, wait_until
+from tests.harness.backups import BackupCluster, metric
+from tests.integration.backup.s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error
 
 KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
 SSE = 'x-amz-server-side-encryption'

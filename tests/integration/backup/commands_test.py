@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: commands_test.py BIN_DIR [TEST...]
 
 Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and on buckets that refuse or delay requests.
@@ -11,10 +10,10 @@ import signal
 import threading
 import urllib.parse
 
-from harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until
-from harness.backups import BackupCluster, state
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
-from write_once import NO_REASON, WriteOnceLink
+from tests.harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until
+from tests.harness.backups import BackupCluster, state
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.integration.backup.write_once import NO_REASON, WriteOnceLink
 
 TESTS = ['list', 'put', 'get', 'overwrite', 'delete', 'multipart', 'list uploads', 'abort uploads', 'key']
 

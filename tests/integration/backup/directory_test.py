@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: directory_test.py BIN_DIR [TEST...]
 
 Real members write backups to a directory, and mainstayutl reads them.
@@ -12,8 +11,8 @@ import subprocess
 import unittest
 import unittest.mock
 
-from harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until
-from harness.backups import BackupCluster, enable_auth, everything_on, metric, now, state
+from tests.harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, enable_auth, everything_on, metric, now, state
 
 
 @contextlib.contextmanager

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Usage: MAINSTAY_ETCD=BINARY etcd_test.py BIN_DIR [TEST...]
 
 Tests backups, snapshots and a full store together with a stock etcd, which must have etcdutl in the same directory.
-tools/interop runs this script.
+tools/dev interop runs this script.
 """
 import os
 import pathlib
@@ -10,8 +9,8 @@ import re
 import shutil
 import subprocess
 
-from harness import TestCase, check_output, encode, main, run, wait_until
-from harness.backups import BackupCluster, enable_auth, everything_on, now, state
+from tests.harness import TestCase, check_output, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, enable_auth, everything_on, now, state
 
 ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: immutable_test.py BIN_DIR [TEST...]
 
 Tests backups to a bucket whose objects can be neither replaced nor deleted.
@@ -8,10 +7,10 @@ import os
 import random
 import unittest.mock
 
-from harness import Cluster, TestCase, main, wait_until
-from harness.backups import BackupCluster, metric, state
-from s3_servers import KEY_ID, SECRET, S3Server, error
-from write_once import ALIBABA, CLOUDFLARE, NO_REASON, WriteOnceLink
+from tests.harness import Cluster, TestCase, main, wait_until
+from tests.harness.backups import BackupCluster, metric, state
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, S3Server, error
+from tests.integration.backup.write_once import ALIBABA, CLOUDFLARE, NO_REASON, WriteOnceLink
 
 STEPS = 'backup', 'log', 'prune'
 

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Usage: other_host_test.py BIN_DIR GLIBC_DIR [TEST...]
 
 Runs the static binaries in a root directory that has RHEL's settings, and no libraries but those in GLIBC_DIR. Each binary
-is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/qualify runs it, not ctest.
+is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/dev qualify runs it, not ctest.
 """
 import contextlib
 import functools
@@ -17,12 +16,12 @@ import subprocess
 import sys
 import unittest.mock
 
-from harness import TIMEOUT_S, Cluster, TestCase, binary, check_output, main, run, self_signed_certificate, set_bin_dir
-from harness.backups import BackupCluster
-from harness.cluster import http_get, tls_context
-from harness.dns import A, dns_server
-from harness.process import wait_until
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+from tests.harness import TIMEOUT_S, Cluster, TestCase, binary, check_output, main, run, self_signed_certificate, set_bin_dir
+from tests.harness.backups import BackupCluster
+from tests.harness.cluster import http_get, tls_context
+from tests.harness.dns import A, dns_server
+from tests.harness.process import wait_until
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
 
 HOSTS = [f'{name}.cluster.test' for name in ('m1', 'm2', 'm3', 's3')]
 RHEL_BUNDLE = 'etc/pki/tls/certs/ca-bundle.crt'

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find them."""
 import contextlib
 import glob
@@ -9,9 +8,9 @@ import subprocess
 import threading
 import unittest
 
-from harness import TIMEOUT_S, TestCase, binary, main, run, wait_until
-from harness.backups import BackupCluster, enable_auth, now, state
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+from tests.harness import TIMEOUT_S, TestCase, binary, main, run, wait_until
+from tests.harness.backups import BackupCluster, enable_auth, now, state
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
 
 WEB = '/registry/deployments/shop/web'
 

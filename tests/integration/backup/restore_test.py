@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: restore_test.py BIN_DIR [TEST...]
 
 mainstayutl takes its settings from the server's variables, and restores all members of a cluster to the same state.
@@ -11,8 +10,8 @@ import shlex
 import shutil
 import subprocess
 
-from harness import TestCase, encode, main, run, wait_until
-from harness.backups import BackupCluster, now, state
+from tests.harness import TestCase, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, now, state
 
 BUMP = 1_000_000_000
 

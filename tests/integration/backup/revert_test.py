@@ -1,12 +1,11 @@
-#!/usr/bin/env python3
-"""Tests `mainstayctl revert` on a real member. tests/conformance/kube/revert.py tests it under real controllers."""
+"""Tests `mainstayctl revert` on a real member. tests/apiserver/revert.py tests it under real controllers."""
 import json
 import os
 import pty
 import subprocess
 
-from harness import TIMEOUT_S, main, run
-from undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted, field
+from tests.harness import TIMEOUT_S, main, run
+from tests.integration.backup.undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted, field
 
 
 def secret(password):

@@ -21,7 +21,7 @@ import time
 import urllib.parse
 import uuid
 
-from harness import TIMEOUT_S, Process, wait_until
+from tests.harness import TIMEOUT_S, Process, wait_until
 
 KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
 
@@ -156,7 +156,7 @@ class S3Server(Process):
         super().__init__(host.work / 's3.log')
         self.dir, self.port, self.weed = host.work / 's3', host.reserve_port(), os.environ.get('MAINSTAY_WEED')
         self.dir.mkdir()
-        self.command = [sys.executable, '-B', os.path.abspath(__file__), self.dir, str(self.port)]
+        self.command = [sys.executable, '-m', __name__, self.dir, str(self.port)]
         if self.weed:
             (self.dir / 's3.json').write_text(json.dumps({'identities': [
                 {'name': 'test', 'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}], 'actions': ['Admin']}]}))

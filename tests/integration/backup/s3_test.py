@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: s3_test.py BIN_DIR [TEST...]
 
 Tests backups to an S3 server that denies access, is full, drops connections, returns wrong data or is slow.
@@ -13,9 +12,9 @@ import ssl
 import threading
 import unittest.mock
 
-from harness import Cluster, TestCase, main, run, self_signed_certificate, wait_until
-from harness.backups import BackupCluster, metric, state
-from s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.harness import Cluster, TestCase, main, run, self_signed_certificate, wait_until
+from tests.harness.backups import BackupCluster, metric, state
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
 
 
 class S3Test(TestCase):

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl undelete` on real members. The Kubernetes objects are written as the API server would store them.
 
-tests/conformance/kube/undelete.py tests the command under real controllers.
+tests/apiserver/undelete.py tests the command under real controllers.
 """
 import base64
 import json
@@ -12,8 +11,8 @@ import shutil
 import subprocess
 import zlib
 
-from harness import TIMEOUT_S, TestCase, encode, main, run, wait_until
-from harness.backups import BackupCluster, enable_auth, now, state
+from tests.harness import TIMEOUT_S, TestCase, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster, enable_auth, now, state
 
 NAMESPACE = '/registry/namespaces/shop'
 ACCOUNT = '/registry/serviceaccounts/shop/default'

@@ -3,7 +3,7 @@ import collections
 import threading
 import time
 
-from s3_servers import FaultyLink, Relay, error
+from tests.integration.backup.s3_servers import FaultyLink, Relay, error
 
 GOOGLE, CLOUDFLARE, ALIBABA = (403, 'RetentionPolicyNotMet'), (409, 'ObjectLockedByBucketPolicy'), (409, 'FileImmutable')
 NO_REASON = 403, 'AccessDenied'

@@ -13,8 +13,8 @@ import shutil
 import socket
 import tarfile
 
-from harness import TIMEOUT_S, TestCase, check_output, encode, http2, main, run, wait_until
-from harness.member_state import crc32c_update, files
+from tests.harness import TIMEOUT_S, TestCase, check_output, encode, http2, main, run, wait_until
+from tests.harness.member_state import crc32c_update, files
 
 
 def pairs(prefix, count, size=100):

@@ -1,6 +1,6 @@
 """Usage: migrate_test.py BIN_DIR [TEST...]
 
-Tests `mainstayctl migrate` between real clusters. Here the source runs Mainstay. tests/conformance/migration runs the
+Tests `mainstayctl migrate` between real clusters. Here the source runs Mainstay. tests/interop/migration.py runs the
 same tests with a stock etcd as the source.
 """
 import contextlib
@@ -17,8 +17,8 @@ import subprocess
 import threading
 import time
 
-from harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2, http_get, main, run, wait_until
-from harness.member_state import crc32c_update, disarm, revision
+from tests.harness import ALL_KEYS, READY, TIMEOUT_S, TestCase, binary, encode, http2, http_get, main, run, wait_until
+from tests.harness.member_state import crc32c_update, disarm, revision
 
 WAITING_FOR_MIGRATION = 'serving no client until'
 # These flags keep `mainstayctl migrate` from timing out on a busy test machine.

@@ -7,7 +7,7 @@ import json
 import shutil
 import sys
 
-from harness import TestCase, encode, main, wait_until
+from tests.harness import TestCase, encode, main, wait_until
 
 LIBRARY = sys.argv.pop(2)
 RETRIES = 'a disk operation failed'

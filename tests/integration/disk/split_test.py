@@ -9,8 +9,8 @@ import json
 import os
 import shutil
 
-from harness import TestCase, check_output, main, wait_until
-from harness.cluster import READY
+from tests.harness import TestCase, check_output, main, wait_until
+from tests.harness.cluster import READY
 
 FORCE = '--force-new-cluster'
 REJOINING = 'rejoining the cluster instead of creating a new one'

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Usage: takeover_test.py BIN_DIR [TEST...]
 
 Tests takeover and export on data directories that a real etcd left behind after kill -9. Each etcd-X.Y.tar.gz
-contains such a directory and the last state that etcd reported. `tests/conformance/migration fixture` creates the
+contains such a directory and the last state that etcd reported. `tools/dev python tests/interop/migration.py fixture` creates the
 archives.
 """
 import fcntl
@@ -11,8 +10,8 @@ import socket
 import subprocess
 import time
 
-from harness import TestCase, check_output, main, wait_until
-from harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
+from tests.harness import TestCase, check_output, main, wait_until
+from tests.harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
 
 # For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an external datastore.
 DISTRIBUTIONS = (('etcd', 'pki/k0s-api.crt', 'spec.storage.etcd.externalCluster'),

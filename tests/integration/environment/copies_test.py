@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests data directories that are copied, moved or removed under a running member, and packed snapshots."""
 import bz2
 import http.client
@@ -6,7 +5,7 @@ import lzma
 import shutil
 import subprocess
 
-from harness import TestCase, encode, main, run
+from tests.harness import TestCase, encode, main, run
 
 WARNING = 'this directory seems to be a copy of a running member; later writes are missing'
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
 import contextlib
 import os
@@ -6,7 +5,7 @@ import shutil
 import socket
 import time
 
-from harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, wait_until
+from tests.harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, wait_until
 
 IGNORED = 'ignoring a variable that does not seem to be meant for Mainstay'
 BACKED_UP = 'made and verified a backup'

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs members on the unusual systems that odd_system.cc imitates.
 
 Usage: system_test.py BIN_DIR ODD_SYSTEM_LIBRARY [TEST...]
@@ -14,8 +13,8 @@ import struct
 import subprocess
 import sys
 
-from harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
-from harness.dns import PTR, SRV, dns_name, dns_server
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
+from tests.harness.dns import PTR, SRV, dns_name, dns_server
 
 
 def odd(**settings):

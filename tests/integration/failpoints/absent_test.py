@@ -1,12 +1,11 @@
-#!/usr/bin/env python3
 """Usage: absent_test.py BIN_DIR [TEST...]
 
 Tests that a server that was built without MAINSTAY_FAILPOINTS has no failpoints.
 """
 import re
 
-from harness import FastTestCase, binary, main
-from harness.failpoints import Failpoints
+from tests.harness import FastTestCase, binary, main
+from tests.harness.failpoints import Failpoints
 
 
 class AbsentTest(FastTestCase):

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: crash_test.py BIN_DIR [TEST...]
 
 Crashes a server at each of its failpoints in turn, restarts it, and checks that nothing is lost or damaged.
@@ -16,9 +15,9 @@ import re
 import socket
 import sys
 
-from harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until
-from harness.failpoints import DAMAGE, Failpoints
-from harness.member_state import describe, files, revision, unpack_etcd_member
+from tests.harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until
+from tests.harness.failpoints import DAMAGE, Failpoints
+from tests.harness.member_state import describe, files, revision, unpack_etcd_member
 
 SELECTED = os.environ.get('MAINSTAY_FAILPOINT', '.*')
 HITS = int(os.environ.get('MAINSTAY_FAILPOINT_HITS', 1))
@@ -144,7 +143,8 @@ class CrashTest(TestCase):
             yield
         except Exception as error:
             test = self.id().removeprefix('__main__.')
-            error.add_note(f'Repeat with: MAINSTAY_FAILPOINT={name} MAINSTAY_FAILPOINT_HITS={HITS} {sys.argv[0]} BIN_DIR {test}')
+            error.add_note(f'Repeat with: MAINSTAY_FAILPOINT={name} MAINSTAY_FAILPOINT_HITS={HITS} '
+                           f'tools/dev python {sys.argv[0]} BIN_DIR {test}')
             raise
 
     def started(self, size, *flags):

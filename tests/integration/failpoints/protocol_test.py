@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: protocol_test.py BIN_DIR [TEST...]
 
 Tests that a server with failpoints speaks the protocol of gofail, etcd's failpoint library.
@@ -6,8 +5,8 @@ Tests that a server with failpoints speaks the protocol of gofail, etcd's failpo
 import subprocess
 import time
 
-from harness import TIMEOUT_S, FastTestCase, binary, encode, main, wait_until
-from harness.failpoints import Failpoints
+from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, main, wait_until
+from tests.harness.failpoints import Failpoints
 
 DEFRAG = 'defragBeforeCopy'  # Each Defragment request reaches this failpoint exactly once.
 

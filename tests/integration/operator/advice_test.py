@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: advice_test.py BIN_DIR [TEST...]
 
 The command-line tools explain a beginner's mistakes, and stay compatible with scripts for etcdctl.
@@ -6,7 +5,7 @@ The command-line tools explain a beginner's mistakes, and stay compatible with s
 import os
 import pty
 
-from harness import FastTestCase, binary, check_output, main, run, tls_context
+from tests.harness import FastTestCase, binary, check_output, main, run, tls_context
 
 
 class AdviceTest(FastTestCase):

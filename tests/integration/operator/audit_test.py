@@ -3,7 +3,7 @@ import base64
 import json
 import socket
 
-from harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until
+from tests.harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until
 
 DENIED = 'etcdserver: permission denied'
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Plants a heavy client, a stalled watcher, a lease leak, a contended lock and a slow write, and finds them with mainstayctl."""
 import json
 import re
@@ -6,8 +5,8 @@ import socket
 import ssl
 import subprocess
 
-from harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,
-                     tls_context, wait_until)
+from tests.harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,
+                           tls_context, wait_until)
 
 COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'
 

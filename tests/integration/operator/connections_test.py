@@ -9,7 +9,7 @@ import socket
 import subprocess
 import threading
 
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until
 
 FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 

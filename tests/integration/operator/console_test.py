@@ -1,13 +1,12 @@
-#!/usr/bin/env python3
-"""Tests the HTTP server of `mainstayctl console` without a browser. tests/conformance/console_test.py tests the page."""
+"""Tests the HTTP server of `mainstayctl console` without a browser. tests/interop/console_test.py tests the page."""
 import contextlib
 import http.client
 import json
 import re
 import socket
 
-from harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run
-from harness.console import Console
+from tests.harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run
+from tests.harness.console import Console
 
 READ_ONLY_METHODS = {'ClusterStatus', 'Findings', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'Traffic', 'KeyHistory'}
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and secrets."""
 import base64
 import io
@@ -7,7 +6,7 @@ import re
 import subprocess
 import tarfile
 
-from harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until
+from tests.harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until
 
 EXIT_CODES = {'ok': 0, 'unknown': 0, 'warning': 8, 'failure': 9}
 

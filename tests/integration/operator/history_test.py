@@ -1,10 +1,9 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl history` and `mainstayctl get --at`."""
 import datetime
 import json
 import time
 
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
 
 
 def revisions(member, key, *arguments):

@@ -1,7 +1,7 @@
 """Tests that mainstayctl checks which member, and which lineage, responds at each address."""
 import re
 
-from harness import FastTestCase, check_output, main, run, wait_until
+from tests.harness import FastTestCase, check_output, main, run, wait_until
 
 
 def ctl(members, command):

@@ -1,14 +1,13 @@
-#!/usr/bin/env python3
 """Usage: [MAINSTAY_ETCD=BINARY] join_test.py BIN_DIR [TEST...]
 
 Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. With MAINSTAY_ETCD, the first member of each
-cluster runs etcd. tools/interop sets that variable.
+cluster runs etcd. tools/dev interop sets that variable.
 """
 import os
 import shutil
 import subprocess
 
-from harness import FastTestCase, check_output, main, run, tls_context, wait_until
+from tests.harness import FastTestCase, check_output, main, run, tls_context, wait_until
 
 VOTER = 'this member is now a voter'
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: large_requests_test.py BIN_DIR [--no-rss] [-k PART_OF_A_NAME]
 
 Tests that a small request cannot make a member hold much data or work for long, and that a long WAL is replayed in
@@ -14,8 +13,8 @@ import socket
 import subprocess
 import sys
 
-from harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until
-from harness.member_state import crc32c_update, revision
+from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until
+from tests.harness.member_state import crc32c_update, revision
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--no-rss', action='store_true')

@@ -2,7 +2,7 @@
 import contextlib
 import socket
 
-from harness import TIMEOUT_S, FastTestCase, encode, main, self_signed_certificate, tls_context, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, encode, main, self_signed_certificate, tls_context, wait_until
 
 ATTEMPTS = 400
 

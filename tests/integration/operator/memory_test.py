@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Usage: memory_test.py BIN_DIR [--puts=N] [--no-rss] [-k PART_OF_A_NAME]
 
 Tests that clients that stop reading cannot push a member's memory beyond its documented budgets. --puts sets the
@@ -11,7 +10,7 @@ import re
 import socket
 import sys
 
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, wait_until
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--puts', type=int, default=12000)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl run-pod` with real members. The test plays the kubelet and the Kubernetes API."""
 import http.server
 import json
@@ -8,7 +7,7 @@ import signal
 import ssl
 import threading
 
-from harness import READY, Process, TestCase, binary, main, run, self_signed_certificate, wait_until
+from tests.harness import READY, Process, TestCase, binary, main, run, self_signed_certificate, wait_until
 
 LIMIT_S = 180
 

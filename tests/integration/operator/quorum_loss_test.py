@@ -3,7 +3,7 @@ import os
 import re
 import subprocess
 
-from harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
 
 WRITES = {f'k{i}': 'v' for i in range(20)}
 

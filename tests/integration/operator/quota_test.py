@@ -1,12 +1,11 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
 import concurrent.futures
 import json
 import re
 import shutil
 
-from harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
-from harness.backups import BackupCluster
+from tests.harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster
 
 
 def error_of(member, *arguments, **options):

@@ -2,7 +2,7 @@
 import json
 import re
 
-from harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until
+from tests.harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until
 
 COSTS, STATS, SLOW_APPLY = 'clients that cost most', 'request stats', 'apply request took too long'
 ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'

@@ -12,8 +12,8 @@ import subprocess
 import unittest.mock
 import zipfile
 
-from harness import FastTestCase, binary, check_output, docs, main, run
-from harness.member_state import describe, files, revision
+from tests.harness import FastTestCase, binary, check_output, docs, main, run
+from tests.harness.member_state import describe, files, revision
 
 
 def utl(*arguments):

@@ -7,7 +7,7 @@ import socket
 import ssl
 import subprocess
 
-from harness import TIMEOUT_S, FastTestCase, http_get, main, self_signed_certificate, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, http_get, main, self_signed_certificate, wait_until
 
 IGNORED = 'a flag contradicts the data directory and is ignored'
 CLOSED = 'closed a connection whose certificate is no longer trusted'

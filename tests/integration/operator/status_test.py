@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl status` and the HTTP path /can-stop."""
 import json
 import re
 
-from harness import FastTestCase, main, run, self_signed_certificate, wait_until
+from tests.harness import FastTestCase, main, run, self_signed_certificate, wait_until
 
 
 def status(member, *arguments):

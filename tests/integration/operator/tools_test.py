@@ -7,7 +7,7 @@ import re
 import select
 import unittest.mock
 
-from harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
 
 
 def put_in_one_txn(member, keys, value='v'):

@@ -6,7 +6,7 @@ import socketserver
 import tempfile
 import threading
 
-from harness import FastTestCase, encode, http2, main, wait_until
+from tests.harness import FastTestCase, encode, http2, main, wait_until
 
 TRACE, PARENT = '0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'
 TRACE_ALL = '--distributed-tracing-sampling-rate=1000000'

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests `mainstayctl du` and `mainstayctl top`. tests/unit/api/admin/usage_test.cc tests their figures in detail."""
 import fcntl
 import json
@@ -7,7 +6,7 @@ import pty
 import signal
 import termios
 
-from harness import TIMEOUT_S, FastTestCase, encode, main, run, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, encode, main, run, wait_until
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
 HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent none."""
 import contextlib
 import json
@@ -8,10 +7,10 @@ import socket
 import socketserver
 import threading
 
-from console_test import call, open_session
-from harness import TIMEOUT_S, Member, TestCase, main, run, self_signed_certificate, wait_until
-from harness.backups import BackupCluster
-from harness.console import Console
+from tests.integration.operator.console_test import call, open_session
+from tests.harness import TIMEOUT_S, Member, TestCase, main, run, self_signed_certificate, wait_until
+from tests.harness.backups import BackupCluster
+from tests.harness.console import Console
 
 
 def ctl(member, *arguments):

@@ -1,5 +1,5 @@
 """Tests, through mainstayctl, that the waits of the client library end."""
-from harness import TIMEOUT_S, FastTestCase, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, main, wait_until
 
 
 class WaitsTest(FastTestCase):

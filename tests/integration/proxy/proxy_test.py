@@ -9,8 +9,8 @@ import socket
 import struct
 import subprocess
 
-from harness import (TIMEOUT_S, TestCase, check_output, encode, http2, http_get, main, run, self_signed_certificate,
-                     wait_until)
+from tests.harness import (TIMEOUT_S, TestCase, check_output, encode, http2, http_get, main, run, self_signed_certificate,
+                           wait_until)
 
 WATCHERS = 'etcd_debugging_mvcc_watcher_total'
 SHARED = 'etcd_grpc_proxy_watchers_coalescing_total'

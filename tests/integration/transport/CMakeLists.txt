@@ -1,2 +1,2 @@
-# This test needs a real etcd, so tools/interop builds and runs it.
+# This test needs a real etcd, so tools/dev interop builds and runs it.
 mainstay_test(transport_etcd_test SRCS etcd_test.cc DEPS transport membership ON_DEMAND)

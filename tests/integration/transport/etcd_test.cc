@@ -3,7 +3,7 @@
 //
 // Each test forms a two-member cluster. One member is a real etcd process. The other is Mainstay's
 // transport with a minimal fake follower, whose acknowledgment etcd needs for every write.
-// MAINSTAY_ETCD_BIN must name the directory of the etcd binary. tools/interop runs these tests.
+// MAINSTAY_ETCD_BIN must name the directory of the etcd binary. tools/dev interop runs these tests.
 #include <gtest/gtest.h>
 #include <netinet/in.h>
 #include <spawn.h>
@@ -106,7 +106,7 @@ class Follower : public RecordingHost {
 class EtcdTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_NE(bin_, nullptr) << "MAINSTAY_ETCD_BIN is not set; run tools/interop transport";
+    ASSERT_NE(bin_, nullptr) << "MAINSTAY_ETCD_BIN is not set; run tools/dev interop transport";
     char pattern[] = "/tmp/transport_etcd_XXXXXX";
     dir_ = ::mkdtemp(pattern);
     host_ = std::make_unique<Follower>(dir_);

@@ -10,9 +10,9 @@ import re
 import sys
 import threading
 
-from harness import ROOT, golang
-from harness.prepare import build_preset, prepare
-from harness.steps import Step, exit_on_sigterm, run_step, select_steps
+from tests.harness import ROOT, golang
+from tests.harness.prepare import build_preset, prepare
+from tests.harness.steps import Step, exit_on_sigterm, run_step, select_steps
 
 HERE = pathlib.Path(__file__).resolve().parent
 OUT = ROOT / 'build/storage_tests'
@@ -124,7 +124,7 @@ def summarize(results):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog='tools/storage_tests', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev storage_tests', description=__doc__)
     server = parser.add_mutually_exclusive_group()
     server.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
     server.add_argument('--etcd', action='store_true', help='test etcd instead of Mainstay, for comparison')

@@ -12,10 +12,10 @@ import sys
 import tempfile
 import time
 
-from harness import golang
-from harness.prepare import build_preset, cannot_run, prepare, run_or_exit
-from harness.process import ROOT
-from verdict import Verdict, judge
+from tests.harness import golang
+from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from tests.harness.process import ROOT
+from tests.upstream.robustness.verdict import Verdict, judge
 
 HERE = pathlib.Path(__file__).resolve().parent
 WORK = ROOT / 'build/robustness'
@@ -81,7 +81,7 @@ def select(available, patterns):
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser(prog='tools/robustness', description=__doc__)
+    parser = argparse.ArgumentParser(prog='tools/dev robustness', description=__doc__)
     parser.add_argument('names', nargs='*', metavar='NAME', help='run only the scenarios whose names contain NAME')
     parser.add_argument('--bin', type=pathlib.Path, metavar='DIR', help='use the server in DIR instead of building it')
     parser.add_argument('--etcd', action='store_true', help='test etcd, in the scenarios that need no failpoints')
@@ -110,7 +110,7 @@ def main():
     probe = subprocess.run([*ISOLATED, 'true'], env={'PATH': PATH}, capture_output=True, text=True)
     if probe.returncode != 0:
         cannot_run(f'user, network and PID namespaces are needed; run as root outside a container ({probe.stderr.strip()})')
-    run_or_exit(sys.executable, '-B', HERE / 'verdict_test.py')
+    run_or_exit(sys.executable, '-m', 'tests.upstream.robustness.verdict_test')
     server = find_server(arguments)
     shutil.rmtree(RESULTS, ignore_errors=True)
     RESULTS.mkdir(parents=True)

@@ -5,7 +5,7 @@ The suite's exit status is not enough. It is also 0 if the suite skipped a scena
 import enum
 import re
 
-from harness.failpoints import DAMAGE
+from tests.harness.failpoints import DAMAGE
 
 CHECKS = ('Linearization success', 'Watch validation success', 'Serializable validation success')
 # An error of the test. The suite's log lines have the same form, but come from other files.

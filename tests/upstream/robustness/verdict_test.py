@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Tests that a run of the robustness suite passes only if every check has succeeded."""
 import unittest
 
-from verdict import CHECKS, Verdict, judge
+from tests.upstream.robustness.verdict import CHECKS, Verdict, judge
 
 
 def logged(message, fields='{}'):

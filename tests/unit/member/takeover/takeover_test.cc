@@ -47,7 +47,7 @@ constexpr char kSnap[] = "/data/member/snap";
 constexpr char kDatabase[] = "/data/member/snap/db";
 // The newest revision in the etcd data directory that these tests use. The last three revisions are
 // only in etcd's WAL, not in its database. The data was written by write_history() in
-// tests/harness/python/harness/member_state.py.
+// tests/harness/member_state.py.
 constexpr int64_t kRevision = 17;
 
 class TakeoverTest : public ::testing::Test {

@@ -1,0 +1,183 @@
+"""Runs a real kube-apiserver on three members that are killed, paused, partitioned and replaced, one at a time.
+
+Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10] [--port N]
+
+Clients keep creating and updating objects while one watch follows them. The clients time out after two seconds, like
+controllers that hold a lease, because a request that reached a paused member gets no response. At the end, every
+acknowledged change must be present, and the watch must have seen each object's changes in order.
+
+For each kind of fault, the script prints how long the API server accepted no writes. It exits with status 1 if a
+change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
+nftables and Go. The Go tool in ../conformance/crash runs the members and injects the faults.
+"""
+import argparse
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+from tests.harness import wait_until
+from tests.harness.apiserver import RUN_APISERVER, Api, config_map
+from tests.apiserver.kube import Checks, eventually
+
+
+class Writer(threading.Thread):
+    """Keeps updating its own objects, and records which updates were acknowledged."""
+
+    def __init__(self, api, number, stop, successes):
+        super().__init__(daemon=True)
+        self.api, self.number, self.stop, self.successes = api, number, stop, successes
+        self.acknowledged, self.asked, self.errors, self.strange = {}, {}, 0, []
+
+    def run(self):
+        n = 0
+        while not self.stop.is_set():
+            n += 1
+            name = "w%d-%d" % (self.number, n % 50)
+            path = "/api/v1/namespaces/default/configmaps"
+            self.asked[name] = n
+            try:
+                if name in self.acknowledged:
+                    status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
+                                                  content="application/merge-patch+json")
+                else:
+                    status, reply = self.api.call("POST", path, config_map(name, str(n)))
+                    # The object already exists, because an earlier create succeeded but its
+                    # response was lost. Update the object instead.
+                    if status == 409:
+                        status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
+                                                      content="application/merge-patch+json")
+            except OSError:
+                status, reply = 0, None
+            if status in (200, 201):
+                self.acknowledged[name] = n
+                self.successes.append(time.time())
+            else:
+                self.errors += 1
+                if status == 404 and name in self.acknowledged:
+                    self.strange.append((name, reply))
+                time.sleep(0.02)
+
+
+def follow(api, stop, seen):
+    """Watches all ConfigMaps. When the watch ends, resumes it from the last version, as an informer does."""
+    version = api.call("GET", "/api/v1/namespaces/default/configmaps", query={"limit": 1})[1]["metadata"]["resourceVersion"]
+    while not stop.is_set():
+        try:
+            for event in api.watch("/api/v1/namespaces/default/configmaps",
+                                   {"resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": 300}):
+                if event["type"] == "ERROR":
+                    code = event["object"].get("code")
+                    seen.setdefault("", []).append(code)
+                    if code == 410:
+                        version = "0"
+                    break
+                meta = event["object"]["metadata"]
+                version = meta["resourceVersion"]
+                if event["type"] in ("ADDED", "MODIFIED"):
+                    seen.setdefault(meta["name"], []).append(int(event["object"]["data"]["value"]))
+        except (OSError, ValueError):
+            pass
+        time.sleep(0.05)
+
+
+def main():
+    p = argparse.ArgumentParser()
+    p.add_argument("--server", required=True)
+    p.add_argument("--apiserver-dir", required=True)
+    p.add_argument("--work", required=True)
+    p.add_argument("--minutes", type=float, default=30)
+    p.add_argument("--every", type=float, default=10)
+    p.add_argument("--outage", type=float, default=5)
+    p.add_argument("--port", type=int, default=16443)
+    p.add_argument("--seed", type=int, default=1)
+    a = p.parse_args()
+    os.makedirs(a.work, exist_ok=True)
+    here = os.path.dirname(os.path.abspath(__file__))
+    where = os.path.join(a.work, "cluster.json")
+    if os.path.exists(where):
+        os.remove(where)
+    program = os.path.join(a.work, "crash")
+    subprocess.run(["go", "build", "-o", program, "."], cwd=os.path.join(here, "../conformance/crash"), check=True)
+    cluster = subprocess.Popen(
+        [program, "-server", os.path.abspath(a.server), "-members", "3", "-namespaces", "-tls", "-hold", where, "-seed", str(a.seed),
+         "-for", "%ds" % (a.minutes * 60), "-every", "%gs" % a.every, "-dir", os.path.join(a.work, "cluster")],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    apiserver = None
+    c = Checks()
+    try:
+        wait_until(lambda: os.path.exists(where) or cluster.poll() is not None, timeout=300)
+        if not os.path.exists(where):
+            sys.exit("the cluster did not start")
+        with open(where, encoding="utf-8") as f:
+            at = json.load(f)
+        started = subprocess.run([RUN_APISERVER, a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], str(a.port)],
+                                 env=dict(os.environ, ETCD_CA=at["ca"], ETCD_CERT=at["cert"], ETCD_KEY=at["key"]),
+                                 stdout=subprocess.PIPE, text=True, check=True)
+        apiserver = int(started.stdout)
+        api = Api(os.path.join(a.work, "api"), a.port)
+        stop, successes, seen = threading.Event(), [], {}
+        impatient = Api(os.path.join(a.work, "api"), a.port, timeout=2)
+        writers = [Writer(impatient, i, stop, successes) for i in range(8)]
+        watcher = threading.Thread(target=follow, args=(api, stop, seen), daemon=True)
+        for t in [*writers, watcher]:
+            t.start()
+        faults = []
+        for line in cluster.stdout:
+            words = line.split()
+            if words == ["quiet"]:
+                break
+            if len(words) == 4 and words[1].isalpha() or "one-way" in words:
+                faults.append((float(words[0]), " ".join(words[1:3])))
+                print(time.strftime("%H:%M:%S"), " ".join(words[1:]), flush=True)
+        c.check("the cluster survived %d faults" % len(faults), cluster.poll() is None and bool(faults))
+        time.sleep(5)  # Keeps the load running, so that an outage after the last fault is measured too.
+        stop.set()
+        for w in writers:
+            w.join(60)
+        outages = {}
+        successes.sort()
+        ends = [at for at, _ in faults[1:]] + [time.time()]
+        for (begin, name), end in zip(faults, ends):
+            near = [t for t in successes if begin - 1 <= t <= end + 1]
+            gap = max((y - x for x, y in zip(near, near[1:])), default=float("inf"))
+            outages.setdefault(name, []).append(gap)
+        for name, gaps in sorted(outages.items()):
+            gaps.sort()
+            print("%-18s %3d times; no write for p50 %.2f s, max %.2f s" % (name, len(gaps), gaps[len(gaps) // 2], gaps[-1]))
+        worst = max(g for gaps in outages.values() for g in gaps)
+        c.check("the API server writes again within %g s of each fault" % a.outage, worst <= a.outage, worst)
+        status, listed = api.call("GET", "/api/v1/namespaces/default/configmaps")
+        held = {m["metadata"]["name"]: int(m["data"]["value"]) for m in listed["items"] if m["metadata"]["name"].startswith("w")}
+        lost = [(n, v, held.get(n)) for w in writers for n, v in w.acknowledged.items() if not v <= held.get(n, -1) <= w.asked[n]]
+        total = len(successes)
+        c.check("%d acknowledged changes, none lost (%d requests failed meanwhile)" % (total, sum(w.errors for w in writers)),
+                not lost and not any(w.strange for w in writers), (lost[:3], [w.strange[:1] for w in writers]))
+
+        def unseen():
+            return [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
+        eventually(lambda: not unseen(), 10)
+        behind = unseen()
+        disorder = [n for n, values in seen.items() if n and values != sorted(values)]
+        c.check("the watch saw every object's changes in order", not behind and not disorder, (behind[:3], disorder[:3]))
+    finally:
+        if apiserver:
+            # Kill the API server, because its graceful shutdown could hang on requests to the etcd
+            # cluster.
+            os.kill(apiserver, signal.SIGKILL)
+        cluster.stdin.close()
+        try:
+            # Closing stdin tells the fault injector to exit. Give it time to repair its last fault
+            # and remove its network namespaces.
+            cluster.wait(120)
+        except subprocess.TimeoutExpired:
+            cluster.kill()
+    print("%d passed, %d failed" % (c.passed, c.failed))
+    sys.exit(1 if c.failed else 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,158 @@
+"""Makes bad edits under a real kube-apiserver and kube-controller-manager, compacts, and finds and reverts the edits.
+
+Usage: revert.py --bin DIR --apiserver-dir DIR [--transcript FILE]
+
+The directories are those of undelete.py. FILE receives the commands and their output. The script prints one line per check and
+exits with status 1 if any check fails.
+"""
+import argparse
+import base64
+import os
+import re
+import sys
+
+from tests.harness import encode, run, set_bin_dir
+from tests.harness.backups import BackupCluster, now, state
+from tests.apiserver.kube import Checks
+from tests.apiserver.undelete import WAIT_S, ControlPlane
+
+CORE, APPS = '/api/v1/namespaces/shop', '/apis/apps/v1/namespaces/shop'
+WIDGETS = '/apis/example.com/v1/namespaces/shop/widgets'
+DIFF_LINES_MAX = 10
+
+
+class Shop(ControlPlane):
+    def __init__(self, cluster, kube_dir, transcript):
+        super().__init__(cluster, kube_dir, encrypt=False)
+        self.transcript, self.checks = transcript, Checks()
+        self.check = self.checks.check
+        self.request('POST', '/api/v1/namespaces', {'metadata': {'name': 'shop'}})
+
+    def ctl(self, *arguments):
+        done = run('mainstayctl', '--endpoints', self.member.address, '--command-timeout=60s', *arguments, timeout=WAIT_S)
+        print('$ mainstayctl', *arguments, '\n' + done.stderr + done.stdout, file=self.transcript, flush=True)
+        return done
+
+    def apply(self, path, manifest):
+        """Returns False after a conflict, or if the resource is not served yet."""
+        named = {**manifest, 'metadata': {'name': os.path.basename(path)}}
+        status, reply = self.api.call('PATCH', path + '?fieldManager=pipeline', named, content='application/apply-patch+yaml')
+        assert status in (200, 201, 404, 409), reply
+        return status < 300
+
+    def patch(self, path, change):
+        status, reply = self.api.call('PATCH', path + '?fieldManager=kubectl-patch', change, content='application/merge-patch+json')
+        assert status == 200, reply
+
+    def runs(self, app, image, count):
+        """Returns whether the pods of `app` are as given. Reports them as ready, as a kubelet would."""
+        pods = self.request('GET', f'{CORE}/pods?labelSelector=app={app}')['items']
+        for pod in pods:
+            self.api.call('PATCH', f'{CORE}/pods/{pod["metadata"]["name"]}/status', {'status': {
+                'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}]}}, content='application/merge-patch+json')
+        return [pod['spec']['containers'][0]['image'] for pod in pods] == [image] * count
+
+
+def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: True):
+    """`manifest(version)` returns the object. `settled(version)` returns whether its controller has finished."""
+    shop.wait(lambda: shop.apply(path, manifest('1.4')))
+    shop.wait(lambda: settled('1.4'))
+    good, moment = shop.request('GET', path), now()
+    shop.patch(path, manifest('1.5'))
+    shop.wait(lambda: settled('1.5'))
+    bad = shop.request('GET', path)
+    shop.member.put({'/filler': ''})
+    shop.member.call('kv/compaction', {'revision': state(shop.member)[0]})
+
+    found = shop.ctl('history', '--namespace', 'shop', '--from', moment, '--diff')
+    diff = re.findall(r'(?m)^(?:@@|[-+ ]).*', found.stdout)
+    shop.check(f'{name}: history shows the edit and its author in a short diff', len(diff) <= DIFF_LINES_MAX
+               and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None and 'kubectl-patch' in found.stdout, found)
+    done = shop.ctl('revert', name, '-n', 'shop', '--to', moment, '--yes')
+    if not shop.check(f'{name}: reverted from the backups', done.returncode == 0 and 'from the backups' in done.stdout, done):
+        return
+    shop.wait(lambda: settled('1.4'))
+    after = shop.request('GET', path)
+    generation = bad['metadata'].get('generation')
+    shop.check(f'{name}: it has the earlier content, its UID and the next generation',
+               (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
+               == (good[part], good['metadata']['uid'], generation and generation + 1), after)
+    found = shop.ctl('history', name, '-n', 'shop', '--from', moment)
+    shop.check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
+    shop.check(f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6')))
+
+
+def revert_workload(shop, kind, short, app, count, **spec):
+    path = f'{APPS}/{kind.lower()}s/{app}'
+
+    def manifest(version):
+        return {'apiVersion': 'apps/v1', 'kind': kind, 'spec': {**spec, 'selector': {'matchLabels': {'app': app}}, 'template': {
+            'metadata': {'labels': {'app': app}},
+            'spec': {'tolerations': [{'operator': 'Exists'}], 'containers': [{'name': app, 'image': f'shop/{app}:{version}'}]}}}}
+
+    def settled(version):
+        item = shop.request('GET', path)
+        status = item['status']
+        return (shop.runs(app, f'shop/{app}:{version}', count) and status.get('observedGeneration') == item['metadata']['generation']
+                and status.get('availableReplicas', status.get('numberAvailable')) == count)
+
+    edit_and_revert(shop, f'{short}/{app}', path, manifest, 'spec', settled)
+
+
+def expect_refusal(shop, name, path, change, reason):
+    revision = shop.request('GET', path)['metadata']['resourceVersion']
+    shop.patch(path, change)
+    done = shop.ctl('revert', name, '-n', 'shop', '--revision', revision, '--yes')
+    shop.check(f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done)
+
+
+def repair_piped_value(shop):
+    """Appends a newline to the Deployment, as `get | put` does."""
+    shop.manager.kill()
+    stored, = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})['kvs']
+    revision = str(state(shop.member)[0])
+    shop.member.call('kv/put', {'key': stored['key'], 'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()})
+    shop.check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
+    done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--to', revision, '--yes')
+    shop.check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
+
+
+def revert_custom_resource(shop):
+    schema = {'type': 'object', 'properties': {'spec': {'type': 'object', 'properties': {
+        'version': {'type': 'string'}, 'size': {'type': 'integer', 'x-kubernetes-validations': [{'rule': 'self >= oldSelf'}]}}}}}
+    shop.request('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
+        'metadata': {'name': 'widgets.example.com'},
+        'spec': {'group': 'example.com', 'scope': 'Namespaced', 'names': {'plural': 'widgets', 'kind': 'Widget'},
+                 'versions': [{'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}]}})
+    edit_and_revert(shop, 'widget/blue', f'{WIDGETS}/blue', lambda version: {
+        'apiVersion': 'example.com/v1', 'kind': 'Widget', 'spec': {'version': version, 'size': 2**53 + 1}}, 'spec')
+    expect_refusal(shop, 'widget/blue', f'{WIDGETS}/blue', {'spec': {'size': 2**54}}, 'spec.size')
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument('--bin', required=True)
+    parser.add_argument('--apiserver-dir', required=True)
+    parser.add_argument('--transcript', default=os.devnull)
+    arguments = parser.parse_args()
+    set_bin_dir(arguments.bin)
+    with BackupCluster(1) as cluster, open(arguments.transcript, 'w') as transcript:
+        shop = Shop(cluster, arguments.apiserver_dir, transcript)
+        revert_workload(shop, 'Deployment', 'deploy', 'web', 2, replicas=2)
+        revert_workload(shop, 'StatefulSet', 'sts', 'db', 1)
+        shop.request('POST', '/api/v1/nodes', {'metadata': {'name': 'node'}})
+        revert_workload(shop, 'DaemonSet', 'ds', 'agent', 1)
+        edit_and_revert(shop, 'cm/settings', f'{CORE}/configmaps/settings', lambda version: {
+            'apiVersion': 'v1', 'kind': 'ConfigMap', 'data': {'version': version}}, 'data')
+        expect_refusal(shop, 'cm/settings', f'{CORE}/configmaps/settings', {'immutable': True}, 'immutable')
+        edit_and_revert(shop, 'svc/web', f'{CORE}/services/web', lambda version: {'apiVersion': 'v1', 'kind': 'Service', 'spec': {
+            'type': 'NodePort', 'selector': {'version': version}, 'ports': [{'port': 80, 'nodePort': 30080}]}}, 'spec')
+        expect_refusal(shop, 'svc/web', f'{CORE}/services/web', {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}}, 'ports')
+        revert_custom_resource(shop)
+        repair_piped_value(shop)
+    print(f'{shop.checks.passed} passed, {shop.checks.failed} failed')
+    return 1 if shop.checks.failed else 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())

@@ -1,1 +1,0 @@
-../integration/disk/migrate_test.py

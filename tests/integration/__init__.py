@@ -1,0 +1,1 @@
+"""Tests of Mainstay's programs as real processes."""

@@ -1,0 +1,1 @@
+"""Tests of data directories and disk faults."""

@@ -1,0 +1,1 @@
+"""The runner of `tools/dev interop`, and tests that need a real etcd."""

@@ -1,0 +1,236 @@
+"""Tests the page of `mainstayctl console` in headless Chromium, against real members. tools/dev interop runs it.
+
+The environment variable MAINSTAY_ETCD names an etcd binary. tests/integration/operator/console_test.py tests the HTTP server.
+"""
+import base64
+import json
+import os
+import pathlib
+import re
+import tempfile
+import unittest
+
+from tests.harness import FastTestCase, encode, main, wait_until
+from tests.harness.console import Browser, Console, Tab
+
+VERDICT = 'Warning'  # The members of these tests make no backups.
+MARKUP = '<img src=x onerror=alert(1)>"\'&amp;'
+# Keys, and how the page must show them.
+HOSTILE_KEYS = {
+    MARKUP.encode(): MARKUP,
+    b'javascript:alert(1)#token=a&key=b%zz+': 'javascript:alert(1)#token=a&key=b%zz+',
+    b'\x1b[2J\n\x00': r'\x1b[2J\x0a\x00',
+    'right\u202etfel\u200b'.encode(): r'right\xe2\x80\xaetfel\xe2\x80\x8b',
+    b'\xff\xfe': r'\xff\xfe',
+    br'\xff\xfe': r'\x5cxff\x5cxfe',
+    'größe'.encode(): 'größe',
+}
+
+
+def setUpModule():
+    global browser
+    directory = unittest.enterModuleContext(tempfile.TemporaryDirectory(prefix='mainstay-browser-', ignore_cleanup_errors=True))
+    browser = Browser(pathlib.Path(directory))
+    unittest.addModuleCleanup(browser.close)
+
+
+def put(member, key, value_bytes, **fields):
+    """Writes a key that is given as bytes, and returns the revision."""
+    request = {'key': base64.b64encode(key).decode(), 'value': encode('v' * value_bytes), **fields}
+    return member.call('kv/put', request)['header']['revision']
+
+
+class ConsolePageTest(FastTestCase):
+    def open(self, link):
+        """Opens a tab. When the test ends, checks that the page has had no error and has loaded nothing from outside."""
+        tab = Tab(browser, link)
+        self.addCleanup(tab.close)
+        self.addCleanup(self.check_page, tab, link.partition('#')[0])
+        return tab
+
+    def open_console(self, member, *flags):
+        """Starts a console, and returns a tab that has opened its link."""
+        tab = self.open(Console(member, *flags).link)
+        tab.wait_for_text(VERDICT, '#health')
+        return tab
+
+    def check_page(self, tab, origin):
+        self.assertEqual(tab.events('Runtime.exceptionThrown'), [])
+        # The network's entries report error responses, which some tests provoke. Violations of the policy have another source.
+        self.assertEqual([event for event in tab.events('Log.entryAdded')
+                          if event['entry']['level'] == 'error' and event['entry']['source'] != 'network'], [])
+        urls = [event['request']['url'] for event in tab.events('Network.requestWillBeSent')]
+        self.assertIn(origin + 'chart.min.js', urls)
+        self.assertEqual([url for url in urls if not url.startswith(origin)], [])
+        self.assertEqual(tab.evaluate('document.querySelectorAll("main img, main script").length'), 0)
+
+    def test_a_link_works_in_one_tab_and_the_session_survives_a_reload(self):
+        console = Console(self.member())
+        first = self.open(console.link)
+        first.wait_for_text(VERDICT, '#health')
+        self.assertEqual(first.evaluate('[location.hash, document.cookie, localStorage.length]'), ['#overview', '', 0])
+        with self.assertRaisesRegex(AssertionError, 'TrustedHTML'):
+            first.evaluate('document.body.innerHTML = "<b>"')
+        browser.events.clear()  # That attempt has logged a violation.
+
+        second = self.open(console.link)
+        second.wait_for_text('This link has been used')
+        self.assertNotIn('Members', second.text())
+        second.command('Page.navigate', url=console.new_link())
+        second.wait_for_text(VERDICT, '#health')
+        first.evaluate('document.body.id = "old"')
+        first.command('Page.reload')
+        first.wait_for_text(VERDICT, 'body:not(#old) #health')
+
+        console.process.kill()
+        first.wait_for_text('The console does not respond')
+
+    def test_the_overview_follows_a_cluster_that_fails_and_recovers(self):
+        first, second, third = self.cluster(3).start()
+        tab = self.open_console(third, '--command-timeout=5s')
+        tab.wait_for_text('3 of 3\nCan survive 1 more failure')
+        for member in third.call('cluster/member/list', {})['members']:
+            tab.wait_for_text(rf'{member["name"]}\s+\w+\s+healthy\s+Mainstay \S+\s+{int(member["ID"]):x}\n', '#topology')
+        tab.wait_for_text(rf'{third.name} [0-9.]*[1-9]', '#requests-legend')  # These are the console's own requests.
+        self.assertTrue(tab.evaluate('Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'))
+
+        first.kill()
+        tab.wait_for_text(f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond')
+        tab.wait_for_text(f'({second.name}|{third.name}) in term', '#elections li:first-child')
+        second.kill()
+        tab.wait_for_text('failure\nquorum\n[^\n]*no quorum.*No leader')
+        self.assertEqual(tab.text('#health'), 'Failure')
+        third.kill()
+        tab.wait_for_text(f'The cluster does not respond. {third.address}')
+        self.assertEqual(tab.text('#health'), 'No data')
+        third.cluster.start()
+        wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == (VERDICT, ''), tab.text)
+
+    def test_members_that_run_etcd_are_named(self):
+        cluster = self.cluster(2)
+        ours, theirs = cluster.members
+        theirs.binary = os.environ['MAINSTAY_ETCD']
+        for member in cluster.members:
+            member.launch()
+        self.assertTrue(ours.wait_ready() and theirs.wait_ready(), cluster.logs())
+        tab = self.open_console(ours)
+        tab.wait_for_text(r'etcd 3\.\d+\s+\w+\s+Runs etcd', '#topology')
+        tab.click('nav a', 'Clients')
+        tab.wait_for_text(f'The clients of some members are missing. {theirs.name} [^.]*etcd')
+
+        ours.kill()
+        theirs.kill()
+        theirs.port = ours.port
+        theirs.launch('--force-new-cluster')
+        tab.wait_for_text('The endpoint runs etcd')
+
+    def test_the_treemap_has_proportional_tiles_and_leads_to_the_history_of_a_key(self):
+        member = self.member()
+        for key, size in {'pods/web/a': 300, 'pods/web/b': 100, 'pods/db/a': 200, 'secrets/db/a': 300, 'events/db/a': 100}.items():
+            put(member, b'/registry/' + key.encode(), size * 1000)
+        tab = self.open_console(member)
+        tab.click('nav a', 'Key space')
+        tab.wait_for_text('pods/', '#treemap')
+        shares = tab.evaluate('''{
+            const area = (node) => node.offsetWidth * node.offsetHeight;
+            Object.fromEntries([...document.querySelectorAll(".tile")].map(
+                (tile) => [tile.title.split("\\n")[0], area(tile) / area(tile.parentNode)]))}''')
+        for resource, share in {'pods': 0.6, 'secrets': 0.3, 'events': 0.1}.items():
+            self.assertAlmostEqual(shares[f'/registry/{resource}/'], share, delta=0.01)
+
+        tab.click('a.tile', 'web/')
+        tab.wait_for_text('All keys›/registry/›pods/›web/', '#breadcrumbs')
+        self.assertEqual(tab.text('.tile .name').split(), ['a', 'b'])
+        tab.click('a.tile', '100 kB')
+        tab.wait_for_text(r'created.*127\.0\.0\.1:\d+.*100 kB', '#versions')
+        self.assertEqual(tab.evaluate('document.getElementById("history-key").value'), '/registry/pods/web/b')
+
+    def test_the_activity_shows_reads_writes_and_latency_and_nodes_have_their_name(self):
+        member = self.member()
+        put(member, b'/registry/minions/a', 1000)
+        put(member, b'/registry/pods/web/a', 1000)
+        member.ctl('get', '--prefix', '/registry/minions/')
+        member.ctl('get', MARKUP + '/key')
+        tab = self.open_console(member)
+        tab.click('nav a', 'Activity')
+        tab.wait_for_text(rf'nodes\s+list.*{re.escape(MARKUP)}/\s+get', '#reads')
+        tab.wait_for_text('nodes', '#writes')
+        tab.wait_for_text(rf'{member.name}(\s+\S+ m?s / \S+ m?s){{3}}\s+off', '#latency')
+        tab.click('nav a', 'Key space')
+        for selector in '#treemap', '#prefixes', '#largest', '#hottest':
+            tab.wait_for_text('nodes', selector)
+
+    def test_the_connections_of_a_client_are_grouped(self):
+        member = self.member()
+        for _ in range(3):
+            member.connect('127.0.0.2').request('GET', '/version')
+        tab = self.open_console(member)
+        tab.click('nav a', 'Clients')
+        tab.wait_for_text(r'3 connections\s+127\.0\.0\.2\s', '#connections')
+        tab.click('a', 'List each')
+        tab.wait_for_text(r'(127\.0\.0\.2:\d+.*){3}', '#connections')
+
+    def test_the_history_shows_exact_lease_ids_and_deletes_and_has_pages(self):
+        member = self.member()
+        lease = member.call('lease/grant', {'ID': str(2**63 - 3), 'TTL': 3600})['ID']
+        created = put(member, b'key', 1)
+        for _ in range(100):
+            put(member, b'key', 2, lease=lease)
+        member.ctl('del', 'key')
+        tab = self.open_console(member)
+        tab.click('nav a', 'Key history')
+        tab.wait_for_text('Enter a key')
+        tab.evaluate('document.getElementById("history-key").value = "key"')
+        tab.click('button', 'Show history')
+        tab.wait_for_text('deleted.*updated.*7ffffffffffffffd.*100 writes', '#versions')
+        tab.click('a', 'Older')
+        tab.wait_for_text(rf'updated.*\b{created}\s+created.*\b2 writes', '#versions')
+
+    def test_the_history_shows_the_diff_of_each_write_as_text(self):
+        member = self.member()
+        for image in ('web:1', 'web:2', '<img src>'):
+            member.ctl('put', 'key', json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'uid': 'u1'}, 'spec': {'image': image}}))
+        tab = self.open_console(member)
+        tab.click('nav a', 'Key history')
+        tab.wait_for_text('Enter a key')
+        tab.evaluate('location.hash = "history?key=key"')
+        tab.wait_for_text('image: <img src>', '.diff .good')
+        tab.click('#versions a', 'image: web:1 -> web:2')
+        tab.wait_for_text('image: web:1', '.diff .bad')
+
+    def test_hostile_keys_are_shown_as_text_and_lead_to_their_own_history(self):
+        member = self.member()
+        revisions = {text: put(member, key, 100) for key, text in HOSTILE_KEYS.items()}
+        tab = self.open_console(member)
+        for text, revision in revisions.items():
+            tab.click('nav a', 'Key space')
+            tab.wait_for_text('größe', '#space:not(.outdated)')
+            for selector in ('#prefixes a', '#largest a', '#hottest a', 'a.tile .name'):
+                self.assertCountEqual(tab.text(selector).split('\n'), revisions, selector)
+            tab.click('#prefixes a', text)
+            tab.wait_for_text(rf'^{revision}\s+created', '#history:not(.outdated) tbody')
+
+    def test_hostile_names_of_members_and_users_are_shown_as_text(self):
+        cluster = self.cluster(1, '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns')
+        member, = cluster.members
+        member.name = '<img src>\u202e'
+        member.start()
+        member.call('auth/user/add', {'name': MARKUP, 'password': 'secret'})
+        member.call('auth/user/grant', {'user': MARKUP, 'role': 'root'})
+        member.enable_auth()
+        login = (f'--user={MARKUP}', '--password=secret')
+        member.spawn_ctl(*login, 'watch', MARKUP)
+        member.ctl(*login, 'put', MARKUP, 'value')
+        tab = self.open_console(member, '--user=root:secret')
+        tab.wait_for_text(re.escape(r'<img src>\xe2\x80\xae'), '#topology')
+        tab.click('nav a', 'Clients')
+        shown = re.escape(MARKUP)
+        tab.wait_for_text(shown, '#connections')
+        tab.wait_for_text(rf'{shown}\s+127\.0\.0\.1:\d+\s+{shown}', '#watchers')
+        tab.wait_for_text(rf'Put\s+{shown}', '#slow')
+        tab.evaluate(f'location.hash = "history?key=" + encodeURIComponent({json.dumps(MARKUP)})')
+        tab.wait_for_text(rf'put\s+{shown}', '#versions')
+
+
+if __name__ == '__main__':
+    main()

@@ -1,0 +1,98 @@
+"""Tests Mainstay against a real etcd and the official clients. See docs/internals/interoperability.md.
+
+The command installs what it needs, builds etcd and the other tools from the Go modules that tests/conformance/go.mod
+pins, and runs the steps in parallel. A step that skips a test fails. The logs are in build/interop/logs.
+"""
+import argparse
+import pathlib
+import sys
+
+from tests.harness import ROOT, golang
+from tests.harness.prepare import build_preset, prepare
+from tests.harness.steps import Step, exit_on_sigterm, python, run_steps, seed_of_commit, select_steps
+
+CONFORMANCE = ROOT / 'tests/conformance'
+LOGS = ROOT / 'build/interop/logs'
+TOOLS = golang.TOOLS
+TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test']
+PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
+
+GO_COMMANDS = {
+    'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
+    'interop-client': 'google.golang.org/grpc/interop/client',
+    'crash': './crash',
+}
+
+
+def define_steps(binaries, seed, full):
+    """Returns the steps by name. The slowest come first, so that they start first."""
+    mainstay, ctl, etcd = binaries / 'mainstay', binaries / 'mainstayctl', TOOLS / 'etcd'
+    crash = [TOOLS / 'crash', '-server', mainstay, '-seed', seed]
+    mixed = [*crash, '-other', etcd, '-members', 3]
+    # A long election timeout keeps the leader in place on a loaded machine.
+    stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
+    steps = {
+        'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
+        'client': Step([TOOLS / 'go.test', '-test.v', '-test.parallel=8'], CONFORMANCE / 'go',
+                       {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
+        'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),
+        'wire': Step(['./wire.sh', binaries / 'grpc_test_server', TOOLS / 'interop-client', TOOLS / 'h2spec', mainstay]),
+        'takeover': Step(python('tests.interop.migration', 'single', etcd, binaries)),
+        'differential': Step([TOOLS / 'differential.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay,
+                              '-seed', seed, '-seeds', 100 if full else 1]),
+        'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
+        'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        'join': Step(python('tests.integration.operator.join_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        'split': Step(python('tests.integration.disk.split_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        'console': Step(python('tests.interop.console_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        'kill': Step([*crash, '-rounds', 500 if full else 20]),
+        'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),
+        'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
+        'protobuf': Step([TOOLS / 'wire.test', '-test.v'], CONFORMANCE / 'go/wire'),
+        'checker': Step([TOOLS / 'history.test', '-test.v'], CONFORMANCE / 'history'),
+        'partial': Step([TOOLS / 'partial.test', '-test.v'], CONFORMANCE / 'partial'),
+        'partial_table': Step(python('tests.partial_failures.report_test', '-v')),
+        'runner': Step(python('tests.harness.steps_test', '-v')),
+        'qualify': Step(python('tests.qualify.qualification_test', '-v')),
+    }
+    if full:
+        steps |= {
+            'mixed_faults': Step([*mixed, '-rounds', 100, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
+            'members': Step(['./members.sh', mainstay, TOOLS]),
+            'rolling': Step(python('tests.interop.migration', 'rolling', etcd, binaries, 100)),
+            'live': Step(python('tests.interop.migration', 'live', etcd, binaries, 'MigrateTest')),
+        }
+    return steps
+
+
+def build_go_tools():
+    golang.build_etcd()
+    for name, package in GO_COMMANDS.items():
+        golang.build(CONFORMANCE, package, TOOLS / name)
+    golang.build_tests(CONFORMANCE, './...', f'{TOOLS}/')
+
+
+def main():
+    parser = argparse.ArgumentParser(prog='tools/dev interop', description=__doc__)
+    parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
+    parser.add_argument('--full', action='store_true', help='run the long variants and the additional steps')
+    parser.add_argument('--seed', type=int, help='the seed of the random tests (default: derived from the commit)')
+    parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')
+    args = parser.parse_args()
+    exit_on_sigterm()
+    binaries = (args.bin or ROOT / 'build/release/bin').resolve()
+    seed = seed_of_commit() if args.seed is None else args.seed
+    steps = select_steps(define_steps(binaries, seed, args.full), args.steps, parser)
+    if not args.bin:
+        prepare('building Mainstay', lambda: build_preset('release', *TARGETS))
+    if missing := [target for target in TARGETS if not (binaries / target).exists()]:
+        sys.exit(f'{binaries} lacks these binaries: {" ".join(missing)}')
+    prepare('building etcd and the Go tests', build_go_tools)
+    print(f'== running {len(steps)} steps with --seed {seed}')
+    failed = run_steps(steps, LOGS, limit_s=7200 if args.full else 900, parallel=PARALLEL_STEPS)
+    print(f'{len(steps) - failed} passed, {failed} failed')
+    sys.exit(1 if failed else 0)
+
+
+if __name__ == '__main__':
+    main()

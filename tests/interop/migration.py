@@ -1,0 +1,736 @@
+"""Tests migration from a stock etcd to Mainstay and back.
+
+ETCD is an etcd 3.5, 3.6 or 3.7 binary, unless a line below names another version. BIN is the directory of Mainstay's
+binaries. KUBE_BIN is the directory of kube-apiserver.
+
+  migration single ETCD BIN                  one Mainstay member: kill -9, --wal-dir, restored directories, operator mistakes
+  migration rolling ETCD BIN [RATE]          three members, swapped one by one under RATE puts per second (default 1000)
+  migration kube ETCD BIN KUBE_BIN           one member under a kube-apiserver
+  migration speed ETCD BIN [MB]              throughput of takeover and export for a database of MB megabytes (default 500)
+  migration live ETCD BIN [TEST...]          `mainstayctl migrate` from ETCD, which may also be 3.4
+  migration refused ETCD BIN                 a cluster of ETCD, which must be 3.4, survives attempts to join it
+  migration newer ETCD BIN                   a cluster of ETCD, which must be 3.8, is refused until it is downgraded
+  migration live_kube ETCD BIN KUBE_BIN      three members under a kube-apiserver: live migration, then rollback by export
+  migration fixture ETCD DIRECTORY           writes DIRECTORY/etcd-X.Y.tar.gz for tests/integration/disk
+
+The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test was skipped.
+"""
+import base64
+import contextlib
+import http.client
+import itertools
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+
+from tests.harness import TIMEOUT_S, Cluster, check_output, docs, encode, golang, run, set_bin_dir, wait_until
+from tests.harness.apiserver import RUN_APISERVER, Api, config_map
+from tests.harness.member_state import (LAZY_DATABASE, cluster_version, describe, disarm, files, hashes, membership,
+                                        revision, write_history)
+from tests.integration.disk.migrate_test import Fixture, MigrateTest, alarms, compact
+
+
+def passed(what):
+    print(f'ok  etcd {VERSION}: {what}', flush=True)
+
+
+def same(found, expected):
+    assert found == expected, f'{str(found)[:2000]}\nis not\n{str(expected)[:2000]}'
+
+
+@contextlib.contextmanager
+def etcd_members(size, *flags):
+    with Cluster(size, *flags) as cluster:
+        for member in cluster.members:
+            member.binary = ETCD
+        yield cluster.members
+
+
+def documented(name, member, may_fail=False, **variables):
+    """Runs the commands that follow `<!-- run: name -->` in docs/migration/."""
+    commands = docs.marked_commands('migration', name)
+    names = {'PATH': f'{BIN}:{os.environ["PATH"]}', 'DATA': member.dir, 'WAL': member.wal, 'VERSION': VERSION,
+             'ETCDCTL_ENDPOINTS': f'127.0.0.1:{member.port}', **variables}
+    done = subprocess.run(['bash', '-eu', '-c', commands], env=names, cwd=member.cluster.work, capture_output=True, text=True)
+    assert may_fail or done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def swap(member, *flags):
+    """Starts a stopped member with the other binary: Mainstay if it ran etcd, and etcd if it ran Mainstay."""
+    if member.binary == ETCD:
+        member.binary = MAINSTAY
+    else:
+        documented('back', member)
+        member.binary = ETCD
+    member.start(*flags)
+
+
+def etcd_refuses(member, text, *flags):
+    member.binary = ETCD
+    member.launch(*flags)
+    assert not member.wait_ready() and member.process.returncode != 0 and text in member.log(), member.log()
+    member.binary = MAINSTAY
+
+
+def there_and_back(own_wal_dir):
+    with etcd_members(1) as [member]:
+        if own_wal_dir:
+            member.wal = member.cluster.work / 'wal'
+        flags = ['--wal-dir', member.wal] if own_wal_dir else []
+        write_history(member, *flags)
+        state = describe(member)
+        with etcd_members(1) as [second]:
+            second.binary, second.dir = MAINSTAY, member.dir
+            assert 'stop etcd first' in second.startup_error(*flags)
+        member.kill()
+        swap(member, *flags)
+        same(describe(member), state)
+        disarm(member)
+        member.put({'new': 'not flushed'})
+        state = describe(member)
+        member.kill()
+        before = files(member.dir)
+        etcd_refuses(member, 'failed to create snapshot directory', *flags)
+        same(files(member.dir), before)
+        (member.dir / 'member/snap').unlink()
+        etcd_refuses(member, 'taken-over-by-mainstay', *flags)
+        shutil.rmtree(member.dir / 'member/snap')
+        for _ in range(2):
+            swap(member, *flags)
+            same((describe(member), cluster_version(member)), (state, VERSION))
+            member.kill()
+        documented('clean up', member)
+        documented('clean up after export', member)
+        member.start(*flags)
+        same(describe(member), state)
+    passed(f'takeover, export and takeover again after kill -9{" with --wal-dir" * own_wal_dir}; '
+           'neither binary opens a directory that the other one owns')
+
+
+def killed_after_first_write():
+    for first in (ETCD, MAINSTAY):
+        with etcd_members(1, LAZY_DATABASE) as [member]:
+            member.binary = first
+            member.start()
+            written = member.put({'a': '1'})
+            member.kill()
+            if first == MAINSTAY:
+                etcd_refuses(member, 'failed to create snapshot directory')
+            swap(member)
+            same(member.contents(), written)
+    passed('a member of either kind that was killed right after its first write')
+
+
+def put_v2(member):
+    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', member.port)) as connection:
+        connection.request('PUT', '/v2/keys/old?value=1')
+        assert connection.getresponse().status in (200, 201)
+
+
+def v2_data():
+    with etcd_members(1) as [member]:
+        for flags in [], ['--snapshot-count=1']:  # The key is first in the WAL, and then in a snapshot.
+            member.binary = ETCD
+            member.start('--enable-v2', *flags)
+            put_v2(member)
+            member.put({key: '1' for key in 'abcd'})
+            member.stop()
+            before, member.binary = files(member.dir), MAINSTAY
+            assert 'it holds v2 data, such as the key /1/old' in member.startup_error(), member.log()
+            same(files(member.dir), before)
+    passed('v2 data is refused')
+
+
+def restored(etcdutl):
+    with etcd_members(1) as [old], etcd_members(1) as [new]:
+        old.start()
+        written = old.put({'a': '1'})
+        documented('before', old)
+        check_output(etcdutl, 'snapshot', 'restore', old.cluster.work / 'before.db', *new.identity_flags())
+        swap(new)
+        same(new.contents(), written)
+    passed('a directory that etcdutl restored')
+
+
+def restored_beside_etcd(etcdutl):
+    with etcd_members(3) as members:
+        ours, theirs, left_out = members
+        for member in members:
+            member.launch()
+        for member in members:
+            assert member.wait_ready(), member.log()
+        written = ours.put({'a': '1'})
+        documented('before', ours)
+        left_out.put({'after the snapshot': '1'})
+        left_out.stop()
+        for member in ours, theirs:
+            member.kill()
+            shutil.rmtree(member.dir)
+            check_output(etcdutl, 'snapshot', 'restore', ours.cluster.work / 'before.db', *member.identity_flags())
+        ours.binary = MAINSTAY
+        theirs.launch()
+        ours.start()
+        written |= theirs.put({'after the restore': '1'})
+        # etcd would accept the old member, so it stays down while that member runs.
+        for member in ours, theirs:
+            member.kill()
+        for member in left_out, ours:
+            member.launch()
+        wait_until(lambda: 'refusing a member of another lineage' in ours.log(), ours.log)
+        left_out.kill()
+        theirs.start()
+        same(ours.contents(), written)
+    passed('a restored member forms a quorum with a restored etcd, and refuses an etcd that was left out')
+
+
+def single():
+    there_and_back(own_wal_dir=False)
+    there_and_back(own_wal_dir=True)
+    killed_after_first_write()
+    if VERSION == '3.5':
+        v2_data()
+    if ETCD.with_name('etcdutl').exists():
+        restored(ETCD.with_name('etcdutl'))
+        restored_beside_etcd(ETCD.with_name('etcdutl'))
+    else:
+        print('skipped: a restored directory, since there is no etcdutl beside etcd')
+
+
+class Writers:
+    """Threads that call write(n) for n = 0, 1, ... at `rate` calls per second. They catch up if they fall behind."""
+
+    def __init__(self, count, rate, write):
+        self.done, self.errors, self.stopping, self.began = [], [], threading.Event(), time.monotonic()
+        numbers = itertools.count()
+
+        def run():
+            try:
+                for n in numbers:
+                    if self.stopping.wait(self.began + n / rate - time.monotonic()):
+                        return
+                    if write(n):
+                        self.done.append(n)
+            except Exception as error:
+                self.errors.append(error)
+        self.threads = [threading.Thread(target=run, daemon=True) for _ in range(count)]
+        for thread in self.threads:
+            thread.start()
+
+    def advance(self, count):
+        goal = len(self.done) + count
+        wait_until(lambda: len(self.done) >= goal or self.errors, lambda: 'the writes make no progress')
+        same(self.errors, [])
+
+    def stop(self):
+        """Returns the rate that was reached."""
+        rate = len(self.done) / (time.monotonic() - self.began)
+        self.stopping.set()
+        for thread in self.threads:
+            thread.join()
+        same(self.errors, [])
+        return rate
+
+
+class RetryingClient(threading.local):
+    """Puts through the JSON gateway and tries the next endpoint after a failure.
+
+    It uses raw sockets because http.client is too slow for the required rate.
+    """
+    ATTEMPTS, TIMEOUT_S = 6, 3
+
+    def __init__(self, members, retries):
+        self.members, self.retries, self.at, self.socket = members, retries, random.randrange(len(members)), None
+
+    def attempt(self, body):
+        self.socket = self.socket or socket.create_connection(('127.0.0.1', self.members[self.at].port), self.TIMEOUT_S)
+        self.socket.sendall(f'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode())
+        response = b''
+        while not response.rstrip().endswith((b'}', b'\r\n0')) and (more := self.socket.recv(4096)):
+            response += more
+        return response.startswith(b'HTTP/1.1 200') and b'"revision"' in response
+
+    def put(self, n):
+        for attempt in range(self.ATTEMPTS):
+            with contextlib.suppress(OSError):
+                if self.attempt(json.dumps({'key': encode(f'k{n}'), 'value': encode(str(n))})):
+                    return True
+            self.retries.append(n)
+            self.socket, self.at = None, (self.at + 1) % len(self.members)
+            time.sleep(0.05 * attempt)  # Backs off, as a real client does.
+        raise AssertionError(f'write {n} failed twice on every endpoint')
+
+
+def make_leader(member):
+    def attempt():
+        for leader in filter(lambda m: m is not member and m.process.poll() is None and m.is_leader(), member.cluster.members):
+            try:
+                leader.call('maintenance/transfer-leadership', {'targetID': membership(member)[1]})
+            except AssertionError as error:  # An election happened in the meantime.
+                assert 'not leader' in str(error), error
+        return member.is_leader()
+    wait_until(attempt, member.log)
+
+
+def assert_equal_hashes(members):
+    last = max(revision(member) for member in members)
+    same(len({member.call('maintenance/hashkv', {'revision': last})['hash'] for member in members}), 1)
+
+
+def roll(rate):
+    with etcd_members(3) as members:
+        for member in members:
+            member.launch()
+        assert all(member.wait_ready() for member in members)
+        wait_until(lambda: all(cluster_version(member) == VERSION and revision(member) for member in members), members[0].log)
+        documented('before', members[0])
+        before, retries = [membership(member) for member in members], []
+        writers = Writers(96, rate, RetryingClient(members, retries).put)
+        for turn, member in enumerate(members * 2):
+            writers.advance(3 * rate)
+            member.kill(signal.SIGKILL if turn % 2 else signal.SIGTERM)
+            swap(member)
+            if member.binary == ETCD:
+                documented('check etcd', member)
+            else:
+                # The exit status also reflects other findings, such as a slow disk.
+                wait_until(lambda: '3 of 3 voters healthy' in documented('check', member, may_fail=True), member.log)
+        writers.advance(6 * rate)
+        reached = writers.stop()
+        assert_equal_hashes(members)
+        same(members[0].contents(), {f'k{n}': str(n) for n in writers.done})
+        same([membership(member) for member in members], before)
+        same({cluster_version(member) for member in members}, {VERSION})
+    passed(f'three members migrated and rolled back: {len(writers.done)} puts, {reached:.0f} per second, '
+           f'{len(set(retries))} retried, none failed')
+
+
+def snapshots_in_a_mixed_cluster():
+    """Also covers the v2 request with which a 3.5 member announces itself to a Mainstay leader."""
+    flags = ['--snapshot-count=20']
+    ours = ['--snapshot-catchup-entries=5']
+    theirs = ['--experimental-snapshot-catchup-entries=5', '--enable-v2'] if VERSION == '3.5' else ours
+    with etcd_members(3, *flags) as members:
+        for member in members:
+            member.launch(*theirs)
+        assert all(member.wait_ready() for member in members)
+        mainstay, etcd, _ = members
+        wait_until(lambda: cluster_version(mainstay) == VERSION, mainstay.log)
+        mainstay.stop()
+        swap(mainstay, *ours)
+        for leader, behind, own in ((mainstay, etcd, theirs), (etcd, mainstay, ours)):
+            def falls_behind():
+                make_leader(leader)
+                behind.stop()
+                leader.put({f'k{n}': leader.name for n in range(60)})
+                if leader is mainstay:  # Mainstay keeps its Raft log until its store is flushed.
+                    leader.stop()
+                    leader.start(*ours)
+                    make_leader(leader)
+                behind.start(*own)
+                return 'applied snapshot' in behind.log() and leader.is_leader()
+            wait_until(falls_behind, behind.log)
+            behind.kill()
+            behind.start(*own)
+            assert_equal_hashes(members)
+            same(membership(behind)[2], membership(leader)[2])
+        if VERSION == '3.5':  # A stray v2 key must not keep Mainstay from catching up.
+            make_leader(etcd)
+            put_v2(etcd)
+            wait_until(falls_behind, mainstay.log)
+        else:
+            etcd.kill()
+            swap(etcd)
+        assert_equal_hashes(members)
+    passed('snapshots from Mainstay to etcd and from etcd to Mainstay')
+
+
+def downgrade():
+    """Downgrades a Mainstay cluster with a newer cluster version, and replaces its members with this etcd one by one."""
+    with etcd_members(3) as members:
+        for member in members:
+            member.binary = MAINSTAY
+        members[0].cluster.start()
+        written = members[0].put({'a': '1'})
+        wait_until(lambda: cluster_version(members[0]) == '3.7', members[0].log)
+        if VERSION == '3.5':  # The first step, from 3.7 to 3.6, is an export while all members are stopped.
+            for member in members:
+                member.kill()
+            for member in members:
+                old, member.dir = member.dir, member.dir.with_suffix('.lower')
+                member.wal = member.dir / 'member/wal'
+                check_output('mainstayutl', 'export', '--data-dir', old, '--output-dir', member.dir, '--storage-version=3.6',
+                             '--whole-cluster')
+            members[0].cluster.start()
+        documented('downgrade', members[0])
+        for member in members:
+            wait_until(lambda: cluster_version(member) == VERSION, member.log)
+            member.stop()
+            swap(member)
+        same(members[0].contents(), written)
+        assert_equal_hashes(members)
+    passed('a cluster that ran the next version is downgraded member by member')
+
+
+def mutual_tls():
+    with tempfile.TemporaryDirectory() as directory:
+        ca, own = f'{directory}/ca', f'{directory}/peer'
+        signed = ['-CA', ca + '.crt', '-CAkey', ca + '.key', '-addext', 'subjectAltName=IP:127.0.0.1',
+                  '-addext', 'basicConstraints=CA:FALSE']
+        for path, more in ((ca, []), (own, signed)):
+            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-noenc', '-subj', '/CN=' + os.path.basename(path),
+                            '-keyout', path + '.key', '-out', path + '.crt', *more], check=True, capture_output=True)
+        with etcd_members(3, '--peer-client-cert-auth', f'--peer-trusted-ca-file={ca}.crt', f'--peer-cert-file={own}.crt',
+                          f'--peer-key-file={own}.key') as members:
+            for member in members:
+                member.peer_url = member.peer_url.replace('http:', 'https:')
+            for member in members:
+                member.launch()
+            assert all(member.wait_ready() for member in members)
+            wait_until(lambda: all(cluster_version(member) == VERSION for member in members), members[0].log)
+            written = {}
+            for step, member in enumerate(members * 2):
+                member.kill()
+                swap(member)
+                written |= member.put({f'step{step}': 'v'})
+                same([each.contents() for each in members], [written] * 3)
+    passed('three members with mutual TLS between them, there and back')
+
+
+def rolling(rate='1000'):
+    mutual_tls()
+    snapshots_in_a_mixed_cluster()
+    if VERSION != '3.7':
+        downgrade()
+    roll(int(rate))
+
+
+def swap_and_compare(member):
+    """Kills and swaps the member. Its state must equal what the previous binary recovers from a copy of its
+    directory.
+    """
+    member.kill()
+    with etcd_members(1) as [twin]:
+        twin.binary = member.binary
+        shutil.copytree(member.dir, twin.dir)
+        swap(member)
+        twin.start()
+        last = revision(twin)
+        expected = hashes(twin, last)
+        same(hashes(member, last), expected)
+        same(membership(member), membership(twin))
+    passed(f'{member.binary.name} is ready after kill -9; HashKV is equal at {len(expected)} revisions')
+
+
+class KubeLoad:
+    """An API server on `members`, clients that create objects, and a client that watches them as an informer does."""
+    PATH = '/api/v1/namespaces/default/configmaps'
+
+    def __init__(self, members, kube_bin, at_end, compaction):
+        work, port = members[0].cluster.work / 'kube', members[0].cluster.reserve_port()
+        urls = ','.join(f'http://127.0.0.1:{member.port}' for member in members)
+        pid = int(subprocess.check_output([RUN_APISERVER, kube_bin, work, urls, str(port),
+                                           f'--etcd-compaction-interval={compaction}', '--permit-address-sharing']))
+        at_end(os.kill, pid, signal.SIGKILL)
+        self.api, self.events, self.watches = Api(work, port, timeout=10 * TIMEOUT_S), [], 0
+        self.created, self.times, self.failures = set(), [], []
+        self.first = self.api.call('GET', self.PATH)[1]['metadata']['resourceVersion']
+        threading.Thread(target=self.watch, daemon=True).start()
+        self.writers = Writers(4, 20, lambda n: self.create(f'map-{n}'))
+
+    def create(self, name):
+        status, response = self.api.call('POST', self.PATH, config_map(name, 'x' * 200))
+        if status == 201:
+            self.created.add((name, response['metadata']['resourceVersion']))
+            self.times.append(time.monotonic())
+        else:
+            self.failures.append(response)
+        return status == 201
+
+    def watch(self):
+        with contextlib.suppress(OSError, http.client.HTTPException):  # After an error, check() fails on the missing events.
+            while not self.events or self.events[-1]['type'] != 'ERROR':
+                self.watches += 1
+                at = self.events[-1]['object']['metadata']['resourceVersion'] if self.events else self.first
+                for event in self.api.watch(self.PATH, {'resourceVersion': at}):
+                    self.events.append(event)
+
+    def check(self, member):
+        events = self.events
+        self.writers.stop()
+        assert self.create('last'), self.failures[-1]
+        wait_until(lambda: events[-1]['type'] == 'ERROR' or events[-1]['object']['metadata']['name'] == 'last', lambda: events[-1])
+        same([event for event in events if event['type'] != 'ADDED'], [])
+        prefix = '/registry/configmaps/default'
+        kvs = member.call('kv/range', {'key': encode(prefix + '/'), 'range_end': encode(prefix + '0'), 'sort_target': 'MOD'})['kvs']
+        stored = [(base64.b64decode(kv['key']).decode().split('/')[-1], kv['mod_revision']) for kv in kvs]
+        same([(e['object']['metadata']['name'], e['object']['metadata']['resourceVersion']) for e in events], stored)
+        same(self.created - set(stored), set())
+        passed(f'the watch of the API server continued in {self.watches} request(s): {len(events)} events, '
+               'each once, in order and with its resourceVersion')
+
+
+def kube(kube_bin):
+    with etcd_members(1, '--snapshot-count=200') as [member], contextlib.ExitStack() as stack:
+        member.start()
+        load = KubeLoad([member], kube_bin, stack.callback, compaction='0')
+        member.call('kv/compaction', {'revision': int(load.first) // 2, 'physical': True})
+        for _ in range(2):
+            load.writers.advance(100)
+            swap_and_compare(member)
+        load.writers.advance(100)
+        load.check(member)
+
+
+def hand_over(test, stop):
+    """Runs the documented handover command. Returns the pause in milliseconds, as the command measured it."""
+    urls = {name: ','.join(m.url for m in members) for name, members in (('OLD', test.sources), ('NEW', test.targets))}
+    return int(re.search(r'paused for (\d+) ms', documented('hand over', test.sources[0], STOP_ETCD=stop, **urls))[1])
+
+
+class LiveDrill(Fixture):
+    def test_the_handover_pause_is_below_one_second(self):
+        self.start_source(3)
+        self.start_target(3)
+        writers = self.start_writers()
+        own = hand_over(self, 'true')
+        pause = self.check_writers(*writers)
+        passed(f'three members to three: the command measured a pause of {own} ms, and a client one of {pause * 1000:.0f} ms')
+        self.assertLess(pause, 1)
+
+    def test_following_survives_restarts_and_auth_changes(self):
+        self.start_source(3)
+        self.start_target()
+        writers, command = self.start_writers(), self.follow('--command-timeout=2s')
+        self.sources[0].kill()
+        self.read_until(command, '(?s)trying again.*hashes are equal')
+        self.sources[0].start()
+        self.targets[0].kill()
+        self.read_until(command, 'trying again')
+        self.restart(*self.targets)
+        self.read_until(command, 'hashes are equal')
+        self.sources[0].call('auth/role/add', {'name': 'late'})
+        self.read_until(command, '(?s)users or roles have changed.*hashes are equal')
+        self.migrate()
+        self.read_until(command, 'taken over|does not wait|handed over')
+        self.check_writers(*writers)
+        same(self.targets[0].call('auth/role/list', {})['roles'], ['late'])
+
+    def test_the_migration_survives_kills_at_every_step(self):
+        """Each kill comes a little later than the previous one, first during the copy and then during the handover."""
+        old, chance, kills, closed = self.start_source(), random.Random(1), 0, 0
+        self.start_target(3)
+        for turn in range(8):
+            puts = [{'request_put': {'key': encode(f'k{i:02}/{turn % 5}'), 'value': encode('v' * 8000)}} for i in range(100)]
+            old.call('kv/txn', {'success': puts})
+        writers = self.start_writers()
+        for flags, begin, end, step in ((['--follow'], 'copying a|following from', 'hashes are equal', 0.01),
+                                        ([], 'closing the|handed over', 'handed over', 0.001)):
+            for turn in itertools.count():
+                command = self.spawn('--command-timeout=2s', *flags)
+                output = self.read_until(command, begin)
+                time.sleep(step * 1.3 ** turn)  # Chooses the moment of the crash.
+                victims = chance.sample(self.targets, chance.choice([0, 0, 1, 1, 3]))
+                for process in (command, *(member.process for member in victims)):
+                    process.kill()
+                output += command.stdout.read()
+                self.restart(*victims, expect='serving mainstayctl migrate')
+                kills, closed = kills + 1, closed + len(alarms(old))
+                if end in output:
+                    break
+                if flags:
+                    old.call('kv/deleterange', {'key': encode(f'k{turn:02}/'), 'range_end': encode(f'k{turn:02}0')})
+                    writers[0].advance(2)
+                    compact(old)
+        self.check_writers(*writers)
+        passed(f'{kills} kills of the command and of members, {closed} of them with the source closed')
+
+
+def live(*tests):
+    unittest.main(defaultTest=tests or [MigrateTest.__name__, LiveDrill.__name__], argv=sys.argv[:1])
+
+
+def live_kube(kube_bin):
+    test = Fixture()
+    try:
+        test.start_source(3)
+        test.start_target(3)
+        load = KubeLoad(test.sources + test.targets, kube_bin, test.addCleanup, compaction='15s')
+        follower = test.follow()
+        load.writers.advance(800)  # By now, gRPC would be backing off from a port that refuses connections or never responds.
+        same((load.failures, follower.poll()), ([], None))
+        follower.kill()
+        before = len(load.times) - 1
+        own = hand_over(test, 'kill -9 ' + ' '.join(str(member.process.pid) for member in test.sources))
+        load.writers.advance(200)
+        pause = max(b - a for a, b in itertools.pairwise(sorted(load.times[before:])))
+        passed(f'to Mainstay: a pause of {own} ms; no object was created for {pause * 1000:.0f} ms, '
+               f'and {len(load.failures)} requests failed')
+        for member in test.targets:
+            member.stop()
+            member.flags = []
+            swap(member)
+            load.writers.advance(100)
+        load.check(test.targets[0])
+        assert_equal_hashes(test.targets)
+        assert pause < 1
+    finally:
+        test.doCleanups()
+
+
+def speed(megabytes='500'):
+    """Measures with incompressible 1 kB values under random keys, after evicting the database from the page cache."""
+    with etcd_members(1, '--quota-backend-bytes=64000000000', '--max-txn-ops=500') as [member]:
+        member.start('--unsafe-no-fsync')
+        chance, database = random.Random(1), member.dir / 'member/snap/db'
+        while int(member.call('maintenance/status', {})['dbSize']) < int(megabytes) * 1e6:
+            member.call('kv/txn', {'success': [{'request_put': {
+                'key': encode(f'/registry/pods/{chance.getrandbits(64):x}'),
+                'value': base64.b64encode(chance.randbytes(1000)).decode()}} for _ in range(500)]})
+        expected = member.call('maintenance/hashkv', {})['hash']
+        member.stop()
+        for path in (database, *member.wal_segments()):
+            with open(path) as file:
+                os.fsync(file)
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        rates, size = [], None
+        for way in ('takeover', 'export'):
+            began = time.monotonic()
+            swap(member)
+            seconds = time.monotonic() - began
+            size = size or member.log_entries('converted the data of etcd')[0]['database-bytes'] / 1e6
+            rates.append(size / seconds)
+            same(member.call('maintenance/hashkv', {})['hash'], expected)
+            passed(f'{way} of {size:.0f} MB: ready after {seconds:.1f} s, {rates[-1]:.0f} MB/s')
+            member.stop()
+        assert rates[0] >= 50, 'the takeover is slower than 50 MB/s'
+
+
+def assert_joins_are_refused(old, reason):
+    """Tries both ways to join the cluster of the etcd member `old`. Checks that Mainstay logs `reason`, and that etcd keeps serving."""
+    def assert_refused(*flags):
+        new.launch(*flags)
+        new.expect_log(reason)
+        new.kill()
+
+    with Cluster(1) as other:
+        new, = other.members
+        new.name = 'new'
+        written = old.put({'before': '1'})
+        assert_refused('--initial-cluster=', '--join', f'http://{old.address}')
+        same(len(old.call('cluster/member/list', {})['members']), 1)
+        old.call('cluster/member/add', {'peerURLs': [new.peer_url], 'isLearner': True})
+        assert_refused('--initial-cluster-state=existing', f'--initial-cluster={old.name}={old.peer_url},{new.name}={new.peer_url}')
+        written |= old.put({'after': '2'})
+        same(old.contents(), written)
+    passed('Mainstay joins neither with --join nor after member add, and etcd keeps serving')
+
+
+def refused():
+    """Mainstay must never become the peer of etcd 3.4, which would crash on its Raft entries."""
+    with etcd_members(1) as [old]:
+        old.flags = []  # etcd 3.4 lacks the harness's flags.
+        old.start()
+        assert_joins_are_refused(old, 'a member runs etcd 3.4 or older')
+
+
+class NewerEtcd(Fixture):
+    """Mainstay refuses a cluster at version 3.8, and advises a downgrade. A takeover, a restore and a live migration then work."""
+    ADVICE = 'etcdctl downgrade enable 3.7'
+
+    def start_source(self, size=1):
+        old = super().start_source(size)
+        self.await_storage_version('3.8.0')
+        return old
+
+    def await_storage_version(self, version):
+        for member in self.sources:
+            wait_until(lambda: member.version()['storage'] == version, member.log)
+
+    def downgrade(self):
+        documented('downgrade etcd', self.sources[0], PATH=f'{golang.build_etcd()}:{os.environ["PATH"]}')
+        self.await_storage_version('3.7.0')
+
+    def test_join(self):
+        assert_joins_are_refused(self.start_source(), self.ADVICE)
+
+    def test_takeover(self):
+        first = self.start_source(3)
+        written = first.put({'before': '1'})
+        first.stop()
+        before, first.binary = files(first.dir), MAINSTAY
+        self.assertIn(self.ADVICE, first.startup_error())
+        same(files(first.dir), before)
+        first.binary = ETCD
+        first.start()
+        self.downgrade()
+        for member in self.sources:
+            member.stop()
+            swap(member)
+            written |= member.put({member.name: '2'})
+            same([each.contents() for each in self.sources], [written] * 3)
+        assert_equal_hashes(self.sources)
+
+    def test_snapshot(self):
+        old, new = self.start_source(), self.cluster(1).members[0]
+        written, path = old.put({'a': '1'}), old.cluster.work / 'snapshot.db'
+        restore = 'mainstayutl', 'snapshot', 'restore', path, *new.identity_flags()
+        old.ctl('snapshot', 'save', path)
+        self.assertIn(self.ADVICE, run(*restore).stderr)
+        self.downgrade()
+        old.ctl('snapshot', 'save', path)
+        check_output(*restore)
+        new.start()
+        same(new.contents(), written)
+
+    def test_live_migration(self):
+        old = self.start_source()
+        self.start_target()
+        self.assertIn(self.ADVICE, self.migrate(code=1))
+        old.put({'a': '1'})
+        self.downgrade()
+        self.migrate()
+        self.check_moved()
+
+
+def newer():
+    unittest.main(defaultTest=NewerEtcd.__name__, argv=sys.argv[:1])
+
+
+def fixture():
+    with etcd_members(1) as [member]:
+        write_history(member)
+        # HashKV would make etcd commit its database, so the directory is copied first.
+        kept = member.cluster.work / 'kept'
+        member.kill()
+        shutil.copytree(member.dir, kept / member.name, ignore=shutil.ignore_patterns('*.tmp'))
+        member.start()
+        (kept / 'state.json').write_text(json.dumps(describe(member)))
+        for path in (*kept.rglob('*.wal'), *kept.rglob('db')):  # Drops most of the zeros that etcd preallocates.
+            os.truncate(path, min(path.stat().st_size, (len(path.read_bytes().rstrip(b'\0')) // 4096 + 2) * 4096))
+        subprocess.run(['tar', '-czf', BIN / f'etcd-{VERSION}.tar.gz', '-C', kept, member.name, 'state.json'], check=True)
+
+
+PARTS = {part.__name__: part for part in (single, rolling, kube, live, live_kube, refused, newer, speed, fixture)}
+if len(sys.argv) < 4 or sys.argv[1] not in PARTS:
+    sys.exit(__doc__)
+ETCD, BIN = (pathlib.Path(path).resolve() for path in sys.argv[2:4])
+MAINSTAY = BIN / 'mainstay'
+set_bin_dir(BIN)
+Fixture.etcd = ETCD
+if not ETCD.is_file():
+    print(f"skipped: no binary '{sys.argv[2]}'")
+    sys.exit(77)
+VERSION = re.search(r'Version: (\d+\.\d+)', subprocess.check_output([ETCD, '--version'], text=True))[1]
+PARTS[sys.argv[1]](*sys.argv[4:])

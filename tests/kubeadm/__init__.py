@@ -1,0 +1,1 @@
+"""Tests under kubeadm and real kubelets."""

@@ -1,0 +1,1 @@
+"""The runner of `tools/dev partial_failures`."""

@@ -1,0 +1,186 @@
+"""Injects partial network and disk failures into Mainstay or etcd. See docs/internals/partial-failures.md.
+
+The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick and
+--flags, it also fails if Mainstay misses a goal for what the clients notice.
+"""
+import argparse
+import concurrent.futures
+import fnmatch
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import threading
+import time
+
+from tests.partial_failures import report
+from tests.harness import ROOT, golang
+from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
+from tests.harness.steps import Step, exit_on_sigterm, run_step
+
+# The short form has one fault of each mechanism. None of them depends on chance or on the speed of the machine.
+QUICK_SCENARIOS = ['cut-link', 'hang-sync-leader', 'isolate-leader', 'kill-leader']
+QUICK_FAULT_S = 8
+# The program of a scenario carries the packets. If it does not run for this long, it has added a fault of its own.
+DISTURBING_STALL_S = 0.3
+LIMIT_S = 900  # A scenario is killed if it takes this much longer than --fault-seconds.
+# When unshare is killed, so is the scenario's program, and the kernel then removes everything in these namespaces.
+ISOLATE = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(prog='tools/dev partial_failures', description=__doc__)
+    parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
+    parser.add_argument('--server', choices=['mainstay', 'etcd', 'both'], default='mainstay', help='what to test (default: mainstay)')
+    parser.add_argument('--quick', action='store_true', help='run a few short scenarios, and report only their safety')
+    parser.add_argument('--jobs', metavar='N', type=int, default=4, help='the number of scenarios that run at once (default: 4)')
+    parser.add_argument('--fault-seconds', metavar='N', type=int, default=0, help='how long each fault lasts (default: mostly 20)')
+    parser.add_argument('--flags', default='', help="more flags for every member, as in --flags='--election-timeout=2000'")
+    parser.add_argument('--out', metavar='DIR', type=pathlib.Path, default=ROOT / 'build/partial_failures',
+                        help='where the logs and results.json go (default: build/partial_failures)')
+    parser.add_argument('--list', action='store_true', help='describe the scenarios, and do not run them')
+    parser.add_argument('names', metavar='SCENARIO', nargs='*',
+                        help="a scenario, a pattern such as 'hang-*', or a goal such as hidden (default: all)")
+    args = parser.parse_args()
+    if args.jobs < 1 or args.fault_seconds < 0:
+        parser.error('--jobs and --fault-seconds must be positive')
+    if args.quick:
+        args.names, args.fault_seconds = args.names or QUICK_SCENARIOS, args.fault_seconds or QUICK_FAULT_S
+    args.enforce_goals = not args.quick and not args.flags  # The goals assume default flags.
+    args.servers = ['mainstay', 'etcd'] if args.server == 'both' else [args.server]
+    args.out = args.out.resolve()
+    return args
+
+
+def check_machine():
+    """Exits through cannot_run unless this process can create namespaces. The scenarios report what else they lack."""
+    if os.geteuid() != 0:
+        cannot_run('the scenarios create network namespaces, which needs root; run the command with sudo')
+    for program, package in {'ip': 'iproute2', 'unshare': 'util-linux', 'setsid': 'util-linux'}.items():
+        if not shutil.which(program):
+            cannot_run(f'{program} is not in the PATH; install the package {package}')
+    done = subprocess.run([*ISOLATE, 'true'], capture_output=True, text=True)
+    if done.returncode != 0:
+        cannot_run(f'network, mount and PID namespaces are not available ({done.stderr.strip()}); '
+                   'use a virtual machine or a privileged container')
+
+
+def select(catalog, names):
+    """Returns the scenarios that the names select, or all of them if there are no names."""
+    known = [scenario['name'] for scenario in catalog['scenarios']]
+    goals = {goal['name']: goal['scenarios'] for goal in catalog['goals']}
+    chosen = set()
+    for name in names or ['*']:
+        matches = goals.get(name) or fnmatch.filter(known, name)
+        if not matches:
+            sys.exit(f'there is no scenario {name}; --list shows the scenarios')
+        chosen.update(matches)
+    return [scenario for scenario in catalog['scenarios'] if scenario['name'] in chosen]
+
+
+def prepare_servers(args):
+    """Builds the servers that were asked for. Returns, by server, the arguments that name its binaries."""
+    binaries = {}
+    if 'mainstay' in args.servers:
+        directory = args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay', 'mainstayctl'))
+        server, ctl = directory.resolve() / 'mainstay', directory.resolve() / 'mainstayctl'
+        if not (server.exists() and ctl.exists()):
+            sys.exit(f'{directory} must contain mainstay and mainstayctl')
+        binaries['mainstay'] = ['-server', server, '-ctl', ctl]
+    if 'etcd' in args.servers:
+        binaries['etcd'] = ['-server', prepare('building etcd', golang.build_etcd) / 'etcd']
+    return binaries
+
+
+def run_scenario(command, directory, limit_s, interrupted):
+    """Runs one scenario in namespaces of its own and returns its result. Ends early once `interrupted` is set."""
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    log_path = directory / 'scenario.log'
+    if failure := run_step(Step([*ISOLATE, *command, '-dir', directory]), log_path, limit_s, interrupted):
+        return {'outcome': 'error', 'error': f'{failure}\n{log_path.read_text(errors="replace")[-2000:]}'}
+    return json.loads((directory / 'result.json').read_text())
+
+
+def was_disturbed(result):
+    """Returns whether Mainstay missed a goal in a run that the machine was too busy to carry out properly."""
+    return bool(report.missed_goals(result)) and result['stall'] >= DISTURBING_STALL_S
+
+
+def run_all(program, scenarios, binaries, args, on_result):
+    """Runs each scenario on each server, and passes each result to `on_result` as it arrives.
+
+    A disturbed run is repeated once, alone, and only the repetition counts.
+    """
+    interrupted = threading.Event()
+
+    def run(scenario, server):
+        began, name = time.monotonic(), scenario['name']
+        if server == 'etcd' and 'not_for_etcd' in scenario:
+            result = {'outcome': 'not applicable', 'error': scenario['not_for_etcd']}
+        else:
+            command = [program, '-scenario', name, *binaries[server], '-fault', f'{args.fault_seconds}s', '-flags', args.flags]
+            result = run_scenario(command, args.out / server / name, LIMIT_S + args.fault_seconds, interrupted)
+        return {'scenario': name, 'server': server, 'seconds': round(time.monotonic() - began), **result}
+    repeats = []
+    for alone in (False, True):
+        pool = concurrent.futures.ThreadPoolExecutor(1 if alone else args.jobs)
+        try:
+            jobs = [(scenario, server) for scenario in scenarios for server in binaries if scenario.get('alone', False) == alone]
+            futures = {pool.submit(run, *job): job for job in jobs + repeats}
+            for future in concurrent.futures.as_completed(futures):
+                result = future.result()
+                if args.enforce_goals and not alone and was_disturbed(result):
+                    print(f'{result["scenario"]} missed a goal while the test stalled for {result["stall"]:.1f} s; it will run again alone')
+                    repeats.append(futures[future])
+                else:
+                    on_result(result)
+        finally:
+            interrupted.set()
+            pool.shutdown(cancel_futures=True)
+        interrupted.clear()
+
+
+def exit_unless_passed(results, misses=()):
+    """Exits with 1 if a scenario failed or there are `misses`. Otherwise exits through cannot_run if the machine lacks something."""
+    if misses or any(result['outcome'] in ('unsafe', 'error') for result in results):
+        sys.exit(1)
+    if lacking := sorted({result['error'] for result in results if result['outcome'] == 'cannot run'}):
+        cannot_run('; '.join(lacking))
+
+
+def main():
+    args = parse_arguments()
+    exit_on_sigterm()
+    if not args.list:
+        check_machine()
+    program = prepare('building the scenarios', lambda: golang.build(golang.CONFORMANCE, './partial', golang.TOOLS / 'partial'))
+    catalog = json.loads(run_or_exit(program, '-list'))
+    scenarios = select(catalog, args.names)
+    if args.list:
+        print(report.scenario_list(scenarios, catalog['goals']))
+        return
+    binaries = prepare_servers(args)
+    args.out.mkdir(parents=True, exist_ok=True)
+    print(f'== running {len(scenarios)} scenarios on {" and ".join(binaries)}; the logs and results.json are in {args.out}')
+    results = []
+
+    def record(result):
+        print(report.progress(result))
+        results.append(result)
+        summary = {'goals': report.count_goals(results, catalog['goals']), 'results': results}
+        (args.out / 'results.json').write_text(json.dumps(summary, indent=1) + '\n')
+    run_all(program, scenarios, binaries, args, record)
+    if not args.quick:
+        print(report.tables(results, catalog['goals']))
+    misses = report.misses(results) if args.enforce_goals else []
+    for miss in misses:
+        print(f'MISSED {miss}')
+    print(report.last_line(results, [] if args.quick else catalog['goals']))
+    exit_unless_passed(results, misses)
+
+
+if __name__ == '__main__':
+    main()

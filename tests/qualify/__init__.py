@@ -1,0 +1,1 @@
+"""The qualification of a release."""

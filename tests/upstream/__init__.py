@@ -1,0 +1,1 @@
+"""The runners of the test suites of other projects."""

@@ -1,0 +1,1 @@
+"""The runner of Kubernetes' storage tests."""
