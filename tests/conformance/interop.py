@@ -1,6 +1,6 @@
 """Tests Mainstay against a real etcd and the official clients. See docs/internals/interoperability.md.
 
-The command installs what it needs, builds etcd and the other tools from the Go modules that tests/conformance/go.mod
+The command installs what it needs, builds etcd and the other tools from the Go modules that tests/go/go.mod
 pins, and runs the steps in parallel. A step that skips a test fails. The logs are in build/interop/logs.
 """
 import argparse
@@ -11,7 +11,6 @@ from harness import ROOT, golang
 from harness.prepare import build_preset, prepare
 from harness.steps import Step, exit_on_sigterm, run_steps, seed_of_commit, select_steps
 
-CONFORMANCE = ROOT / 'tests/conformance'
 LOGS = ROOT / 'build/interop/logs'
 TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test']
@@ -33,7 +32,7 @@ def define_steps(binaries, seed, full):
     stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
     steps = {
         'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
-        'client': Step([TOOLS / 'go.test', '-test.v', '-test.parallel=8'], CONFORMANCE / 'go',
+        'client': Step([TOOLS / 'client.test', '-test.v', '-test.parallel=8'], golang.MODULE / 'conformance/client',
                        {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
         'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),
         'wire': Step(['./wire.sh', binaries / 'grpc_test_server', TOOLS / 'interop-client', TOOLS / 'h2spec', mainstay]),
@@ -48,9 +47,9 @@ def define_steps(binaries, seed, full):
         'kill': Step([*crash, '-rounds', 500 if full else 20]),
         'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
-        'protobuf': Step([TOOLS / 'wire.test', '-test.v'], CONFORMANCE / 'go/wire'),
-        'checker': Step([TOOLS / 'history.test', '-test.v'], CONFORMANCE / 'history'),
-        'partial': Step([TOOLS / 'partial.test', '-test.v'], CONFORMANCE / 'partial'),
+        'protobuf': Step([TOOLS / 'wire.test', '-test.v'], golang.MODULE / 'conformance/wire'),
+        'checker': Step([TOOLS / 'history.test', '-test.v'], golang.MODULE / 'history'),
+        'partial': Step([TOOLS / 'partial.test', '-test.v'], golang.MODULE / 'partial'),
         'partial_table': Step([sys.executable, 'partial/report_test.py', '-v']),
         'runner': Step([sys.executable, '../harness/python/steps_test.py', '-v']),
         'qualify': Step([sys.executable, '../qualify/qualification_test.py', '-v']),
@@ -68,8 +67,8 @@ def define_steps(binaries, seed, full):
 def build_go_tools():
     golang.build_etcd()
     for name, package in GO_COMMANDS.items():
-        golang.build(CONFORMANCE, package, TOOLS / name)
-    golang.build_tests(CONFORMANCE, './...', f'{TOOLS}/')
+        golang.build(golang.MODULE, package, TOOLS / name)
+    golang.build_tests(golang.MODULE, './...', f'{TOOLS}/')
 
 
 def main():

@@ -45,7 +45,7 @@ run_interop() {
   echo "$name: interop cases done"
 }
 # The cases 5.1/5, 5.1/8, 5.1/11 and 6.1/2 are left out. They expect an error for DATA on a stream that may be closed,
-# which Mainstay drops as etcd does. The comparison in frames/ covers these frames.
+# which Mainstay drops as etcd does. The comparison in tests/go/conformance/frames covers these frames.
 specs=(generic hpack http2/{3,4,5.1.1,5.1.2,5.3,5.4,5.5,7,8} http2/6.{2,3,4,5,7,8,9,10} http2/5.1/{1,2,3,4,6,7,9,10,12,13} http2/6.1/{1,3})
 run_h2spec() {
   local name=$1

@@ -184,7 +184,7 @@ def conda_forge():
 def faults():
     require_root('network namespaces')
     binaries = build_programs('namespaces')
-    crash = golang.build(golang.CONFORMANCE, './crash', golang.TOOLS / 'crash')
+    crash = golang.build(golang.MODULE, './crash', golang.TOOLS / 'crash')
     run(crash, '-server', binaries / 'mainstay', '-seed', seed_of_commit(), '-rounds', 1000, '-members', 3, '-namespaces', '-tls')
     print('Three members lost nothing in 1,000 process, network and disk faults.')
 

@@ -1,5 +1,5 @@
 // Implements the faults in which a link or a disk misbehaves while every member keeps running.
-// Their strengths reach those of the scenarios in tests/conformance/partial.
+// Their strengths reach those of the scenarios in tests/go/partial.
 #include "base/common/check.h"
 #include "member/server/components.h"
 #include "tests/sim/faults.h"

@@ -98,7 +98,7 @@ void ProgressRun::StartClients() {
   for (const int node : all) {
     clients_.emplace_back(c_, std::vector{node}, milliseconds(300));
   }
-  // The allowed number of failures assumes this rate, which is that of tests/conformance/partial.
+  // The allowed number of failures assumes this rate, which is that of tests/go/partial.
   clients_.emplace_back(c_, all, milliseconds(80));
 }
 

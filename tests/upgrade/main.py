@@ -41,7 +41,7 @@ def main():
     seed = seed_of_commit() if args.seed is None else args.seed
     names = select_steps(define_steps(ROOT, ROOT, seed), args.steps, parser)
     new = args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay', 'mainstayctl', 'mainstayutl'))
-    prepare('building the load', lambda: golang.build(golang.CONFORMANCE, './crash', CRASH))
+    prepare('building the load', lambda: golang.build(golang.MODULE, './crash', CRASH))
     etcds = []
     if 'full_store' in names:
         etcds = prepare('building etcd', lambda: [*map(golang.build_other_etcd, ['3.5', '3.6']), golang.build_etcd()])

@@ -93,7 +93,7 @@ def find_servers(options):
         # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
         servers[ETCD] = ROOT / 'build/benchmarks/etcd'
         prepare('building etcd', lambda: golang.go(
-            golang.CONFORMANCE, 'build', '-buildvcs=false', '-o', servers[ETCD], golang.ETCD_COMMANDS['etcd']))
+            golang.MODULE, 'build', '-buildvcs=false', '-o', servers[ETCD], golang.ETCD_COMMANDS['etcd']))
     return servers
 
 

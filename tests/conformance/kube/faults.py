@@ -9,7 +9,7 @@ acknowledged change must be present, and the watch must have seen each object's 
 
 For each kind of fault, the script prints how long the API server accepted no writes. It exits with status 1 if a
 change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
-nftables and Go. The Go tool in ../crash runs the members and injects the faults.
+nftables and Go. The Go tool in tests/go/crash runs the members and injects the faults.
 """
 import argparse
 import json
@@ -102,7 +102,7 @@ def main():
     if os.path.exists(where):
         os.remove(where)
     program = os.path.join(a.work, "crash")
-    subprocess.run(["go", "build", "-o", program, "."], cwd=os.path.join(here, "../crash"), check=True)
+    subprocess.run(["go", "build", "-o", program, "."], cwd=os.path.join(here, "../../go/crash"), check=True)
     cluster = subprocess.Popen(
         [program, "-server", os.path.abspath(a.server), "-members", "3", "-namespaces", "-tls", "-hold", where, "-seed", str(a.seed),
          "-for", "%ds" % (a.minutes * 60), "-every", "%gs" % a.every, "-dir", os.path.join(a.work, "cluster")],

@@ -156,7 +156,7 @@ def main():
     exit_on_sigterm()
     if not args.list:
         check_machine()
-    program = prepare('building the scenarios', lambda: golang.build(golang.CONFORMANCE, './partial', golang.TOOLS / 'partial'))
+    program = prepare('building the scenarios', lambda: golang.build(golang.MODULE, './partial', golang.TOOLS / 'partial'))
     catalog = json.loads(run_or_exit(program, '-list'))
     scenarios = select(catalog, args.names)
     if args.list:

@@ -4,7 +4,7 @@
 // The test compares the decoders with the C++ protobuf library on random and corrupted inputs. The
 // two may disagree only for a reason listed in differences.txt. WIRE_INPUTS and WIRE_SEED set the
 // number of inputs and the seed. WIRE_DUMP names a file that receives the inputs and results, which
-// tests/conformance/go/wire then checks against Go itself.
+// tests/go/conformance/wire then checks against Go itself.
 #include <gtest/gtest.h>
 
 #include <cstdlib>

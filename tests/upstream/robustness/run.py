@@ -40,7 +40,7 @@ class Suite:
         program = golang.build_tests(HERE, '.', WORK / 'robustness.test', f'-overlay={overlay}')
         (WORK / 'etcd').unlink(missing_ok=True)
         (WORK / 'etcd').symlink_to(server)  # The suite starts a binary of this name.
-        golang.build(golang.CONFORMANCE, golang.ETCD_COMMANDS['etcdctl'], WORK / 'etcdctl')
+        golang.build(golang.MODULE, golang.ETCD_COMMANDS['etcdctl'], WORK / 'etcdctl')
         self.command = [program, f'-bin-dir={WORK}', f'-cert-dir={upstream}/fixtures', f'-etcd={is_etcd}', '-test.v']
 
     def scenarios(self):

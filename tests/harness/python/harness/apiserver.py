@@ -8,7 +8,7 @@ import urllib.parse
 
 from .process import ROOT
 
-RUN_APISERVER = ROOT / "tests/conformance/kube/run-apiserver.sh"
+RUN_APISERVER = ROOT / "tests/harness/shell/run-apiserver.sh"
 
 
 class Api:

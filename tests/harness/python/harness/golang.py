@@ -10,7 +10,7 @@ import subprocess
 from .prepare import cannot_run, run_or_exit
 from .process import ROOT
 
-CONFORMANCE = ROOT / 'tests/conformance'  # This module pins etcd.
+MODULE = ROOT / 'tests/go'  # The module of our own Go tests, which also pins etcd.
 TOOLS = ROOT / 'build/interop/bin'  # The directory for Go binaries.
 
 # The toolchain to download if the installed Go is older than a module requires, for each version that a go.mod names.
@@ -38,7 +38,7 @@ def _required_version(module):
 
 
 @functools.cache
-def find_go(module=CONFORMANCE):
+def find_go(module=MODULE):
     """Returns the path of a go command that is recent enough for `module`. Downloads a toolchain if necessary."""
     needed = _required_version(module)
     advice = f'Install Go {needed[0]}.{needed[1]} or later, and put it first in the PATH.'
@@ -93,7 +93,7 @@ def build_tests(module, packages, output, *flags):
 def build_etcd():
     """Builds etcd, etcdctl and etcdutl, and returns their directory."""
     for name, package in ETCD_COMMANDS.items():
-        build(CONFORMANCE, package, TOOLS / name)
+        build(MODULE, package, TOOLS / name)
     return TOOLS
 
 

@@ -2,4 +2,4 @@ module go.etcd.io/etcd/server/v3
 
 go 1.27.0
 
-require mainstay/harness v0.0.0
+require mainstay/tests v0.0.0

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
-	"mainstay/harness"
+	"mainstay/tests/harness"
 )
 
 // Config describes a cluster of one member.
@@ -64,7 +64,7 @@ type Server struct{ member *harness.Member }
 func StartEtcd(c *Config) (*Etcd, error) {
 	binary := os.Getenv("STORAGE_TEST_SERVER")
 	if binary == "" {
-		return nil, errors.New("STORAGE_TEST_SERVER is not set; run these tests with tools/storage_tests")
+		return nil, errors.New("STORAGE_TEST_SERVER is not set; run these tests with tools/dev storage_tests")
 	}
 	member, err := harness.NewMember(binary, c.Dir, "member")
 	if err != nil {

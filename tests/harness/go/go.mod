@@ -1,3 +1,0 @@
-module mainstay/harness
-
-go 1.26.0
