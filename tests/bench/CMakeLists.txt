@@ -1,4 +1,4 @@
-# The benchmark tools: two load generators and the microbenchmarks.
+# The two load generators of the benchmarks.
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 
@@ -21,15 +21,3 @@ endforeach()
 mainstay_script_test(bench_generators generators_test.py)
 mainstay_script_test(bench_scorecard scorecard_test.py)
 mainstay_script_test(bench_endurance endurance_test.py)
-
-# The microbenchmarks are built with -DMAINSTAY_BENCH=ON. They need Debian's libbenchmark-dev.
-if(MAINSTAY_BENCH)
-  find_package(benchmark REQUIRED)
-  pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
-  add_executable(micro
-    micro/response_bench.cc micro/index_bench.cc micro/log_bench.cc micro/store_bench.cc micro/wire_bench.cc
-    grpc_client.cc)
-  target_include_directories(micro PRIVATE ${CMAKE_SOURCE_DIR})
-  target_link_libraries(micro PRIVATE ms_mvcc ms_wal ms_etcd ms_watch ms_net PkgConfig::NGHTTP2 OpenSSL::SSL
-    benchmark::benchmark_main PkgConfig::JEMALLOC)
-endif()

@@ -22,7 +22,6 @@ import harness
 from harness import ROOT, Cluster, Member, http_get, tls_context, wait_until
 
 QUOTA = 16 << 30
-SYSCALLS = 'raw_syscalls:sys_enter'  # The perf event that counts system calls.
 
 
 def common_options(parser):
@@ -88,26 +87,6 @@ class Bench:
             harness.check_output('mainstayutl', 'cert', 'client', 'load', cwd=self.dir)
             self._certificates = shutil.copytree(self.dir / 'certs/load', self.dir / 'certs/bench', dirs_exist_ok=True)
         return self._certificates
-
-    def disk_sync_ms(self, seconds=0.5):
-        """Returns the median time to overwrite and sync 4 KiB. This is the lower bound for the latency of a durable
-        put.
-        """
-        path = self.dir / 'sync'
-        took = []
-        with open(path, 'wb') as file:
-            # Fill the file first, because the first write to a preallocated block also changes metadata.
-            for at in range(0, 8 << 20, 32 << 10):
-                os.pwrite(file.fileno(), bytes(32 << 10), at)
-            os.fsync(file.fileno())
-            end = time.monotonic() + seconds
-            while time.monotonic() < end and len(took) < 2048:
-                begin = time.monotonic()
-                os.pwrite(file.fileno(), b'x' * 4096, 4096 * len(took))
-                os.fdatasync(file.fileno())
-                took.append(time.monotonic() - begin)
-        path.unlink()
-        return statistics.median(took) * 1000
 
     def sync(self):
         """Writes everything that is buffered for the measured file system to its device."""

@@ -10,7 +10,6 @@ import (
 	"math/rand"
 	"os"
 	"slices"
-	"sort"
 	"strings"
 	"sync"
 	"syscall"
@@ -338,101 +337,4 @@ func runHold(c *cluster, file string, span, every time.Duration, seed int64) err
 	fmt.Println("quiet")
 	<-ended
 	return nil
-}
-
-// runGap measures how long writes stop when the leader fails. It sends `signal` to the current
-// leader `kills` times, while a client writes every millisecond through another member. For each
-// signal it records the longest gap between successful writes, and it prints the distribution of
-// these gaps.
-func runGap(c *cluster, kills int, signal syscall.Signal) error {
-	if err := c.startAll(); err != nil {
-		return err
-	}
-	if err := c.agree(60 * time.Second); err != nil {
-		return err
-	}
-	var gaps []time.Duration
-	failed := 0
-	for i := 0; i < kills; i++ {
-		leader := c.leader()
-		if leader == nil {
-			return errors.New("there is no leader")
-		}
-		cl, err := c.client(c.others(leader)[i%2])
-		if err != nil {
-			return err
-		}
-		gap, errs, err := measureGap(c, cl, leader, signal)
-		cl.Close()
-		if err != nil {
-			return err
-		}
-		gaps = append(gaps, gap)
-		failed += errs
-		leader.Resume()
-		if !leader.Running() {
-			if err := c.start(leader); err != nil {
-				return err
-			}
-		}
-		if err := c.agree(60 * time.Second); err != nil {
-			return err
-		}
-	}
-	sort.Slice(gaps, func(i, j int) bool { return gaps[i] < gaps[j] })
-	at := func(q float64) time.Duration {
-		return gaps[min(len(gaps)-1, int(q*float64(len(gaps))))].Round(time.Millisecond)
-	}
-	fmt.Printf("longest gap between writes, %d times %v of the leader: p50 %v, p90 %v, p99 %v, max %v; %d requests failed\n", kills,
-		signal, at(0.5), at(0.9), at(0.99), gaps[len(gaps)-1].Round(time.Millisecond), failed)
-	return nil
-}
-
-func measureGap(c *cluster, cl *clientv3.Client, leader *member, signal syscall.Signal) (time.Duration, int, error) {
-	var mu sync.Mutex
-	var answered []time.Time
-	failed := 0
-	var group sync.WaitGroup
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	began := time.Now()
-	injected := false
-	for now := range tick.C {
-		if now.Sub(began) > 300*time.Millisecond && !injected {
-			injected = true
-			if signal == syscall.SIGSTOP {
-				leader.Pause()
-			} else {
-				group.Add(1)
-				go func() { defer group.Done(); _ = leader.Stop(signal, time.Minute) }()
-			}
-		}
-		if now.Sub(began) > 4*time.Second {
-			break
-		}
-		group.Add(1)
-		go func() {
-			defer group.Done()
-			ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
-			defer cancel()
-			_, err := cl.Put(ctx, "gap", "")
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				failed++
-				return
-			}
-			answered = append(answered, time.Now())
-		}()
-	}
-	group.Wait()
-	if len(answered) < 2 {
-		return 0, 0, errors.New("no writes succeeded")
-	}
-	sort.Slice(answered, func(i, j int) bool { return answered[i].Before(answered[j]) })
-	longest := time.Duration(0)
-	for i := 1; i < len(answered); i++ {
-		longest = max(longest, answered[i].Sub(answered[i-1]))
-	}
-	return longest, failed, nil
 }

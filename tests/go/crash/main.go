@@ -26,7 +26,6 @@ import (
 	"sort"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -111,7 +110,6 @@ func run() error {
 	names := flag.String("faults", "", "inject only these faults, separated by commas")
 	namespaces := flag.Bool("namespaces", false, "run each member in its own network namespace (needs root)")
 	secure := flag.Bool("tls", false, "use mutual TLS between members and with clients")
-	gap := flag.String("gap", "", "measure the longest gap in writes when the leader gets this signal: KILL, TERM or STOP")
 	hold := flag.String("hold", "", "run a cluster for external clients, and write its endpoints to this file")
 	span := flag.Duration("for", 30*time.Minute, "with -hold: how long to inject faults")
 	every := flag.Duration("every", 10*time.Second, "with -hold: time between faults")
@@ -158,9 +156,6 @@ func run() error {
 			err = runMixed(c, *other, *binary, *mixed, *seed, *short)
 		} else if *upgrade {
 			err = runUpgrade(c, *other, *binary, *rounds, *seed, *roundMs)
-		} else if *gap != "" {
-			signals := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "TERM": syscall.SIGTERM, "STOP": syscall.SIGSTOP}
-			err = runGap(c, *rounds, signals[*gap])
 		} else {
 			err = runCluster(c, *names, *rounds, *seed, *roundMs)
 		}
