@@ -48,11 +48,8 @@ type program struct {
 // server.
 func (p *program) round(last bool) error {
 	began := time.Now()
-	if err := p.s.Launch(); err != nil {
-		return err
-	}
 	// Wait before dialing, because the client would back off for a second after a refused connection.
-	if err := p.s.WaitReady(time.Minute); err != nil {
+	if err := harness.Start(time.Minute, p.s); err != nil {
 		return err
 	}
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{p.s.ClientAddr()},

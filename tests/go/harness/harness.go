@@ -80,6 +80,28 @@ func FormCluster(members ...*Member) {
 	}
 }
 
+// Start launches the members, and then waits up to `limit` for each to be ready. If that fails, it kills them all.
+func Start(limit time.Duration, members ...*Member) (err error) {
+	defer func() {
+		if err != nil {
+			for _, m := range members {
+				m.Kill()
+			}
+		}
+	}()
+	for _, m := range members {
+		if err := m.Launch(); err != nil {
+			return err
+		}
+	}
+	for _, m := range members {
+		if err := m.WaitReady(limit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (m *Member) ClientAddr() string { return fmt.Sprintf("%s:%d", m.Host, m.ClientPort) }
 func (m *Member) PeerAddr() string   { return fmt.Sprintf("%s:%d", m.Host, m.PeerPort) }
 func (m *Member) ClientURL() string  { return m.Scheme + "://" + m.ClientAddr() }

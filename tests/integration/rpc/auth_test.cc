@@ -1,5 +1,5 @@
 // Tests that roles limit what each user can read and write while authentication is enabled. The
-// tests send gRPC requests with tokens to an in-process member. tests/go/conformance/client compares all
+// tests send gRPC requests with tokens to an in-process member. tests/go/conformance compares all
 // auth calls and errors with a real etcd.
 #include <grpcpp/generic/generic_stub.h>
 

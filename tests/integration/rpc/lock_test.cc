@@ -1,5 +1,5 @@
 // Tests the Lock and Election services on an in-process member. Waiters must acquire a lock one at
-// a time, oldest key first, even if other waiters cancel or lose their leases. tests/go/conformance/client
+// a time, oldest key first, even if other waiters cancel or lose their leases. tests/go/conformance
 // compares these services with a real etcd.
 #include <map>
 #include <set>

@@ -48,13 +48,10 @@ func runWithSharedServer(m *testing.M) error {
 		return err
 	}
 	shared.Flags = []string{"--unsafe-no-fsync"} // No test restarts this server.
-	if err := shared.Launch(); err != nil {
+	if err := harness.Start(patience, shared); err != nil {
 		return err
 	}
 	defer shared.Kill()
-	if err := shared.WaitReady(patience); err != nil {
-		return err
-	}
 	endpoint = shared.ClientAddr()
 	m.Run() // The test binary exits with the result of this call when TestMain returns.
 	return nil

@@ -69,7 +69,7 @@ func startServer(t *testing.T, binary string) *server {
 	m.Flags = []string{"--unsafe-no-fsync", "--bcrypt-cost=4", "--auth-token-ttl=86400", "--log-level=error",
 		fmt.Sprint("--max-txn-ops=", maxTxnOps), fmt.Sprint("--max-request-bytes=", maxRequestBytes)}
 	m.Env = []string{"GOGC=800"} // This saves etcd's processor time.
-	if err := m.Launch(); err != nil {
+	if err := harness.Start(timeout, m); err != nil {
 		t.Fatalf("cannot start %q; pass -etcd and -mainstay: %v", binary, err)
 	}
 	t.Cleanup(func() {
@@ -78,9 +78,6 @@ func startServer(t *testing.T, binary string) *server {
 		}
 		m.Kill()
 	})
-	if err := m.WaitReady(timeout); err != nil {
-		t.Fatal(err)
-	}
 	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStaticStreamWindowSize(1<<20)) // A dynamic window would cost a ping for each response.
 	if err != nil {

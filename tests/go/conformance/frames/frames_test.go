@@ -72,9 +72,8 @@ func start(t *testing.T, name, binary string) server {
 		member, err := harness.NewMember(binary, t.TempDir(), name)
 		p.must(err)
 		member.Scheme, member.Flags = scheme, append(flags, "--socket-reuse-address", "--unsafe-no-fsync")
-		p.must(member.Launch())
+		p.must(harness.Start(time.Minute, member))
 		t.Cleanup(member.Kill)
-		p.must(member.WaitReady(time.Minute))
 		return member.ClientAddr()
 	}
 	p.plainAddr, p.tlsAddr = launch("http"), launch("https", "--auto-tls", "--peer-auto-tls")

@@ -1,5 +1,5 @@
 // Tests that users, roles and permissions behave as in etcd and are stored in etcd's encoding, and
-// that they load back unchanged. tests/go/conformance/client compares the behavior with a real etcd.
+// that they load back unchanged. tests/go/conformance compares the behavior with a real etcd.
 #include "store/auth/store.h"
 
 #include <gtest/gtest.h>

@@ -79,11 +79,7 @@ func StartEtcd(c *Config) (*Etcd, error) {
 		member.Scheme, member.Certificates = "https", []tls.Certificate{certificate}
 		member.Flags = append(member.Flags, "--peer-auto-tls")
 	}
-	if err := member.Launch(); err != nil {
-		return nil, err
-	}
-	if err := member.WaitReady(time.Minute); err != nil {
-		member.Kill()
+	if err := harness.Start(time.Minute, member); err != nil {
 		return nil, err
 	}
 	return &Etcd{&Server{member}}, nil
