@@ -57,6 +57,7 @@ def define_steps(binaries, seed, full):
     if full:
         steps |= {
             'mixed_faults': Step([*mixed, '-rounds', 100, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
+            'floods': Step([TOOLS / 'floods.test', '-test.v', '-server', mainstay]),
             'members': Step(['./members.sh', mainstay, TOOLS]),
             'rolling': Step(['./migration', 'rolling', etcd, binaries, 100]),
             'live': Step(['./migration', 'live', etcd, binaries, 'MigrateTest']),

@@ -1,5 +1,8 @@
 // Package floods checks that a member in a memory cgroup of 256 MiB survives floods of requests, and
 // serves them without errors. See docs/operations/memory.md.
+//
+// Run it as root with `tools/dev interop --full floods`. It writes several gigabytes. On a busy machine,
+// some calls fail in TestGateway, TestTLSConnections and TestCluster, although the member survives.
 package floods
 
 import (
@@ -24,10 +27,7 @@ import (
 	"mainstay/tests/harness"
 )
 
-var (
-	binary = flag.String("server", "", "the server binary")
-	parent = flag.String("cgroup", "", "a cgroup directory in which children with a memory limit can be created")
-)
+var binary = flag.String("server", "", "the server binary")
 
 const patience = time.Minute
 
@@ -57,9 +57,29 @@ func newMember(t *testing.T, name string, flags ...string) *member {
 	return &member{Member: m, t: t, login: insecure.NewCredentials()}
 }
 
+// parentCgroup returns a cgroup whose children can have a memory limit, and the name of the file that sets the limit.
+func parentCgroup(t *testing.T) (directory, limitFile string) {
+	const mount = "/sys/fs/cgroup"
+	own, err := os.ReadFile("/proc/self/cgroup")
+	must(t, err)
+	if v1 := regexp.MustCompile(`(?m)^\d+:memory:(.*)`).FindSubmatch(own); v1 != nil {
+		return filepath.Join(mount, "memory", string(v1[1])), "memory.limit_in_bytes"
+	}
+	v2 := regexp.MustCompile(`(?m)^0::(.*)`).FindSubmatch(own)
+	if v2 == nil {
+		t.Fatal("this host has no memory cgroups")
+	}
+	// In version 2, a cgroup with processes cannot limit its children. The member therefore gets a sibling of our cgroup.
+	return filepath.Join(mount, filepath.Dir(string(v2[1]))), "memory.max"
+}
+
+// limit makes the member start in a new cgroup with 256 MiB. The test fails if the member is not running at its end.
 func (m *member) limit() *member {
-	group, err := os.MkdirTemp(*parent, "floods")
-	must(m.t, err)
+	parent, limitFile := parentCgroup(m.t)
+	group, err := os.MkdirTemp(parent, "floods")
+	if err != nil {
+		m.t.Fatal("this test needs root and a writable cgroup file system:", err)
+	}
 	m.t.Cleanup(func() {
 		if !m.Running() {
 			m.t.Error("the limited member has died:", m.WaitExit(patience))
@@ -67,10 +87,7 @@ func (m *member) limit() *member {
 		m.Kill()
 		must(m.t, os.Remove(group))
 	})
-	file := filepath.Join(group, "memory.max")
-	if _, err := os.Stat(file); err != nil {
-		file = filepath.Join(group, "memory.limit_in_bytes")
-	}
+	file := filepath.Join(group, limitFile)
 	must(m.t, errorOf(os.Stat(file)))
 	must(m.t, os.WriteFile(file, []byte("256M"), 0))
 	m.CommandPrefix = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}
@@ -100,16 +117,13 @@ func (m *member) withTLS() *member {
 }
 
 func (m *member) start() *member {
-	must(m.t, m.Launch())
-	must(m.t, m.WaitReady(patience))
+	must(m.t, harness.Start(patience, m.Member))
 	return m
 }
 
 func startCluster(a, b, c *member) {
 	harness.FormCluster(a.Member, b.Member, c.Member)
-	must(a.t, a.Launch())
-	b.start()
-	c.start()
+	must(a.t, harness.Start(patience, a.Member, b.Member, c.Member))
 }
 
 func (m *member) dial() *grpc.ClientConn {
