@@ -1,7 +1,7 @@
 // The names of Kubernetes' resources, and the names and types of the fields of its built-in objects.
 //
 // Threads     All functions are thread-safe.
-// Sources     tools/write_kube_schema generates the table from k8s.io/api. See decision D166.
+// Sources     tools/dev write_kube_schema generates the table from k8s.io/api. See decision D166.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-"""Runs the fuzzers, replays their corpus, or updates it. See docs/internals/fuzzing.md."""
+"""Runs the fuzzers, replays their corpus, or updates it. See docs/internals/testing.md."""
 import argparse
 import base64
 import concurrent.futures

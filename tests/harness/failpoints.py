@@ -1,4 +1,4 @@
-"""Controls the failpoints of a member that was built with them. See docs/internals/failpoints.md."""
+"""Controls the failpoints of a member that was built with them. See docs/internals/testing.md."""
 import re
 
 from .cluster import http_request

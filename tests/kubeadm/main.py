@@ -1,4 +1,4 @@
-"""Takes kubeadm clusters with real kubelets through their life cycle. See docs/internals/kubeadm-tests.md.
+"""Takes kubeadm clusters with real kubelets through their life cycle. See docs/internals/testing.md.
 
 A stage also runs the stages that it builds on. The logs are in build/kubeadm/logs.
 """

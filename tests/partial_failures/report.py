@@ -1,4 +1,4 @@
-"""Formats the results of the partial failure scenarios. docs/internals/partial-failures.md explains the columns.
+"""Formats the results of the partial failure scenarios.
 
 A result is the JSON object that the Go program prints (see main.go), with the fields "scenario", "server" and "seconds" added.
 

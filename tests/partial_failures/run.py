@@ -1,4 +1,4 @@
-"""Injects partial network and disk failures into Mainstay or etcd. See docs/internals/partial-failures.md.
+"""Injects partial network and disk failures into Mainstay or etcd. See docs/internals/testing.md.
 
 The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick and
 --flags, it also fails if Mainstay misses a goal for what the clients notice.

@@ -1,4 +1,4 @@
-"""Runs everything that a release must pass. See docs/internals/qualify.md.
+"""Runs everything that a release must pass. See docs/internals/release.md.
 
 The steps run one after another. Their results and logs are kept in build/qualify/COMMIT, and a step that has passed for
 this commit does not run again. The exit status is 0 only if all selected steps have passed.

@@ -64,7 +64,7 @@ add_library(ms_sim_rocks STATIC rocks_disk.cc)
 target_link_libraries(ms_sim_rocks PUBLIC ms_sim_disk ms_backend)
 target_compile_options(ms_sim_rocks PRIVATE -O0)
 
-# Power cuts under the real storage engine. See docs/internals/power-cuts.md.
+# Power cuts under the real storage engine. See docs/internals/simulator.md.
 add_executable(mainstay_power_cuts
   power_cuts/host.cc power_cuts/main.cc power_cuts/model.cc power_cuts/trial.cc)
 target_link_libraries(mainstay_power_cuts PRIVATE ms_sim ms_sim_rocks)

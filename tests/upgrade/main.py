@@ -1,4 +1,4 @@
-"""Tests this version together with each earlier release. See docs/internals/upgrade-tests.md.
+"""Tests this version together with each earlier release. See docs/internals/testing.md.
 
 The logs are in build/upgrade_tests.
 """

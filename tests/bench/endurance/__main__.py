@@ -1,4 +1,4 @@
-"""Runs a cluster under load and faults, and checks that its use of resources levels off. See docs/internals/endurance.md."""
+"""Runs a cluster under load and faults, and checks that its use of resources levels off. See docs/internals/testing.md."""
 import argparse
 import pathlib
 import sys

@@ -1,4 +1,4 @@
-"""Decides from the records whether a run has passed. docs/internals/endurance.md explains the rule."""
+"""Decides from the records whether a run has passed."""
 import collections
 import dataclasses
 import itertools

@@ -1,5 +1,5 @@
 // Tests rejoining after data loss on five Raft cores. With five voters, a candidate can be outside
-// the majority that confirms the leader. docs/internals/rejoin-model.md explains why that matters.
+// the majority that confirms the leader. docs/internals/raft.md explains why that matters.
 #include <algorithm>
 #include <map>
 #include <optional>

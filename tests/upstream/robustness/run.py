@@ -1,4 +1,4 @@
-"""Runs etcd's robustness suite against Mainstay. See docs/internals/robustness-suite.md."""
+"""Runs etcd's robustness suite against Mainstay. See docs/internals/testing.md."""
 import argparse
 import collections
 import json
