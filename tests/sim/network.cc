@@ -7,6 +7,7 @@
 #include "base/common/check.h"
 #include "member/transport/envelope.h"
 #include "member/transport/router.h"
+#include "member/transport/routes.h"
 
 namespace mainstay::sim {
 namespace {

@@ -95,7 +95,8 @@ StatusOr<Room> PredictRoom(const Cluster& cluster,
   MS_ASSIGN_OR_RETURN(const auto space, cluster.Ask<SpaceStatusResponse>(SpaceStatusRequest()));
   const int64_t history = space.total().history_bytes();
   const server::Fill fill{space.used_bytes(), space.limit_bytes()};
-  if (space.emergency_objection().empty()) {
+  const bool compacts = space.emergency_objection().empty();
+  if (compacts) {
     room.emergency_retention = std::chrono::seconds(space.emergency_retention_seconds());
   }
   const server::Fill after{fill.bytes + needed, fill.limit};
