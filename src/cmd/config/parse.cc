@@ -242,7 +242,25 @@ class Parser {
            {{"variable-name", name}, {"variable-value", row.value.get(out_.config)}}});
     }
     WarnOfWrongPrefixes(&known);
-    return ParseOtherVariables(known);
+    const std::string error = ParseOtherVariables(known);
+    return error.empty() ? RefuseLostProtection() : error;
+  }
+
+  // Version 0.3.0 also read Mainstay's own flags from ETCD_* variables. Returns an error if ignoring
+  // such a variable would leave the ports or the backups unprotected.
+  std::string RefuseLostProtection() {
+    const Config& c = out_.config;
+    const bool peers_unverified = !c.peer_tls.empty() && c.peer_tls.trusted_ca_file.empty();
+    for (const auto& [flag, needed] :
+         {std::pair("certs-dir", c.was_set("member-address") || peers_unverified),
+          std::pair("backup-key-file", c.was_set("backup-to"))}) {
+      const std::string name = VariableWithPrefix("ETCD_", flag);
+      if (needed && !c.was_set(flag) && !FromEnvironment(name).empty()) {
+        return fmt::format("{} has no effect; rename it to {}, or unset it", name,
+                           VariableOfFlag(flag));
+      }
+    }
+    return {};
   }
 
   // Warns of each flag's variable that has the wrong one of the two prefixes. Adds all such names to `known`.

@@ -37,6 +37,13 @@ class VariableTest(Fixture):
         self.m.expect_log(BACKED_UP)
         check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.m.environment)
 
+    def test_a_variable_with_the_wrong_prefix_does_not_turn_off_tls_or_encryption(self):
+        for name, others in (('CERTS_DIR', {'MAINSTAY_MEMBER_ADDRESS': self.m.address}),
+                             ('BACKUP_KEY_FILE', {'MAINSTAY_BACKUP_TO': f'file://{self.target}'})):
+            self.m.spawn(self.m.binary, '--data-dir', self.m.dir, env={f'ETCD_{name}': '/missing'} | others)
+            self.assertFalse(self.m.wait_ready())
+            self.assertIn(f'rename it to MAINSTAY_{name}', self.m.log())
+
 
 class SecondaryFeatureTest(Fixture):
     def test_a_member_serves_without_its_backup_key_and_backs_up_when_the_key_appears(self):
