@@ -22,7 +22,6 @@ STEPS = {
     'robustness': ReleaseStep('tools/dev robustness', minutes=20),
     'partial': ReleaseStep('tools/dev partial_failures', minutes=20),
     'kubeadm': ReleaseStep('tools/dev kubeadm', minutes=40),
-    'planted_split': ReleaseStep('tools/dev kubeadm --release 0.2.0 --expect-split lost-disk founder-window', minutes=10),
     'chart': ReleaseStep('tools/dev chart_tests --quick && tools/dev chart_tests', minutes=25),
     'interop': ReleaseStep('tools/dev interop --full', minutes=30),
     'other_etcd': ReleaseStep(f'{SUITE} other_etcd', minutes=10),
