@@ -313,7 +313,12 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
     if (finished_) {
       return;
     }
-    if (message.size() + kPrefixBytes >= kReferenceBytesMin || stream_->unsent_bytes() > 0) {
+    // Watchers share the memory of their events, so a backlog must not consist of copies. A burst of
+    // tiny messages is an exception, because their references would take almost as much memory.
+    constexpr size_t kTinyBytesMax = 512, kBurstBytesMax = 64 << 10;
+    const size_t backlog_max = message.size() <= kTinyBytesMax ? kBurstBytesMax : 0;
+    if (message.size() + kPrefixBytes >= kReferenceBytesMin ||
+        stream_->unsent_bytes() > backlog_max) {
       SendBegin(message.size());
       return SendPart(std::move(message));
     }
