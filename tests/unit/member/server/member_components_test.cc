@@ -112,6 +112,8 @@ class MemberComponentsTest : public ContextFixture<> {
   void SetLeader(MemberId leader) {
     shared_.leadership.Set(leader, Term(2), leader == kThis, clock_.Now());
     shared_.leadership.OnTick(clock_.Now(), options_.heartbeat);
+    shared_.leadership.OnQuorumHeard(clock_.Now());
+    shared_.applied_term = 2;
   }
   Responder Client() {
     reply_.reset();
