@@ -126,12 +126,12 @@ TEST_F(GoldenDocumentsTest, Token) {
 TEST_F(GoldenDocumentsTest, Manifest) {
   const Label label{1, 2, time_, 3};
   ASSERT_EQ(archive_.WriteManifest(
-                {label, "f1", text_, "0.3.0", -1, UINT32_MAX, 4, 5, 6, "5a", true, record_, false}),
+                {label, "f1", text_, "0.2.0", -1, UINT32_MAX, 4, 5, 6, "5a", true, record_, false}),
             Status());
   EXPECT_EQ(Stored("snapshots/" + label.Text() + ".json"),
             R"({"key":"","check":"ec2f5ade52c59dfa836f4eb8159e1b00f60560959acfccf6bf2c4b79d202e)"
             R"(c43","content":{"format":1,"cluster":"c1",)"
-            R"("member":"\u003c\u0026\u003e/\"\\\b\f\n\u001f\u2028\ufffd","version":"0.3.0",)"
+            R"("member":"\u003c\u0026\u003e/\"\\\b\f\n\u001f\u2028\ufffd","version":"0.2.0",)"
             R"("time":"2023-11-14T22:13:20.123Z","revision":3,"compact_revision":-1,)"
             R"("hash":4294967295,"keys":4,"size":5,"packed_size":6,"sha256":"5a",)"
             R"("fingerprint":"f1","auth_enabled":true,"history":{"id":"00000000000000ab",)"

@@ -564,10 +564,9 @@ class AlertRulesTest : public DoctorTest {
     });
   }
 
-  void ExpectCertificateAlerts(const std::string& suffix, int days) {
-    const std::string condition = "< " + std::to_string(days) + " * 86400 ";
+  void ExpectCertificateAlerts(const std::string& suffix, const char* condition, int days) {
     const int64_t edge = kNow + days * kDay;
-    ExpectEdge("Certificate" + suffix, condition.c_str(),
+    ExpectEdge("Certificate" + suffix, condition,
                [&](int n) { status(1).set_certificate_expiry(edge - n); });
   }
 
@@ -595,10 +594,10 @@ class AlertRulesTest : public DoctorTest {
 TEST_F(AlertRulesTest, EachAlertOnAStateHasAFindingWithItsThresholdAndSeverity) {
   ExpectMemberAlerts();
   ExpectBackupAlerts();
-  ExpectCertificateAlerts("ExpiresSoon", 30);
-  ExpectEdge("ClientCertificateExpiresSoon", "< 30 * 86400 ",
+  ExpectCertificateAlerts("ExpiresSoon", "_due_timestamp_seconds < time()", 30);
+  ExpectEdge("ClientCertificateExpiresSoon", "_due_timestamp_seconds[1h]) < time()",
              [&](int n) { AddClient("api", "10.0.0.1:1", kNow + 30 * kDay - n); });
-  ExpectCertificateAlerts("AboutToExpire", 3);
+  ExpectCertificateAlerts("AboutToExpire", "_overdue_timestamp_seconds < time()", 3);
   ExpectState("TlsReloadFailed", [&] { member(1).set_tls_reload_failed(true); });
   ExpectState("CertificateInvalid", [&] { member(1).add_invalid_certificates("a.crt: revoked"); });
   // The remaining alerts describe load or past events, which one look at the cluster cannot judge.
