@@ -78,7 +78,7 @@ void ArchiveChecker::OnDisturbed(const Node& node) {
 
 void ArchiveChecker::OnLeaseRead(Node& node) {
   Participant& member = participants_[static_cast<size_t>(node.number())];
-  const server::HealthInfo health = node.server().GetHealth();
+  const member::HealthInfo health = node.server().GetHealth();
   const uint64_t term = node.server().Header().raft_term;
   const bool steady = health.serving && health.has_leader && !health.log_incomplete &&
                       !node.reads_fail() && member.incarnation == node.incarnation() &&

@@ -16,7 +16,7 @@ ClientNetwork::ClientNetwork(World& world,
   }
 }
 
-server::Server* ClientNetwork::Serving(int node, uint64_t incarnation) const {
+member::Server* ClientNetwork::Serving(int node, uint64_t incarnation) const {
   Node& at = *nodes_[static_cast<size_t>(node)];
   return at.ready() && at.incarnation() == incarnation && at.disk().powered() ? &at.server()
                                                                               : nullptr;
@@ -27,7 +27,7 @@ void ClientNetwork::Begin(int node,
                           Span timeout,
                           std::string request,
                           Done done,
-                          std::function<void(uint64_t call, server::Server&)> start) {
+                          std::function<void(uint64_t call, member::Server&)> start) {
   const uint64_t call = next_call_++;
   const uint64_t incarnation = nodes_[static_cast<size_t>(node)]->incarnation();
   calls_.emplace(call, Call{node, incarnation, std::move(done), timeout, std::move(request)});
@@ -40,7 +40,7 @@ void ClientNetwork::Begin(int node,
               if (!calls_.contains(call)) {
                 return;
               }
-              server::Server* server = Serving(node, incarnation);
+              member::Server* server = Serving(node, incarnation);
               if (server == nullptr) {
                 Refuse(call, Error::kOk);
               } else if (server->is_learner() && !also_by_learner) {
@@ -101,14 +101,14 @@ void ClientNetwork::OnProcessExit(int node, bool reset) {
   }
 }
 
-server::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
-  return server::Responder::Calling([this, call, barrier](server::Reply&& reply) {
+member::Responder ClientNetwork::ResponderOf(uint64_t call, bool barrier) {
+  return member::Responder::Calling([this, call, barrier](member::Reply&& reply) {
     call == refusable_ ? Refuse(call, reply.error) : OnReply(call, std::move(reply), barrier);
   });
 }
 
-server::Responder ClientNetwork::WriteResponderOf(uint64_t call, RequestChecker::Key key) {
-  return server::Responder::Calling([this, call, key](server::Reply&& reply) {
+member::Responder ClientNetwork::WriteResponderOf(uint64_t call, RequestChecker::Key key) {
+  return member::Responder::Calling([this, call, key](member::Reply&& reply) {
     // Clients take these errors to mean that they can safely send the write again.
     if (call == refusable_ || reply.error == Error::kNoLeader ||
         reply.error == Error::kNoConnection || reply.error == Error::kTooManyRequests) {
@@ -122,7 +122,7 @@ server::Responder ClientNetwork::WriteResponderOf(uint64_t call, RequestChecker:
 // Handles the server's reply to `call`. If `barrier` is true, the reply is for the ReadIndex step
 // of a linearizable read. The read itself is then scheduled as a separate simulator event, so that
 // it does not run inside the member's current task.
-void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) {
+void ClientNetwork::OnReply(uint64_t call, member::Reply&& reply, bool barrier) {
   const auto found = calls_.find(call);
   if (found == calls_.end() || Serving(found->second.node, found->second.incarnation) == nullptr) {
     return;
@@ -135,15 +135,15 @@ void ClientNetwork::OnReply(uint64_t call, server::Reply&& reply, bool barrier) 
 }
 
 void ClientNetwork::Write(int node,
-                          server::RequestKind kind,
+                          member::RequestKind kind,
                           std::string request,
                           Span timeout,
                           Done done,
                           std::string connection) {
   Begin(node, false, timeout, std::move(request), std::move(done),
         [this, node, kind, connection = std::move(connection)](uint64_t call,
-                                                               server::Server& server) {
-          server::Proposal proposal;
+                                                               member::Server& server) {
+          member::Proposal proposal;
           proposal.kind = kind;
           proposal.request = Buffer::Copy(calls_.at(call).request);
           proposal.info.client_address = connection;
@@ -159,7 +159,7 @@ void ClientNetwork::Range(int node, std::string request, Span timeout, Done done
   mvcc::RangeRequest decoded;
   MS_CHECK(mvcc::DecodeRange(request, &decoded));
   Begin(node, decoded.serializable, timeout, std::move(request), std::move(done),
-        [this](uint64_t call, server::Server& server) {
+        [this](uint64_t call, member::Server& server) {
           mvcc::RangeRequest range;
           MS_CHECK(mvcc::DecodeRange(calls_.at(call).request, &range));
           if (range.serializable || server.ReadBarrierInline()) {
@@ -175,7 +175,7 @@ void ClientNetwork::ServeRange(uint64_t call) {
   if (found == calls_.end()) {
     return;
   }
-  const server::Server* server = Serving(found->second.node, found->second.incarnation);
+  const member::Server* server = Serving(found->second.node, found->second.incarnation);
   if (server == nullptr) {
     return;
   }
@@ -200,28 +200,28 @@ void ClientNetwork::ServeRange(uint64_t call) {
 
 void ClientNetwork::KeepAlive(int node, LeaseId lease, Span timeout, Done done) {
   Begin(node, false, timeout, "", std::move(done),
-        [this, lease](uint64_t call, server::Server& server) {
+        [this, lease](uint64_t call, member::Server& server) {
           server.LeaseRenew(lease, ResponderOf(call));
         });
 }
 
-void ClientNetwork::ChangeMembers(int node, server::MemberChange change, Span timeout, Done done) {
+void ClientNetwork::ChangeMembers(int node, member::MemberChange change, Span timeout, Done done) {
   Begin(node, false, timeout, "", std::move(done),
-        [this, change = std::move(change)](uint64_t call, server::Server& server) {
+        [this, change = std::move(change)](uint64_t call, member::Server& server) {
           server.ChangeMembers(change, ResponderOf(call));
         });
 }
 
 void ClientNetwork::MoveLeader(int node, MemberId to, Span timeout, Done done) {
   Begin(node, false, timeout, "", std::move(done),
-        [this, to](uint64_t call, server::Server& server) {
+        [this, to](uint64_t call, member::Server& server) {
           server.MoveLeader(to, ResponderOf(call));
         });
 }
 
 void ClientNetwork::HashKv(int node, int64_t revision, Span timeout, Done done) {
   Begin(node, false, timeout, "", std::move(done),
-        [this, revision](uint64_t call, server::Server& server) {
+        [this, revision](uint64_t call, member::Server& server) {
           refusable_ = call;
           server.HashKv(revision, ResponderOf(call));
         });

@@ -1,6 +1,6 @@
 // ClientNetwork carries requests from simulated clients to members, and responses back, with random
 // delays. A response is lost if the member crashes or the request times out. The class replaces
-// gRPC and the handlers in src/api/rpc, and calls server::Server directly.
+// gRPC and the handlers in src/api/rpc, and calls member::Server directly.
 //
 // Threads     Everything runs on the simulator's only thread. A callback never runs inside the call
 //             that registered it.
@@ -33,7 +33,7 @@ struct Response {
   int node = 0;
   Error error = Error::kOk;
   int64_t revision = 0;  // The revision in the response header.
-  server::ReplyBody body = {};
+  member::ReplyBody body = {};
   mvcc::RangeResult range = {};
   bool ok() const { return outcome == Outcome::kResponded && error == Error::kOk; }
 };
@@ -50,7 +50,7 @@ class ClientNetwork {
   // `done` is called exactly once, after `timeout` at the latest.
   // Writes with the same `connection` share one turn when the member is overloaded.
   void Write(int node,
-             server::RequestKind kind,
+             member::RequestKind kind,
              std::string request,
              Span timeout,
              Done done,
@@ -60,7 +60,7 @@ class ClientNetwork {
   // Renews `lease` through the member on `node`.
   void KeepAlive(int node, LeaseId lease, Span timeout, Done done);
   // Sends a membership change to the member on `node`.
-  void ChangeMembers(int node, server::MemberChange change, Span timeout, Done done);
+  void ChangeMembers(int node, member::MemberChange change, Span timeout, Done done);
   // Asks the member on `node` to transfer its leadership to the member `to`.
   void MoveLeader(int node, MemberId to, Span timeout, Done done);
   // Requests the HashKV of the member on `node` at `revision`.
@@ -76,7 +76,7 @@ class ClientNetwork {
   Span Delay() { return world_.Between(kDelayMin, delay_max_); }
   // Returns the server that runs on `node`. Returns null if that server is not ready, if its
   // machine has lost power, or if the member has restarted since startup number `incarnation`.
-  server::Server* Serving(int node, uint64_t incarnation) const;
+  member::Server* Serving(int node, uint64_t incarnation) const;
   // Runs a callback after the given delay. If the member on `node` is paused at that time, the
   // callback waits until the member resumes.
   void WhenAwake(int node, Span after, std::function<void()> what);
@@ -98,10 +98,10 @@ class ClientNetwork {
              Span timeout,
              std::string request,
              Done done,
-             std::function<void(uint64_t call, server::Server&)> start);
-  server::Responder ResponderOf(uint64_t call, bool barrier = false);
-  server::Responder WriteResponderOf(uint64_t call, RequestChecker::Key key);
-  void OnReply(uint64_t call, server::Reply&& reply, bool barrier);
+             std::function<void(uint64_t call, member::Server&)> start);
+  member::Responder ResponderOf(uint64_t call, bool barrier = false);
+  member::Responder WriteResponderOf(uint64_t call, RequestChecker::Key key);
+  void OnReply(uint64_t call, member::Reply&& reply, bool barrier);
   void ServeRange(uint64_t call);
   // Sends a response from the member to the client.
   void Respond(uint64_t call, Response response);

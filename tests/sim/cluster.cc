@@ -38,7 +38,7 @@ Cluster::~Cluster() {
 }
 
 std::vector<std::unique_ptr<Node>> Cluster::MakeNodes(const ClusterOptions& options) {
-  server::Options server = options.server;
+  member::Options server = options.server;
   for (int i = 0; i < options.members; ++i) {
     server.initial_cluster.push_back({fmt::format("m{}", i), {Network::PeerUrlOf(i)}});
   }

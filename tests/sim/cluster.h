@@ -24,7 +24,7 @@ struct Machine {
   Latencies latencies;
   int64_t drift_ppm = 0;  // Clock drift in parts per million.
   // If set, changes ClusterOptions::server for the member on this machine.
-  std::function<void(server::Options&)> adjust_options = nullptr;
+  std::function<void(member::Options&)> adjust_options = nullptr;
   // The size of the disk. If it is set, a member that fails for lack of space fails the run.
   uint64_t volume_bytes = UINT64_MAX;
 };
@@ -40,7 +40,7 @@ struct ClusterOptions {
   // reuses revisions and terms.
   bool one_lineage = true;
   // The options of every member. Cluster fills in the name, the data directory and the URLs.
-  server::Options server = testing::DefaultOptions();
+  member::Options server = testing::DefaultOptions();
   testing::FileBackendOptions store;
 };
 

@@ -52,7 +52,7 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   std::vector<Response> puts;
   for (int node = 0; node < 3; ++node) {
     const std::string key = "k" + std::to_string(node);
-    cluster.client_network.Write(node, server::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
+    cluster.client_network.Write(node, member::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
                                  [&](Response response) { puts.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
@@ -90,7 +90,7 @@ class WalSizeTest : public ::testing::Test {
   // segments. A member can delete a segment only after it has flushed its store. The writes finish
   // before the next periodic flush, so the member must start an extra flush to stay within the
   // limit.
-  size_t Write(int count, server::RequestKind kind, const std::string& request) {
+  size_t Write(int count, member::RequestKind kind, const std::string& request) {
     const int leader = cluster_.Leader();
     size_t most = 0;
     for (int i = 0; i < count; ++i) {
@@ -101,7 +101,7 @@ class WalSizeTest : public ::testing::Test {
     }
     return most;
   }
-  size_t Put(int count) { return Write(count, server::RequestKind::kPut, PutRequest("k", large_)); }
+  size_t Put(int count) { return Write(count, member::RequestKind::kPut, PutRequest("k", large_)); }
   Node& NodeAt(int number) { return *cluster_.nodes.at(static_cast<size_t>(number)); }
   Node& Follower() { return NodeAt((cluster_.Leader() + 1) % 3); }
   static size_t Segments(Node& node) {
@@ -125,7 +125,7 @@ TEST_F(WalSizeTest, StaysBoundedWithLargeValuesWhileAFollowerIsDown) {
 }
 
 TEST_F(WalSizeTest, StaysBoundedWithLargeNoOpRequests) {
-  EXPECT_LE(Write(100, server::RequestKind::kDeleteRange, RangeRequest(large_)), 6U);
+  EXPECT_LE(Write(100, member::RequestKind::kDeleteRange, RangeRequest(large_)), 6U);
 }
 
 TEST_F(WalSizeTest, StaysBoundedWithFrequentRestarts) {
@@ -198,7 +198,7 @@ TEST(Cluster, ALostValueIsAViolationAlthoughTheMemberCouldRepairIt) {
   Cluster cluster(1, {});
   cluster.StartAll();
   cluster.world.RunFor(seconds(10));
-  cluster.client_network.Write(0, server::RequestKind::kPut, PutRequest("k", "v"), seconds(5),
+  cluster.client_network.Write(0, member::RequestKind::kPut, PutRequest("k", "v"), seconds(5),
                                [](const Response&) {});
   cluster.world.RunFor(seconds(1));
   Node& node = *cluster.nodes[0];
@@ -232,7 +232,7 @@ uint64_t TraceOf(uint64_t seed) {
   Cluster cluster(seed, {});
   cluster.StartAll();
   for (int i = 0; i < 100; ++i) {
-    cluster.client_network.Write(i % 3, server::RequestKind::kPut,
+    cluster.client_network.Write(i % 3, member::RequestKind::kPut,
                                  PutRequest(std::to_string(i % 7), "v"), seconds(5),
                                  [](const Response&) {});
     cluster.world.RunFor(std::chrono::milliseconds(100));

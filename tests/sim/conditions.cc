@@ -26,7 +26,7 @@ class Dice {
   SeededRandom random_;
 };
 
-void DrawSettings(Dice& dice, server::Options* out) {
+void DrawSettings(Dice& dice, member::Options* out) {
   if (dice.Chance(50)) {
     // Keep the Raft log short, so that even a briefly absent follower needs a snapshot.
     out->snapshot_count = 20;
@@ -130,7 +130,7 @@ void DrawQuotas(Dice& dice, Conditions* out) {
   for (Machine& machine : out->cluster.machines) {
     machine.adjust_options = [quota = dice.Between(200, 260) << 10,
                               retention = seconds(dice.Between(1, 4)),
-                              protects = dice.Chance(50)](server::Options& options) {
+                              protects = dice.Chance(50)](member::Options& options) {
       options.quota_backend_bytes = quota;
       options.emergency_retention = retention;
       options.protected_prefixes = {protects ? "/kv/0" : "/nothing/"};
@@ -139,20 +139,20 @@ void DrawQuotas(Dice& dice, Conditions* out) {
 }
 
 // Returns a function that sets one member's flags for the space rules.
-std::function<void(server::Options&)> DrawSpaceFlags(Dice& dice, int64_t quota) {
+std::function<void(member::Options&)> DrawSpaceFlags(Dice& dice, int64_t quota) {
   const seconds retention(dice.Chance(15) ? 35 : dice.Between(1, 5));
   const bool compacts = dice.Chance(90);
   const bool is_explicit = dice.Chance(30);
   const bool keeps_history = dice.Chance(15);
   const bool protects = dice.Chance(30);
-  return [=](server::Options& options) {
+  return [=](member::Options& options) {
     options.quota_backend_bytes = quota;
     options.emergency_retention = retention;
     options.emergency_compaction = compacts;
     options.emergency_compaction_explicit = is_explicit;
     options.protected_prefixes = {protects ? "/flood/*/0" : "/nothing/"};
     if (keeps_history) {
-      options.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+      options.auto_compaction_mode = member::AutoCompactionMode::kPeriodic;
       options.auto_compaction_retention = std::chrono::hours(72);
     }
   };
@@ -160,7 +160,7 @@ std::function<void(server::Options&)> DrawSpaceFlags(Dice& dice, int64_t quota) 
 
 // Scales the space rules down, so that a flood fills a quota or a disk within seconds.
 void DrawHostileSpace(Dice& dice, Conditions* out) {
-  server::Options& all = out->cluster.server;
+  member::Options& all = out->cluster.server;
   all.managed_quota_bytes_min = 200 << 10;
   all.max_request_bytes = 8 << 10;
   const bool small_disks = dice.Chance(35);
@@ -188,7 +188,7 @@ void DrawHostileSpace(Dice& dice, Conditions* out) {
     out->first_member = Network::Implementation::kEtcd;
     // Only the member's transport pretends. The server behind it must not compact either.
     auto& adjust = out->cluster.machines.front().adjust_options;
-    adjust = [flags = adjust](server::Options& options) {
+    adjust = [flags = adjust](member::Options& options) {
       flags(options);
       options.emergency_compaction = false;
     };

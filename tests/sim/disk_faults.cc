@@ -66,7 +66,7 @@ void Faults::LimitDisk(Node& node, uint64_t capacity, Span length) {
 // Requests a defragmentation, which collects all garbage in the value log.
 void Faults::Defragment(Span) {
   if (Node& node = AnyNode(); node.ready()) {
-    node.server().Defragment(server::Responder::Calling([](server::Reply&&) {}));
+    node.server().Defragment(member::Responder::Calling([](member::Reply&&) {}));
   }
 }
 
@@ -115,7 +115,7 @@ Node* Faults::StopVictim(Span length) {
   // membership change.
   membership::Cluster noted(membership::Cluster::Options{});
   if (!node.running() || DataIsMissing() || cluster_.nodes.size() < 3 ||
-      !server::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||
+      !member::LoadMembersCopy(node.disk(), node.member_dir(), &noted).ok() ||
       noted.view()->Voters().size() != cluster_.nodes.size()) {
     return nullptr;
   }
@@ -154,7 +154,7 @@ void Faults::DamageStore(Span length) {
 // Simulates an operator who empties the data directory and restarts the member with its old ID.
 void Faults::EmptyDirectory(Span length) {
   if (Node* node = StopVictim(length)) {
-    server::JoinedCluster cluster{node->cluster_id(), node->id(), {}, /*served_before=*/true};
+    member::JoinedCluster cluster{node->cluster_id(), node->id(), {}, /*served_before=*/true};
     for (const std::unique_ptr<Node>& member : cluster_.nodes) {
       cluster.members.push_back({member->id(), {}});
     }

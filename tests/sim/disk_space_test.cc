@@ -13,7 +13,7 @@
 namespace mainstay::sim {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 
 class DiskSpaceTest : public ::testing::Test {
  protected:
@@ -151,7 +151,7 @@ TEST_F(DiskSpaceTest, AReplacedStoreIsKeptOnlyUntilItsSpaceIsNeeded) {
   disk.SetContent(unreadable, std::string(kSmall / 2, 'x'));
   disk.SetContent(intact, std::string(kSmall / 2, 'x'));
   disk.Damage(unreadable, DamageKind::kUnreadable, random_);
-  ASSERT_TRUE(server::MarkStoreFaulty(disk, "/m0/member", store, {.detail = "rotten"}).ok());
+  ASSERT_TRUE(member::MarkStoreFaulty(disk, "/m0/member", store, {.detail = "rotten"}).ok());
   Pass(60);
   EXPECT_EQ(disk.Content(intact).size(), kSmall / 2);
   for (int i = 0; i < 70; ++i) {

@@ -94,12 +94,12 @@ class Faults {
   void FreezeThen(absl::AnyInvocable<void()> step);
   // Sends a membership change to the member on node `via`. Fails the run if the cluster accepts a
   // change that leaves it without a quorum of responsive voters.
-  void ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done);
+  void ChangeMembers(int via, member::MemberChange change, ClientNetwork::Done done);
   // The next four methods are the steps of Replace(), in order. Each step retries until it succeeds
   // and then starts the next step.
   void RemoveMember(MemberId id);
   void AddMember();
-  void Join(const server::MembersResult& members);
+  void Join(const member::MembersResult& members);
   void Promote(MemberId id);
   // Returns the number of a random node other than the given one.
   int OtherNode(int than);

@@ -91,9 +91,9 @@ class FloodClient : public Client {
     return value;
   }
 
-  std::pair<server::RequestKind, std::string> NewRequest() {
+  std::pair<member::RequestKind, std::string> NewRequest() {
     const auto put = [this](const std::string& key) {
-      return std::pair(server::RequestKind::kPut, PutBytes(key, NewValue()));
+      return std::pair(member::RequestKind::kPut, PutBytes(key, NewValue()));
     };
     switch (attack_) {
       case Attack::kPuts:
@@ -101,23 +101,23 @@ class FloodClient : public Client {
       case Attack::kTenantPuts:
         return put(AnyKey(kTenantsPrefix));
       case Attack::kDecoyBranch:
-        return {server::RequestKind::kTxn, DecoyTxn()};
+        return {member::RequestKind::kTxn, DecoyTxn()};
       case Attack::kIgnoreValue:
         return c_.world.Chance(50) ? put(fmt::format("/flood/copied/{}", Below(4)))
-                                   : std::pair(server::RequestKind::kTxn, CopyingTxn());
+                                   : std::pair(member::RequestKind::kTxn, CopyingTxn());
       case Attack::kLeaseObjects:
         return put(AnyKey("/registry/leases/"));
       case Attack::kNodeLeaseObjects:
         return put(AnyKey("/clusters/", "leases/kube-node-lease/"));
       case Attack::kDeletionSteps:
-        return {server::RequestKind::kPut,
+        return {member::RequestKind::kPut,
                 PutBytes(AnyKey("/registry/secrets/"),
                          R"({"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}})" +
                              std::string(value_bytes_, ' '))};
       case Attack::kGrants:
         break;
     }
-    return {server::RequestKind::kLeaseGrant, GrantBytes(0, 1'000'000)};
+    return {member::RequestKind::kLeaseGrant, GrantBytes(0, 1'000'000)};
   }
 
   // Returns a transaction with a nested put. The branch that does not run would free space instead.
@@ -176,7 +176,7 @@ class UndeleteClient : public Client {
     }
     const std::string prefix(kFloodPrefixes[c_.world.random().Below(std::size(kFloodPrefixes))]);
     space_.Write(
-        node(), server::RequestKind::kDeleteRange, DeleteBytes(prefix, RangeEndOfPrefix(prefix)),
+        node(), member::RequestKind::kDeleteRange, DeleteBytes(prefix, RangeEndOfPrefix(prefix)),
         [this, prefix](const Response& response) {
           if (response.error == Error::kNoSpace) {
             c_.world.Violation("a delete is refused for lack of space");
@@ -208,7 +208,7 @@ class UndeleteClient : public Client {
 
   // Creates the next key. After a failure, the undelete resumes with the same key.
   void Create() {
-    space_.Write(node(), server::RequestKind::kTxn,
+    space_.Write(node(), member::RequestKind::kTxn,
                  GuardedBytes(secured_.back().key, 0, &secured_.back().value),
                  [this](const Response& response) {
                    if (!response.ok()) {

@@ -30,7 +30,7 @@ std::string DescribeSpace(const Cluster& cluster) {
   std::string out;
   for (const std::unique_ptr<Node>& node : cluster.nodes) {
     if (node->running()) {
-      const server::SpaceState& space = node->server().space();
+      const member::SpaceState& space = node->server().space();
       out += fmt::format(
           "; member {}: index {}, {} of {} bytes, {} of history, a disk of {}, objection \"{}\"",
           node->number(), node->server().GetStatus().raft_applied_index, space.fill().bytes,
@@ -62,10 +62,10 @@ HostileRun::HostileRun(Cluster& cluster, const Conditions& conditions, const Cli
 
 void HostileRun::SetTenantQuota(int64_t bytes) {
   Node& via = *cluster_.nodes.front();
-  const server::PrefixQuota quota{.pattern = std::string(kTenantsPrefix) + "*/", .bytes = bytes};
+  const member::PrefixQuota quota{.pattern = std::string(kTenantsPrefix) + "*/", .bytes = bytes};
   cluster_.client_network.Write(
-      0, server::kQuotaRequestKind,
-      SetQuotaBytes(via.running() ? *via.server().space().quota_table() : server::QuotaTable(),
+      0, member::kQuotaRequestKind,
+      SetQuotaBytes(via.running() ? *via.server().space().quota_table() : member::QuotaTable(),
                     quota),
       std::chrono::seconds(1), [this, bytes](const Response& response) {
         if (response.ok()) {
@@ -113,7 +113,7 @@ void HostileRun::Finish() {
 }
 
 Status HostileRun::CheckRestore(Node& source) {
-  MS_ASSIGN_OR_RETURN(const auto stream, server::OpenSnapshot(source.server().PinState()));
+  MS_ASSIGN_OR_RETURN(const auto stream, member::OpenSnapshot(source.server().PinState()));
   std::string snapshot;
   for (std::string chunk; snapshot.size() < stream->size(); snapshot += chunk) {
     chunk.clear();
@@ -129,7 +129,7 @@ Status HostileRun::CheckRestore(Node& source) {
   Disk& disk = node.disk();
   MS_RETURN_IF_ERROR(disk.MakeDirs("/backup"));
   MS_RETURN_IF_ERROR(WriteFileAtomically(disk, "/backup/db", snapshot));
-  MS_RETURN_IF_ERROR(server::RestoreMember(
+  MS_RETURN_IF_ERROR(member::RestoreMember(
       disk, [&disk](const std::string& dir) { return testing::FileBackend::Open(disk, dir); },
       {.snapshot = "/backup/db", .member = node.options(), .skip_hash_check = true}));
   MS_RETURN_IF_ERROR(disk.RemoveTree("/backup"));
@@ -181,14 +181,14 @@ void HostileRun::FreeSpace(bool as_operator) {
     }
     Node& via = *cluster_.nodes[static_cast<size_t>(round) % cluster_.nodes.size()];
     for (const std::string_view prefix : kFloodPrefixes) {
-      space_.Write(via.number(), server::RequestKind::kDeleteRange,
+      space_.Write(via.number(), member::RequestKind::kDeleteRange,
                    DeleteBytes(prefix, RangeEndOfPrefix(prefix)), ignore);
     }
     pause();
     if (as_operator && via.running()) {
       space_.Compact(via.number());
-      for (const server::AlarmMember alarm : via.server().stored_alarms().Get({})) {
-        space_.Write(via.number(), server::RequestKind::kAlarm,
+      for (const member::AlarmMember alarm : via.server().stored_alarms().Get({})) {
+        space_.Write(via.number(), member::RequestKind::kAlarm,
                      std::string(EncodeAlarmRequest(alarm, /*active=*/false).view()), ignore);
       }
       pause();
@@ -198,7 +198,7 @@ void HostileRun::FreeSpace(bool as_operator) {
       // Such a member must not delete history for which the others have space.
       const bool may_stay_full = !as_operator && HasSmallerDiskThanMajority(cluster_, *node);
       space_.Write(
-          node->number(), server::RequestKind::kPut, PutBytes("/flood/probe", ""),
+          node->number(), member::RequestKind::kPut, PutBytes("/flood/probe", ""),
           [results, may_stay_full](const Response& response) {
             results->insert(response.ok() || (may_stay_full && response.error == Error::kNoSpace));
           });

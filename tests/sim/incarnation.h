@@ -17,13 +17,13 @@ struct Incarnation {
 
   // Opens the data directory and sets `server`, without starting it. Returns the error of opening.
   // REQUIRES: `peers` is set.
-  Status Open(const server::Options& options,
+  Status Open(const member::Options& options,
               FileSystem& files,
-              server::BackendFactory open_backend,
-              server::PeerGetter get_from_peer = nullptr) {
+              member::BackendFactory open_backend,
+              member::PeerGetter get_from_peer = nullptr) {
     MS_ASSIGN_OR_RETURN(
         server,
-        server::Server::Open(options, {clock, files, random, process, process, process, metrics,
+        member::Server::Open(options, {clock, files, random, process, process, process, metrics,
                                        std::move(open_backend), *peers, std::move(get_from_peer)}));
     return absl::OkStatus();
   }
@@ -40,7 +40,7 @@ struct Incarnation {
   Process process;
   MetricRegistry metrics;
   std::unique_ptr<transport::Peers> peers;
-  std::unique_ptr<server::Server> server;
+  std::unique_ptr<member::Server> server;
   std::shared_ptr<void> companion;  // Something else in the process, such as a backup scheduler.
 };
 

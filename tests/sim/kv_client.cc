@@ -42,7 +42,7 @@ class KvClient : public Client {
   void Put(const std::string& key) {
     const std::string value = c_.checker.NewValue(c_.world.random().Below(200));
     c_.client_network.Write(
-        node(), server::RequestKind::kPut, PutBytes(key, value), kClientTimeout,
+        node(), member::RequestKind::kPut, PutBytes(key, value), kClientTimeout,
         [this, key, value, seen = c_.checker.seen()](const Response& response) {
           if (response.outcome == Response::Outcome::kRefused) {
             c_.checker.Refused(value);
@@ -72,7 +72,7 @@ class KvClient : public Client {
     }
     const std::string request = PutAllBytes(puts);
     c_.client_network.Write(
-        node(), server::RequestKind::kTxn, request, kClientTimeout,
+        node(), member::RequestKind::kTxn, request, kClientTimeout,
         [this, puts = std::move(puts), seen = c_.checker.seen()](const Response& response) {
           for (const auto& [key, value] : puts) {
             if (response.outcome == Response::Outcome::kRefused) {
@@ -107,7 +107,7 @@ class KvClient : public Client {
 
   void Delete(const std::string& key, const std::string& end) {
     c_.client_network.Write(
-        node(), server::RequestKind::kDeleteRange, DeleteBytes(key, end), kClientTimeout,
+        node(), member::RequestKind::kDeleteRange, DeleteBytes(key, end), kClientTimeout,
         [this, key, end, seen = c_.checker.seen()](const Response& response) {
           if (!response.ok()) {
             return Failed();
@@ -184,7 +184,7 @@ class Auditor : public Client {
         member, at, kClientTimeout, [this, member, at, found](const Response& response) {
           Hashes all = found;
           if (response.ok()) {
-            const auto& result = std::get<server::HashKvResult>(response.body);
+            const auto& result = std::get<member::HashKvResult>(response.body);
             const auto [first, is_new] = all.emplace(result.compact_revision, result.hash);
             if (!is_new && first->second != result.hash) {
               c_.world.Violation(fmt::format(
@@ -214,7 +214,7 @@ class Compactor : public Client {
       ++target;
     }
     const bool physical = c_.world.Chance(30);
-    c_.client_network.Write(node(), server::RequestKind::kCompaction,
+    c_.client_network.Write(node(), member::RequestKind::kCompaction,
                             CompactBytes(target, physical), kClientTimeout,
                             [this](const Response& response) {
                               if (response.ok() || response.error == Error::kCompacted) {

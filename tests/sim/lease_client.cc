@@ -70,14 +70,14 @@ class LeaseClient : public Client {
   void Grant() {
     const int64_t ttl = kTtlMin + static_cast<int64_t>(c_.world.random().Below(kTtlSpread));
     const int64_t id = static_cast<int64_t>(c_.world.random().Next64() >> 1 | 1);
-    c_.client_network.Write(node(), server::RequestKind::kLeaseGrant, GrantBytes(id, ttl),
+    c_.client_network.Write(node(), member::RequestKind::kLeaseGrant, GrantBytes(id, ttl),
                             kClientTimeout,
                             [this, id, sent = c_.world.now()](const Response& response) {
                               if (!response.ok()) {
                                 return Failed();
                               }
                               id_ = id;
-                              ttl_ = std::get<server::LeaseGrantResult>(response.body).ttl_s;
+                              ttl_ = std::get<member::LeaseGrantResult>(response.body).ttl_s;
                               key_ = fmt::format("/lease/{:x}/{}", number_, next_key_++);
                               ended_ = false;
                               attached_ = false;
@@ -116,7 +116,7 @@ class LeaseClient : public Client {
   }
 
   void Attach() {
-    c_.client_network.Write(node(), server::RequestKind::kPut,
+    c_.client_network.Write(node(), member::RequestKind::kPut,
                             PutBytes(key_, c_.checker.NewValue(20), *id_), kClientTimeout,
                             [this](const Response& response) {
                               if (response.outcome == Response::Outcome::kResponded &&
@@ -138,7 +138,7 @@ class LeaseClient : public Client {
           if (!response.ok()) {
             return Failed();
           }
-          if (std::get<server::LeaseRenewResult>(response.body).ttl_s == 0) {
+          if (std::get<member::LeaseRenewResult>(response.body).ttl_s == 0) {
             return OnLeaseNotFound("a renewal");
           }
           OnRenewed(sent);
@@ -149,7 +149,7 @@ class LeaseClient : public Client {
   void Revoke() {
     revoking_ = true;
     c_.client_network.Write(
-        node(), server::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kClientTimeout,
+        node(), member::RequestKind::kLeaseRevoke, RevokeBytes(*id_), kClientTimeout,
         [this](const Response& response) {
           if (response.ok() && c_.history.Find(key_, response.revision).live()) {
             c_.world.Violation(fmt::format("{} outlives its revoked lease", key_));

@@ -56,7 +56,7 @@ class LineageRig {
       std::string put;
       AppendBytesField(&put, 1, "k" + std::to_string(i));
       std::optional<Response> response;
-      cluster.client_network.Write(via, server::RequestKind::kPut, put, std::chrono::seconds(5),
+      cluster.client_network.Write(via, member::RequestKind::kPut, put, std::chrono::seconds(5),
                                    [&](Response result) { response = std::move(result); });
       while (!response && !cluster.world.failed()) {
         Run(std::chrono::milliseconds(5));
@@ -82,7 +82,7 @@ class LineageRig {
   void BootstrapAndSave() {
     ASSERT_TRUE(Serve({0, 1, 2}));
     ASSERT_GT(Write(10), 0);
-    const auto stream = server::OpenSnapshot(node(0).server().PinState());
+    const auto stream = member::OpenSnapshot(node(0).server().PinState());
     ASSERT_TRUE(stream.ok());
     for (std::string chunk; snapshot_.size() < (*stream)->size(); snapshot_ += chunk) {
       chunk.clear();
@@ -98,7 +98,7 @@ class LineageRig {
     const auto open = [&disk](const std::string& dir) {
       return testing::FileBackend::Open(disk, dir);
     };
-    ASSERT_EQ(server::RestoreMember(disk, open,
+    ASSERT_EQ(member::RestoreMember(disk, open,
                                     {.snapshot = "/backup/db",
                                      .member = node(i).options(),
                                      .skip_hash_check = true,
@@ -108,10 +108,10 @@ class LineageRig {
   // Removes member i's lineage ID. The member's data directory then looks as if etcd or an older
   // Mainstay had written it.
   void RemoveLineageFile(int i) {
-    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + server::kLineageFile), Status());
+    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + member::kLineageFile), Status());
   }
   void EmptyAndRejoin(int i, bool served_before) {
-    server::JoinedCluster joined{node(i).cluster_id(), node(i).id(), {}, served_before};
+    member::JoinedCluster joined{node(i).cluster_id(), node(i).id(), {}, served_before};
     for (const std::unique_ptr<Node>& member : cluster.nodes) {
       joined.members.push_back({member->id(), {}});
     }

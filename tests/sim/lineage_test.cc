@@ -140,13 +140,13 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreIfAStoreIsNewerThanItsLineageF
     RestoreTwoOfThree(rig);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     Node& node = rig.node(0);
-    const server::StoredLineage restored =
-        server::ReadLineage(node.disk(), node.member_dir()).value().value();
+    const member::StoredLineage restored =
+        member::ReadLineage(node.disk(), node.member_dir()).value().value();
     ASSERT_NO_FATAL_FAILURE(ServeBeforeMemberZeroPublishes(rig));
     const int64_t acknowledged = rig.Write(5, /*via=*/1);
     ASSERT_GT(acknowledged, 0);
     rig.StopAll();
-    ASSERT_EQ(server::WriteLineage(node.disk(), node.member_dir(), restored), Status());
+    ASSERT_EQ(member::WriteLineage(node.disk(), node.member_dir(), restored), Status());
     rig.Start(2);
     rig.Start(0);
     rig.Run(std::chrono::seconds(10));

@@ -7,7 +7,7 @@
 namespace mainstay::sim {
 namespace {
 
-using ChangeKind = server::MemberChange::Kind;
+using ChangeKind = member::MemberChange::Kind;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
@@ -33,12 +33,12 @@ class ConcurrentChangesTest : public ::testing::TestWithParam<int> {
     At(place).Kill();
     cluster_->world.RunFor(seconds(3));
   }
-  void Request(int via, server::MemberChange change) {
+  void Request(int via, member::MemberChange change) {
     cluster_->client_network.ChangeMembers(
         At(GetParam() % 2 * via).number(), std::move(change), seconds(10),
         [this](const Response& response) {
           if (response.ok()) {
-            accepted_.push_back(std::get<server::MembersResult>(response.body));
+            accepted_.push_back(std::get<member::MembersResult>(response.body));
           }
         });
   }
@@ -50,7 +50,7 @@ class ConcurrentChangesTest : public ::testing::TestWithParam<int> {
 
   std::unique_ptr<Cluster> cluster_;
   int leader_ = 0;
-  std::vector<server::MembersResult> accepted_;
+  std::vector<member::MembersResult> accepted_;
 };
 
 TEST_P(ConcurrentChangesTest, RemovalsKeepTheQuorum) {
@@ -92,7 +92,7 @@ TEST_P(ConcurrentChangesTest, PromotionAdditionAndRemovalsKeepTheQuorum) {
               .is_learner = true});
   ASSERT_EQ(Accepted(), 2U);
   const MemberId learner = accepted_.back().changed;
-  server::JoinedCluster joined{At(0).cluster_id(), learner, {}};
+  member::JoinedCluster joined{At(0).cluster_id(), learner, {}};
   for (const auto& [id, member] : accepted_.back().members->members) {
     joined.members.push_back({id, member.peer_urls});
   }

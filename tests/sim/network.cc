@@ -343,12 +343,12 @@ void Network::DialAll() {
   }
 }
 
-StatusOr<server::PeerDocument> Network::Get(int from, const std::string& url, const char* path) {
+StatusOr<member::PeerDocument> Network::Get(int from, const std::string& url, const char* path) {
   Links* const to = Reach(from, url);
   if (to == nullptr) {
     return Unavailable("no response");
   }
-  server::PeerDocument out{kHttpNotFound, to->cluster, ""};
+  member::PeerDocument out{kHttpNotFound, to->cluster, ""};
   if (KnowsLineages(to->node) || std::string_view(path) != transport::kLineageRoute.path) {
     MS_CHECK(transport::IsServedToAnyLineage(path));  // These paths are served at once.
     to->host->OnCall(raft::kNoMember, {.path = path}, [&out](transport::CallResponse response) {

@@ -74,8 +74,8 @@ class Network {
   // Lets each member dial the address of each of its peers, whoever runs there. The real transport
   // does this all the time, and so tells both sides if they disagree about the cluster.
   void DialAll();
-  // Implements server::PeerGetter for the member on the node `from`. It takes no simulated time.
-  StatusOr<server::PeerDocument> Get(int from, const std::string& url, const char* path);
+  // Implements member::PeerGetter for the member on the node `from`. It takes no simulated time.
+  StatusOr<member::PeerDocument> Get(int from, const std::string& url, const char* path);
   static std::string PeerUrlOf(int node);
   void SetQuality(NetworkQuality quality) { quality_ = quality; }
   const NetworkQuality& quality() const { return quality_; }

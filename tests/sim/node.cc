@@ -37,7 +37,7 @@ StatusOr<std::unique_ptr<backend::Backend>> Node::OpenStore(const std::string& d
     CheckStoreHealth();  // The new store may be about to replace a faulty one.
   }
   store_dir_ = dir;
-  had_checkpoint_ = disk_.Exists(dir + server::kIndexCheckpointFile);
+  had_checkpoint_ = disk_.Exists(dir + member::kIndexCheckpointFile);
   testing::FileBackendOptions options = p_.store;
   options.new_store_id = incarnation_->random.Next64() | 1;
   StatusOr<std::unique_ptr<backend::Backend>> opened =
@@ -101,7 +101,7 @@ void Node::CheckStoreAfterStart() {
     }
   }
   // Startup removes a checkpoint that it cannot use.
-  if (had_checkpoint_ && disk_.Exists(store_dir_ + server::kIndexCheckpointFile)) {
+  if (had_checkpoint_ && disk_.Exists(store_dir_ + member::kIndexCheckpointFile)) {
     ++store_counts_.starts_from_checkpoint;
   }
   if (!reads_fail() && disk_.powered()) {
@@ -122,7 +122,7 @@ void Node::CountNewPath(const std::string& path, bool renamed) {
           backend::ValueLogSegment::ParseName(name)) {
     store_counts_.compacted_segments += renamed ? 1 : 0;
     store_counts_.sealed_segments += !renamed && segment->begin > 0 ? 1 : 0;
-  } else if (path.ends_with(server::kIndexCheckpointFile)) {
+  } else if (path.ends_with(member::kIndexCheckpointFile)) {
     ++store_counts_.checkpoints;
   }
 }
@@ -181,7 +181,7 @@ void Node::OnFatal(const Status& status) {
     CheckVolume(status);
   }
   const bool disk_failed = disk_.refusals() > refusals_;
-  if (disk_.powered() && !disk_failed && !may_exit && !server::WasRemoved(status)) {
+  if (disk_.powered() && !disk_failed && !may_exit && !member::WasRemoved(status)) {
     p_.world.Violation(fmt::format("member {} exited with a fatal error: {}", p_.number,
                                    std::string(Message(status))));
     return;
@@ -195,7 +195,7 @@ void Node::OnFatal(const Status& status) {
       return LosePower(Survival::kRandom);
     }
     may_exit&& IsRestartNeeded(status) ? Stop() : Kill();
-    if (!server::WasRemoved(status)) {
+    if (!member::WasRemoved(status)) {
       RestartUntilRunning();
     }
   });
@@ -237,7 +237,7 @@ void Node::Pause(Span span) {
   incarnation_->process.Pause(p_.world.now() + span);
 }
 
-void Node::Replace(server::JoinedCluster cluster) {
+void Node::Replace(member::JoinedCluster cluster) {
   EraseDataDir();
   p_.options.join = std::move(cluster);
 }

@@ -1,5 +1,5 @@
 // Node is the simulated machine of one member. It owns the disk and the clock, which persist across
-// restarts, and it starts and stops the production server::Server that runs on them.
+// restarts, and it starts and stops the production member::Server that runs on them.
 #pragma once
 
 #include <functional>
@@ -28,7 +28,7 @@ class Node {
     Network& network;
     History* history;  // Checks every write to the store. Null disables the checks.
     int number = 0;
-    server::Options options;
+    member::Options options;
     Latencies latencies;
     int64_t drift_ppm = 0;
     testing::FileBackendOptions store = {};
@@ -69,7 +69,7 @@ class Node {
   // Replaces the data directory with a result of CopyDataDir(). REQUIRES: !running().
   void PutDataDir(const std::map<std::string, std::string>& files);
   // Erases the data directory and makes the next startup join `cluster`. REQUIRES: !running().
-  void Replace(server::JoinedCluster cluster);
+  void Replace(member::JoinedCluster cluster);
   // While this is true, the simulator does not restart the member, because it is being replaced.
   bool absent = false;
   // If true, a fatal error does not fail the run. The member exits and is restarted.
@@ -79,16 +79,16 @@ class Node {
   // Returns the number of startups so far. Callbacks compare it to detect a restart.
   uint64_t incarnation() const { return incarnations_; }
   // server(), metrics() and process() may be called only while the member is running.
-  server::Server& server() { return *incarnation_->server; }
+  member::Server& server() { return *incarnation_->server; }
   const MetricRegistry& metrics() const { return incarnation_->metrics; }
   Process& process() { return incarnation_->process; }
-  const server::Server& server() const { return *incarnation_->server; }
+  const member::Server& server() const { return *incarnation_->server; }
   // The member ID and the cluster ID. While the member is stopped, they keep the values of its last
   // run.
   MemberId id() const { return id_; }
   ClusterId cluster_id() const { return cluster_id_; }
   // Returns the options for the next startup.
-  server::Options& options() { return p_.options; }
+  member::Options& options() { return p_.options; }
   std::string member_dir() const { return p_.options.data_dir + "/member"; }
   bool ready() const { return running() && incarnation_->server->ready(); }
   Disk& disk() { return disk_; }

@@ -44,7 +44,7 @@ class ObjectClient : public Client {
     const uint64_t bytes_max = c_.world.random().Below(8) == 0 ? 10'000 : 1000;
     const std::string value = c_.checker.NewValue(c_.world.random().Below(bytes_max));
     c_.client_network.Write(
-        node(), server::RequestKind::kTxn,
+        node(), member::RequestKind::kTxn,
         GuardedBytes(key, mod_revision, deletes ? nullptr : &value), kClientTimeout,
         [this, key, mod_revision, deletes, value,
          seen = c_.checker.seen()](const Response& response) {

@@ -27,7 +27,7 @@ uint64_t RunOlderLineage(Cluster& older, uint64_t terms) {
     for (int i = 0; i < 10; ++i) {
       std::string put;
       AppendBytesField(&put, 1, fmt::format("older/{}", i));
-      older.client_network.Write(0, server::RequestKind::kPut, put, std::chrono::seconds(1),
+      older.client_network.Write(0, member::RequestKind::kPut, put, std::chrono::seconds(1),
                                  [](const Response&) {});
     }
     older.world.RunFor(std::chrono::milliseconds(200));
@@ -69,7 +69,7 @@ void OldMember::Leave() {
   if (!running()) {
     return;
   }
-  const server::MemberStatus status = node_->server().GetStatus();
+  const member::MemberStatus status = node_->server().GetStatus();
   if (status.leader != raft::kNoMember || status.raft_index > last_index_) {
     world_.Violation("a member of an older lineage has taken part in the cluster");
   }

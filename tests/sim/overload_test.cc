@@ -21,7 +21,7 @@
 namespace mainstay::sim {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 using ::testing::ElementsAre;
@@ -74,7 +74,7 @@ class OverloadTest : public ::testing::Test {
   Node& At(int node) { return *cluster_->nodes.at(static_cast<size_t>(node)); }
   int64_t Used(int node) { return At(node).server().View().UsageOfPrefix("").bytes(); }
   uint64_t TermOf(int node) { return At(node).server().GetStatus().raft_term; }
-  std::vector<server::AlarmMember> Alarms(int node) { return At(node).server().GetStatus().alarms; }
+  std::vector<member::AlarmMember> Alarms(int node) { return At(node).server().GetStatus().alarms; }
 
   Writer& Add(Writer options) {
     Writer& writer = writers_.emplace_back(std::move(options));
@@ -120,8 +120,8 @@ class OverloadTest : public ::testing::Test {
   Error Put(int node, std::string_view key, std::string_view value = "v") {
     return Do(node, RequestKind::kPut, PutBytes(key, value));
   }
-  void SetQuota(const server::PrefixQuota& quota) {
-    ASSERT_EQ(Do(leader_, server::kQuotaRequestKind,
+  void SetQuota(const member::PrefixQuota& quota) {
+    ASSERT_EQ(Do(leader_, member::kQuotaRequestKind,
                  SetQuotaBytes(*At(leader_).server().space().quota_table(), quota)),
               Error::kOk);
     Pass(milliseconds(200));
@@ -202,7 +202,7 @@ TEST_F(OverloadTest, AlarmAloneCausesNoEmergencyCompaction) {
   ASSERT_EQ(Put(leader_, "key"), Error::kOk);
   ASSERT_EQ(Put(leader_, "key"), Error::kOk);
   const Buffer raise =
-      server::EncodeAlarmRequest({At(leader_).id(), server::AlarmType::kNoSpace}, /*active=*/true);
+      member::EncodeAlarmRequest({At(leader_).id(), member::AlarmType::kNoSpace}, /*active=*/true);
   ASSERT_EQ(Do(leader_, RequestKind::kAlarm, std::string(raise.view())), Error::kOk);
   Pass(3 * kSimRetention);
   EXPECT_EQ(cluster_->history.compacted(), -1);
@@ -231,7 +231,7 @@ TEST_F(OverloadTest, EmergencyCompactionWaitsUntilAllMembersAreKnownToRunMainsta
 
 TEST_F(OverloadTest, SmallWritesThatReadMuchDoNotDelayOtherConnections) {
   Start();
-  std::vector<server::Proposal> writes;
+  std::vector<member::Proposal> writes;
   for (int i = 0; i < 20; ++i) {
     writes.push_back({.request = Buffer::Copy(PutBytes("costly", "")),
                       .info = {.username = "", .client_address = "costly"},
@@ -246,7 +246,7 @@ TEST_F(OverloadTest, SmallWritesThatReadMuchDoNotDelayOtherConnections) {
 
 TEST_F(OverloadTest, AWaitingWriteFailsOnceTheEstimateOfItsWorkIsOutdated) {
   Start();
-  std::vector<server::Proposal> writes;
+  std::vector<member::Proposal> writes;
   for (int i = 0; i < 20; ++i) {
     writes.push_back({.request = Buffer::Copy(PutBytes("costly", std::string(1000, 'v'))),
                       .work_bytes = 100 << 20,
@@ -278,7 +278,7 @@ TEST_F(OverloadTest, FullStoreAcceptsVitalWritesAndRecoversAfterDeletes) {
   EXPECT_LT(Used(leader_), kSimQuota + 21'000);
   EXPECT_FALSE(At(leader_).server().stored_alarms().no_space());
   EXPECT_THAT(Alarms(leader_),
-              ElementsAre(server::AlarmMember{At(leader_).id(), server::AlarmType::kNoSpace}));
+              ElementsAre(member::AlarmMember{At(leader_).id(), member::AlarmType::kNoSpace}));
   // The alarm and the reserve must survive a restart, and must not depend on all members.
   At(leader_).Kill();
   At((leader_ + 2) % 3).Kill();
@@ -412,8 +412,8 @@ TEST_F(OverloadTest, HistoryGoesOnlyWhenAWriteNeedsItAndOnlyInPart) {
 TEST_F(OverloadTest, RetentionOfAnyMemberIsKeptUnlessItsOperatorChoseOtherwise) {
   for (const bool chosen : {false, true}) {
     ClusterOptions options = SmallStore();
-    options.machines[2].adjust_options = [chosen](server::Options& own) {
-      own.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+    options.machines[2].adjust_options = [chosen](member::Options& own) {
+      own.auto_compaction_mode = member::AutoCompactionMode::kPeriodic;
       own.auto_compaction_retention = std::chrono::hours(72);
       own.emergency_compaction_explicit = chosen;
     };
@@ -427,7 +427,7 @@ TEST_F(OverloadTest, RetentionOfAnyMemberIsKeptUnlessItsOperatorChoseOtherwise) 
 
 TEST_F(OverloadTest, MemberWithASmallerQuotaRefusesOnlyItsOwnClients) {
   ClusterOptions options = SmallStore();
-  options.machines[0].adjust_options = [](server::Options& own) {
+  options.machines[0].adjust_options = [](member::Options& own) {
     own.quota_backend_bytes = kSimQuota / 4;
   };
   Start(options);
@@ -482,7 +482,7 @@ TEST_F(OverloadTest, FloodGainsNothingByUsingManyKeyGroups) {
 TEST_F(OverloadTest, DisarmClearsOnlyTheAlarmThatWasRaisedByHand) {
   Start();
   FillWithLiveObjects(leader_);
-  const server::AlarmMember alarm{At(leader_).id(), server::AlarmType::kNoSpace};
+  const member::AlarmMember alarm{At(leader_).id(), member::AlarmType::kNoSpace};
   const auto change = [&](bool active) {
     EXPECT_EQ(
         Do(follower_, RequestKind::kAlarm, std::string(EncodeAlarmRequest(alarm, active).view())),
@@ -660,7 +660,7 @@ TEST_F(OverloadTest, MembersWithDifferentFlagsAgreeUnderFloodsAndCrashes) {
     ClusterOptions options = SmallStore();
     SeededRandom random(seed);
     for (Machine& machine : options.machines) {
-      machine.adjust_options = [&random](server::Options& own) {
+      machine.adjust_options = [&random](member::Options& own) {
         own.quota_backend_bytes =
             std::array<int64_t, 4>{-1, 900'000, 1'100'000, 1'500'000}[random.Below(4)];
         own.emergency_compaction = random.Below(3) != 0;

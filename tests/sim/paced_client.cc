@@ -82,14 +82,14 @@ void PacedClient::Complain(std::string_view what) {
 }
 
 void PacedClient::Send(Request request) {
-  using enum server::Condition;
+  using enum member::Condition;
   ++request.attempts;
   const int node = NextNode();
   const Node& at = c_.client_network.node(node);
   if (!at.ready() || at.server().GetHealth().stopping) {
     return SendAway(request, node, Span(0));
   }
-  const server::Condition condition = at.server().context().shared.health.condition();
+  const member::Condition condition = at.server().context().shared.health.condition();
   if (condition != kSound && ++request.refusals[node] <= kRefusalsMax) {
     SendAway(request, node, Span(0));
   } else if (request.value.empty()) {
@@ -98,7 +98,7 @@ void PacedClient::Send(Request request) {
     SendAway(request, node, at.server().options().request_timeout() / kAttemptsMax);
   } else {
     c_.client_network.Write(
-        node, server::RequestKind::kPut, PutBytes(request.key, request.value),
+        node, member::RequestKind::kPut, PutBytes(request.key, request.value),
         request.began + kPacedDeadline - c_.world.now(),
         [this, request](const Response& response) { OnResponse(request, response); });
   }
@@ -159,7 +159,7 @@ void PacedClient::CheckResult(const Request& request, const Response& response) 
 void PacedClient::Grant(Session& session) {
   session.lease = LeaseId(static_cast<int64_t>(c_.world.random().Next64() >> 1 | 1));
   session.renewed = c_.world.now();
-  c_.client_network.Write(session.lease_node, server::RequestKind::kLeaseGrant,
+  c_.client_network.Write(session.lease_node, member::RequestKind::kLeaseGrant,
                           GrantBytes(session.lease.value(), kPacedTtl.count()), kPacedDeadline,
                           [this, &session](const Response&) { session.renew_at = c_.world.now(); });
 }
@@ -181,7 +181,7 @@ void PacedClient::TendLease(Session& session) {
       [this, &session](const Response& response) {
         if (!response.ok() && response.node == session.lease_node) {
           session.lease_node = NextNode();
-        } else if (response.ok() && std::get<server::LeaseRenewResult>(response.body).ttl_s > 0) {
+        } else if (response.ok() && std::get<member::LeaseRenewResult>(response.body).ttl_s > 0) {
           session.renewed = c_.world.now();
           session.renew_at = c_.world.now() + Span(kPacedTtl) / 3;
         }

@@ -4,7 +4,7 @@
 // a response. It retries only what the Go client retries. On each of its members it also begins a
 // watch and keeps a lease alive. These streams move to another member only when theirs ends them.
 //
-// The simulator has no gRPC layer, so this class also imitates how rpc::StallGuard sends calls away.
+// The simulator has no gRPC layer, so this class also imitates how api::StallGuard sends calls away.
 #pragma once
 
 #include <cstddef>

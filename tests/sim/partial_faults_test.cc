@@ -92,9 +92,9 @@ class RequestCheckerTest : public ::testing::Test {
     cluster_.StartAll();
     cluster_.world.RunFor(seconds(10));
     Node& node = *cluster_.nodes[cluster_.Leader() == 0 ? 1 : 0];
-    server::Proposal proposal{.kind = server::RequestKind::kDeleteRange,
+    member::Proposal proposal{.kind = member::RequestKind::kDeleteRange,
                               .request = Buffer::Copy(DeleteBytes("missing")),
-                              .responder = server::Responder::Calling([](server::Reply&&) {})};
+                              .responder = member::Responder::Calling([](member::Reply&&) {})};
     key_ =
         cluster_.requests.OnSubmitted(node.id(), node.clock().WallNow(), proposal.request.view());
     node.server().Propose({&proposal, 1});

@@ -33,7 +33,7 @@ class Rig {
     AppendBytesField(&put, 1, std::to_string(random().Below(50)));
     AppendBytesField(&put, 2,
                      std::string(random().Below(2000), random().Below(4) == 0 ? '\0' : 'v'));
-    cluster.client_network.Write(static_cast<int>(through), server::RequestKind::kPut, put,
+    cluster.client_network.Write(static_cast<int>(through), member::RequestKind::kPut, put,
                                  seconds(5), [this](const Response& response) {
                                    acknowledged = std::max(acknowledged,
                                                            response.ok() ? response.revision : 0);
@@ -101,10 +101,10 @@ class Rig {
 };
 
 Status RepairLog(Node& node) {
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(node.disk(), node.options()));
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, member::OpenDataDir(node.disk(), node.options()));
   MS_ASSIGN_OR_RETURN(const auto store, testing::FileBackend::Open(node.disk(), dir.store));
-  MS_ASSIGN_OR_RETURN(const auto plan, server::PlanLogSalvage(node.disk(), dir, *store));
-  return plan.damage.empty() ? Status() : server::RebuildLog(node.disk(), node.options(), plan);
+  MS_ASSIGN_OR_RETURN(const auto plan, member::PlanLogSalvage(node.disk(), dir, *store));
+  return plan.damage.empty() ? Status() : member::RebuildLog(node.disk(), node.options(), plan);
 }
 
 TEST(RecoveryTest, DamagedSingleMemberServesAllWritesOrFailsWithASpecificError) {
@@ -325,10 +325,10 @@ TEST(RecoveryTest, AFailedLookupNeitherReusesNorRemovesAStoreDirectory) {
     disk.SetContent(path, "x");
   }
   disk.FailReadsWhile([&](const std::string& path) { return path.starts_with(installed); });
-  EXPECT_NE(server::NewStoreDir(disk, "/d/member", Index(7)).value(), installed);
-  server::Options options;
+  EXPECT_NE(member::NewStoreDir(disk, "/d/member", Index(7)).value(), installed);
+  member::Options options;
   options.data_dir = "/d";
-  ASSERT_EQ(server::OpenDataDir(disk, options).status(), Status());
+  ASSERT_EQ(member::OpenDataDir(disk, options).status(), Status());
   EXPECT_THAT(disk.FilesBelow(installed), ::testing::SizeIs(1));
 }
 
@@ -362,7 +362,7 @@ TEST(RecoveryTest, SpareWalSegmentIsDeletedBeforeAnyWriteOnAFullDisk) {
   disk.SetCapacity(used);
   // The disk is now full. OpenDataDir() must free space by deleting the preallocated WAL segment,
   // because RocksDB is opened right afterward and needs to write.
-  ASSERT_TRUE(server::OpenDataDir(disk, rig.node(0).options()).ok());
+  ASSERT_TRUE(member::OpenDataDir(disk, rig.node(0).options()).ok());
   EXPECT_FALSE(disk.Exists("/m0/member/wal/next.tmp"));
   EXPECT_TRUE(rig.AllServeEverything());
 }

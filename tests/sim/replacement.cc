@@ -67,20 +67,20 @@ void Faults::FreezeThen(absl::AnyInvocable<void()> step) {
   world_.After(world_.Between(Span(0), freeze_length_ / 2), std::move(step));
 }
 
-void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::Done done) {
+void Faults::ChangeMembers(int via, member::MemberChange change, ClientNetwork::Done done) {
   std::map<MemberId, MonoTime> frozen_until;
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->running() && node->process().paused_until() > world_.now()) {
       frozen_until[node->id()] = node->process().paused_until();
     }
   }
-  const bool adds = change.kind == server::MemberChange::Kind::kAdd;
+  const bool adds = change.kind == member::MemberChange::Kind::kAdd;
   auto check = [this, adds, frozen_until, done = std::move(done)](Response response) mutable {
     if (response.ok()) {
       // The cluster has accepted the membership change, so check that a majority of the resulting
       // voters is up. A voter counts as down if this change has just added it, or if it was paused
       // during the whole request.
-      const auto& result = std::get<server::MembersResult>(response.body);
+      const auto& result = std::get<member::MembersResult>(response.body);
       const std::vector<MemberId> voters = result.members->Voters();
       size_t down = adds && !result.members->Find(result.changed)->is_learner ? 1 : 0;
       for (const std::unique_ptr<Node>& node : cluster_.nodes) {
@@ -101,7 +101,7 @@ void Faults::ChangeMembers(int via, server::MemberChange change, ClientNetwork::
 
 void Faults::RemoveMember(MemberId id) {
   ChangeMembers(OtherNode(replaced_->number()),
-                {.kind = server::MemberChange::Kind::kRemove, .id = id},
+                {.kind = member::MemberChange::Kind::kRemove, .id = id},
                 [this, id](const Response& response) {
                   if (response.ok() || (response.outcome == Response::Outcome::kResponded &&
                                         response.error == Error::kMemberNotFound)) {
@@ -119,16 +119,16 @@ void Faults::AddMember() {
   const int via = OtherNode(replaced_->number());
   ChangeMembers(
       via,
-      {.kind = server::MemberChange::Kind::kAdd, .peer_urls = {url}, .is_learner = as_learner_},
+      {.kind = member::MemberChange::Kind::kAdd, .peer_urls = {url}, .is_learner = as_learner_},
       [this, url, via](const Response& response) {
         if (response.ok()) {
-          return Join(std::get<server::MembersResult>(response.body));
+          return Join(std::get<member::MembersResult>(response.body));
         }
         // Check whether the member was added despite the error, and if so, continue with Join(). An
         // earlier attempt may have added it and lost the response.
         if (const Node& node = *cluster_.nodes[static_cast<size_t>(via)];
             response.outcome == Response::Outcome::kResponded && node.running()) {
-          server::MembersResult members{MemberId(0), node.server().Members()};
+          member::MembersResult members{MemberId(0), node.server().Members()};
           for (const auto& [id, member] : members.members->members) {
             if (member.peer_urls.front() == url && id != replaced_->id()) {
               members.changed = id;
@@ -142,8 +142,8 @@ void Faults::AddMember() {
       });
 }
 
-void Faults::Join(const server::MembersResult& members) {
-  server::JoinedCluster cluster{members.members->cluster_id, members.changed, {}};
+void Faults::Join(const member::MembersResult& members) {
+  member::JoinedCluster cluster{members.members->cluster_id, members.changed, {}};
   for (const auto& [id, member] : members.members->members) {
     cluster.members.push_back({id, member.peer_urls});
   }
@@ -170,7 +170,7 @@ void Faults::Promote(MemberId id) {
     return;
   }
   ChangeMembers(OtherNode(replaced_->number()),
-                {.kind = server::MemberChange::Kind::kPromote, .id = id},
+                {.kind = member::MemberChange::Kind::kPromote, .id = id},
                 [this, id](const Response& response) {
                   as_learner_ = !response.ok() && response.error != Error::kMemberNotLearner;
                   world_.After(kRetry, [this, id] { Promote(id); });

@@ -50,14 +50,14 @@ void RequestChecker::OnApplied(raft::EntryId last) {
 }
 
 void RequestChecker::CheckEntry(Index index, const Buffer& request) {
-  server::DecodedEntry entry;
-  if (!server::DecodeEntry(request.view(), &entry)) {
+  member::DecodedEntry entry;
+  if (!member::DecodeEntry(request.view(), &entry)) {
     return;
   }
   const Key key{entry.header.proposer, entry.header.wall_time_ns, Crc32c(entry.request)};
   if (const auto [other, is_new] = applied_.try_emplace({entry.header.id, key}, index); !is_new) {
     world_.Violation(fmt::format("a {} request was applied twice: at indexes {} and {}",
-                                 server::RequestTypeName(entry.kind), other->second.value(),
+                                 member::RequestTypeName(entry.kind), other->second.value(),
                                  index.value()));
   } else if (const auto found = counts_.find(key); found != counts_.end()) {
     ++found->second.applied;

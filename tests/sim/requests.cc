@@ -82,10 +82,10 @@ std::string RevokeBytes(int64_t id) {
   return request.SerializeAsString();
 }
 
-std::string SetQuotaBytes(server::QuotaTable table, const server::PrefixQuota& quota) {
+std::string SetQuotaBytes(member::QuotaTable table, const member::PrefixQuota& quota) {
   std::erase_if(table.quotas, [&](const auto& other) { return other.pattern == quota.pattern; });
   table.quotas.push_back(quota);
-  return std::string(server::EncodeQuotaChange(std::move(table)).view());
+  return std::string(member::EncodeQuotaChange(std::move(table)).view());
 }
 
 }  // namespace mainstay::sim

@@ -42,8 +42,8 @@ std::string CompactBytes(int64_t revision, bool physical);
 std::string GrantBytes(int64_t id, int64_t ttl_seconds);
 // Encodes a LeaseRevokeRequest.
 std::string RevokeBytes(int64_t id);
-// Encodes a request of server::kQuotaRequestKind that sets `quota`. `table` is the current
+// Encodes a request of member::kQuotaRequestKind that sets `quota`. `table` is the current
 // space().quota_table() of a member. The request fails with kCanceled if that table is out of date.
-std::string SetQuotaBytes(server::QuotaTable table, const server::PrefixQuota& quota);
+std::string SetQuotaBytes(member::QuotaTable table, const member::PrefixQuota& quota);
 
 }  // namespace mainstay::sim

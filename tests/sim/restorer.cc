@@ -34,7 +34,7 @@ class OperatorClock : public Clock {
   WallTime now_;
 };
 
-std::vector<LeaseId> SortedLeases(const server::Server& server) {
+std::vector<LeaseId> SortedLeases(const member::Server& server) {
   std::vector<LeaseId> out = server.Leases();
   std::sort(out.begin(), out.end());
   return out;
@@ -133,11 +133,11 @@ Status Restorer::StartRestoredMember() {
     return DataLoss(fmt::format("the backups reach revision {} of {}; {}", rebuilt.revision,
                                 cluster_.history.revision(), rebuilt.doubt));
   }
-  MS_RETURN_IF_ERROR(server::RestoreMember(
+  MS_RETURN_IF_ERROR(member::RestoreMember(
       disk, [&disk](const std::string& dir) { return testing::FileBackend::Open(disk, dir); },
       {.snapshot = kRebuiltSnapshot, .member = node.options()}));
   MS_RETURN_IF_ERROR(node.Start());
-  const server::Server& original = cluster_.nodes.front()->server();
+  const member::Server& original = cluster_.nodes.front()->server();
   MS_ASSIGN_OR_RETURN(const auto hash, node.server().View().HashKv(0));
   MS_ASSIGN_OR_RETURN(const auto original_hash, original.View().HashKv(0));
   if (hash->hash != original_hash->hash || SortedLeases(node.server()) != SortedLeases(original)) {
@@ -148,7 +148,7 @@ Status Restorer::StartRestoredMember() {
   AppendBytesField(&put, 1, "restored");
   int64_t written = 0;
   restored.client_network.Write(
-      0, server::RequestKind::kPut, put, std::chrono::seconds(1),
+      0, member::RequestKind::kPut, put, std::chrono::seconds(1),
       [&written](const Response& response) { written = response.revision; });
   restored.world.RunFor(std::chrono::seconds(2));
   if (restored.world.failed()) {

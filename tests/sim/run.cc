@@ -195,9 +195,9 @@ class Runner {
             fmt::format("member {} is down at the end of the run", node->number()));
       }
     }
-    const server::MemberStatus first = cluster_.nodes[0]->server().GetStatus();
+    const member::MemberStatus first = cluster_.nodes[0]->server().GetStatus();
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
-      const server::MemberStatus status = node->server().GetStatus();
+      const member::MemberStatus status = node->server().GetStatus();
       if (status.raft_applied_index != first.raft_applied_index ||
           status.revision != cluster_.history.revision()) {
         cluster_.world.Violation(

@@ -22,11 +22,11 @@ constexpr int64_t kKeptPercentMin = 70;
 // A volume holds a store of at least this fraction of its size.
 constexpr uint64_t kVolumePerStore = 16;
 
-bool HasSpaceRules(const server::Options& flags) {
+bool HasSpaceRules(const member::Options& flags) {
   return flags.quota_backend_bytes >= flags.managed_quota_bytes_min;
 }
 
-bool AllowsCompaction(const server::Options& flags) {
+bool AllowsCompaction(const member::Options& flags) {
   return HasSpaceRules(flags) && flags.emergency_compaction &&
          (flags.emergency_compaction_explicit || flags.auto_compaction_retention == Span(0));
 }
@@ -84,15 +84,15 @@ std::optional<SpaceChecker::Position> SpaceChecker::PositionOf(Node& node) const
 }
 
 void SpaceChecker::Write(int node,
-                         server::RequestKind kind,
+                         member::RequestKind kind,
                          std::string request,
                          ClientNetwork::Done done,
                          std::string connection) {
   Node& via = *cluster_.nodes[static_cast<size_t>(node)];
   auto check = [this, &via, kind, sent = PositionOf(via),
                 done = std::move(done)](Response response) mutable {
-    const bool grants = kind == server::RequestKind::kLeaseGrant;
-    const bool puts = kind == server::RequestKind::kPut;
+    const bool grants = kind == member::RequestKind::kLeaseGrant;
+    const bool puts = kind == member::RequestKind::kPut;
     counts.refused_by_prefix += response.error == Error::kPrefixQuota ? 1 : 0;
     if (sent && response.error == Error::kNoSpace) {
       ++(grants ? counts.refused_grants : counts.refused_puts);
@@ -102,7 +102,7 @@ void SpaceChecker::Write(int node,
     } else if (sent && response.ok() && grants) {
       CheckGrant(via, *sent);
     } else if (sent && response.ok() &&
-               (puts || (kind == server::RequestKind::kTxn &&
+               (puts || (kind == member::RequestKind::kTxn &&
                          std::get<mvcc::TxnResult>(response.body).succeeded))) {
       CheckReserve(via, *sent, response.revision);
       CheckTenant(via, *sent, response.revision);
@@ -115,7 +115,7 @@ void SpaceChecker::Write(int node,
 
 void SpaceChecker::Compact(int node) {
   requested_compactions_.insert(history_.revision());
-  Write(node, server::RequestKind::kCompaction, CompactBytes(history_.revision(), false),
+  Write(node, member::RequestKind::kCompaction, CompactBytes(history_.revision(), false),
         [](const Response&) {});
 }
 

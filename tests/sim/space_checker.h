@@ -33,7 +33,7 @@ class SpaceChecker {
 
   // Sends a write as ClientNetwork::Write() does, and checks the response.
   void Write(int node,
-             server::RequestKind kind,
+             member::RequestKind kind,
              std::string request,
              ClientNetwork::Done done,
              std::string connection = "");

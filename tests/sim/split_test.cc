@@ -156,11 +156,11 @@ class SplitRig : public LineageRig {
 
   void AddMember(int i) {
     cluster.client_network.ChangeMembers(
-        0, {.kind = server::MemberChange::Kind::kAdd, .peer_urls = {Network::PeerUrlOf(i)}},
+        0, {.kind = member::MemberChange::Kind::kAdd, .peer_urls = {Network::PeerUrlOf(i)}},
         std::chrono::seconds(1), [this, i](const Response& response) {
           ASSERT_TRUE(response.ok());
-          const auto& added = std::get<server::MembersResult>(response.body);
-          server::JoinedCluster joined{added.members->cluster_id, added.changed, {}};
+          const auto& added = std::get<member::MembersResult>(response.body);
+          member::JoinedCluster joined{added.members->cluster_id, added.changed, {}};
           for (const auto& [id, member] : added.members->members) {
             joined.members.push_back({id, member.peer_urls});
           }
@@ -171,7 +171,7 @@ class SplitRig : public LineageRig {
   }
 
   void CreateCluster() {
-    server::Options& options = node(0).options();
+    member::Options& options = node(0).options();
     options.founder_wait = 3 * Network::kRedial;
     options.strict_reconfig_check = false;
     options.force_new_cluster = case_.own == Own::kLeftoverFlag;
@@ -188,7 +188,7 @@ class SplitRig : public LineageRig {
 
   // Restores member `i` as one of the first `members` members, and leaves its flags as they are.
   void RestoreAs(int i, size_t members) {
-    server::Options& options = node(i).options();
+    member::Options& options = node(i).options();
     options.join.reset();
     const auto flags = std::exchange(options.initial_cluster, all_);
     options.initial_cluster.resize(members);
@@ -197,7 +197,7 @@ class SplitRig : public LineageRig {
   }
 
   void PrepareOwn() {
-    server::Options& options = node(0).options();
+    member::Options& options = node(0).options();
     switch (case_.own) {
       case Own::kIntact:
       case Own::kLeftoverFlag:
@@ -230,7 +230,7 @@ class SplitRig : public LineageRig {
     const Others others = case_.others;
     const int count = others == kDown ? 0 : others == kOneLeft || others == kForced ? 1 : 2;
     for (int i = 1; i <= count; ++i) {
-      server::Options& options = node(i).options();
+      member::Options& options = node(i).options();
       options.force_new_cluster = others == kForced;
       if (others == kEmptied && options.join) {
         options.join->served_before = true;
@@ -250,7 +250,7 @@ class SplitRig : public LineageRig {
   }
 
   const SplitCase case_;
-  const std::vector<server::InitialMember> all_;
+  const std::vector<member::InitialMember> all_;
   std::map<std::string, std::string> early_copy_;
   bool served_empty_store_ = false;
 };

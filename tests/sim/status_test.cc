@@ -25,7 +25,7 @@ class ClusterStatusTest : public ::testing::Test {
     for (int node = 0; node < 3; ++node) {
       At(node).SetCompanion([this, node](MetricRegistry&) {
         return collectors_[node] =
-                   std::make_shared<rpc::admin::StatusCollector>(At(node).server(), nullptr);
+                   std::make_shared<api::admin::StatusCollector>(At(node).server(), nullptr);
       });
     }
     cluster_.StartAll();
@@ -35,7 +35,7 @@ class ClusterStatusTest : public ::testing::Test {
   // Lets ten seconds pass with a few writes, and finds the leader.
   void Settle() {
     for (int i = 0; i < 50; ++i) {
-      cluster_.client_network.Write(follower_, server::RequestKind::kPut, PutBytes("k", "v"),
+      cluster_.client_network.Write(follower_, member::RequestKind::kPut, PutBytes("k", "v"),
                                     seconds(5), [](const Response&) {});
       cluster_.world.RunFor(milliseconds(200));
     }
@@ -43,11 +43,11 @@ class ClusterStatusTest : public ::testing::Test {
     follower_ = (leader_ + 1) % 3;
   }
   Node& At(int node) { return *cluster_.nodes.at(static_cast<size_t>(node)); }
-  server::Responder Into(std::optional<server::Reply>& reply) {
-    return server::Responder::Calling([&reply](server::Reply&& r) { reply = std::move(r); });
+  member::Responder Into(std::optional<member::Reply>& reply) {
+    return member::Responder::Calling([&reply](member::Reply&& r) { reply = std::move(r); });
   }
   ClusterStatusResponse StatusFrom(int node) {
-    std::optional<server::Reply> reply;
+    std::optional<member::Reply> reply;
     const auto status = std::make_shared<ClusterStatusResponse>();
     collectors_[node]->Collect(status, Into(reply));
     cluster_.world.RunFor(milliseconds(900));
@@ -71,7 +71,7 @@ class ClusterStatusTest : public ::testing::Test {
   }
 
   // A collector must exist until its member has stopped.
-  std::map<int, std::shared_ptr<rpc::admin::StatusCollector>> collectors_;
+  std::map<int, std::shared_ptr<api::admin::StatusCollector>> collectors_;
   Cluster cluster_{1, Lenient()};
   int leader_ = 0, follower_ = 0;
 };
@@ -126,11 +126,11 @@ TEST_F(ClusterStatusTest, IsolatedLeaderReportsNoQuorumAndLaterExplainsTheElecti
 
 TEST_F(ClusterStatusTest, LaggingFollowerDoesNotCountForTheQuorum) {
   // The applier is not judged during an installation, so at first only the lag shows.
-  server::Health& health = At(follower_).server().context().shared.health;
+  member::Health& health = At(follower_).server().context().shared.health;
   health.installing = true;
   At(follower_).process().Stall("apply", cluster_.world.now() + seconds(60));
   for (int i = 0; i < 10'001; ++i) {
-    cluster_.client_network.Write(leader_, server::RequestKind::kPut, PutBytes("k", "v"),
+    cluster_.client_network.Write(leader_, member::RequestKind::kPut, PutBytes("k", "v"),
                                   seconds(10), [](const Response&) {});
   }
   cluster_.world.RunFor(seconds(5));
@@ -182,7 +182,7 @@ TEST_F(ClusterStatusTest, MemberWithAnOutdatedMembershipLetsNobodyStop) {
   At(third).Stop();
   cluster_.world.RunFor(seconds(2));
   At(leader_).server().ChangeMembers(
-      {.kind = server::MemberChange::Kind::kRemove, .id = At(third).id()}, {});
+      {.kind = member::MemberChange::Kind::kRemove, .id = At(third).id()}, {});
   cluster_.world.RunFor(seconds(5));
   ASSERT_EQ(At(leader_).server().Members()->members.size(), 2U);
   EXPECT_THAT(StatusFrom(follower_).members(third).can_stop_reason(),
@@ -198,8 +198,8 @@ TEST_F(ClusterStatusTest, EtcdMemberIsJudgedWithoutAReport) {
 }
 
 TEST_F(ClusterStatusTest, WaitingRequestsAreLimitedAndGetAResponseAtShutdown) {
-  std::vector<std::optional<server::Reply>> replies(1026);
-  for (std::optional<server::Reply>& reply : replies) {
+  std::vector<std::optional<member::Reply>> replies(1026);
+  for (std::optional<member::Reply>& reply : replies) {
     collectors_[leader_]->Collect(std::make_shared<ClusterStatusResponse>(), Into(reply));
   }
   EXPECT_EQ(replies.back().value().error, Error::kTooManyRequests);

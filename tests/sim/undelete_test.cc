@@ -18,7 +18,7 @@ namespace mainstay::sim {
 namespace {
 
 namespace pb = etcdserverpb;
-using server::RequestKind;
+using member::RequestKind;
 using std::chrono::seconds;
 
 constexpr int kKeys = 600;
@@ -65,7 +65,7 @@ class SimulatedCluster final : public undelete::Cluster {
     if (!c_.nodes[0]->ready()) {
       return Unavailable("down");
     }
-    const server::Server& member = c_.nodes[0]->server();
+    const member::Server& member = c_.nodes[0]->server();
     if (auto* history = dynamic_cast<KeyHistoryResponse*>(response)) {
       history->set_revision(member.View().revision());
       history->set_compact_revision(member.View().compact_revision());

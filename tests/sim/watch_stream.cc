@@ -35,7 +35,7 @@ class WatchStream::Connection : public watch::StreamSink,
         events_(std::move(events)) {}
 
   bool Open() {
-    server::Server* server = Server();
+    member::Server* server = Server();
     id_ = server == nullptr || server->is_learner()
               ? std::nullopt
               : server->hub().OpenStream(shared_from_this(), {fragment_bytes_});
@@ -60,7 +60,7 @@ class WatchStream::Connection : public watch::StreamSink,
       self->client_network_.WhenAwake(self->node_, Span(0), [self] {
         const auto oldest = std::move(self->requests_.front());
         self->requests_.pop_front();
-        if (server::Server* server = self->Server()) {
+        if (member::Server* server = self->Server()) {
           oldest(server->hub(), *self->id_);
         }
       });
@@ -91,10 +91,10 @@ class WatchStream::Connection : public watch::StreamSink,
   }
 
  private:
-  server::Server* Server() const { return client_network_.Serving(node_, incarnation_); }
+  member::Server* Server() const { return client_network_.Serving(node_, incarnation_); }
 
   void Arrive(const Buffer& body) {
-    server::Server* server = Server();
+    member::Server* server = Server();
     if (server == nullptr) {
       return;  // The member stopped while the response was in flight, so the response is lost.
     }

@@ -9,8 +9,8 @@
 namespace mainstay::testing {
 
 // Returns options that know Kubernetes' default layout, as those of the server binary do.
-inline server::Options DefaultOptions() {
-  server::Options defaults;
+inline member::Options DefaultOptions() {
+  member::Options defaults;
   defaults.key_schema = std::make_shared<kube::Layout>();
   return defaults;
 }

@@ -7,7 +7,7 @@
 #include "api/admin/status_source.h"
 #include "proto/mainstay/backup.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 void AskAboutBackups(const CallPtr& call, const BackupPartRequest& request) {
@@ -74,4 +74,4 @@ void AddBackupMethods(Service& admin) {
   admin.Add("BackupCheck", When::kAlways, BackupCheck, BackupPart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

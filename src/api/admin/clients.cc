@@ -16,10 +16,10 @@
 #include "base/common/keys.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
-using server::PrintablePrefix;
+using member::PrintablePrefix;
 using std::chrono::microseconds;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
@@ -445,4 +445,4 @@ void AddClientMethods(Service& admin) {
   admin.Add("SlowRequests", When::kAlways, SlowRequests, SlowRequestsPart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

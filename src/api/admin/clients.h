@@ -6,9 +6,9 @@
 
 #include "proto/mainstay/clients.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 // Returns the ClientName of the connection `id`, without the member's name.
 ClientName NameOfClient(uint32_t id, std::string_view address, std::string_view user);
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -22,7 +22,7 @@
 #include "member/space/prefix_usage.h"
 #include "proto/mainstay/status.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr std::chrono::milliseconds kReportTimeout{800};
@@ -35,7 +35,7 @@ constexpr uint64_t kHealthyLagEntriesMax = 10'000;
 // The other members' responses to the four queries of a round, each sorted by member ID. An etcd
 // member has no report.
 struct StatusRound {
-  server::MemberResponses reports, versions, probes, claims;
+  member::MemberResponses reports, versions, probes, claims;
   std::atomic<int> outstanding = 4;
 };
 
@@ -43,7 +43,7 @@ int64_t UnixSeconds(WallTime time) {
   return std::chrono::duration_cast<std::chrono::seconds>(time).count();
 }
 
-std::string ProblemOf(const server::HealthInfo& health) {
+std::string ProblemOf(const member::HealthInfo& health) {
   return health.stopping         ? "is stopping"
          : health.fatal          ? "is stopping after a fatal error"
          : health.store_faulty   ? "has a faulty store"
@@ -63,8 +63,8 @@ std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage
   if (claimed.ok() && claimed->status == kHttpPreconditionFailed) {
     return "belongs to another cluster";
   }
-  const std::optional<server::LineageClaim> claim =
-      round.claims[i].ok() ? server::DecodeClaim(claimed->body) : std::nullopt;
+  const std::optional<member::LineageClaim> claim =
+      round.claims[i].ok() ? member::DecodeClaim(claimed->body) : std::nullopt;
   if (claim && claim->lineage.id != 0 && own_lineage != 0 && claim->lineage.id != own_lineage) {
     return fmt::format("belongs to another lineage: {:016x} instead of {:016x}", claim->lineage.id,
                        own_lineage);
@@ -79,7 +79,7 @@ std::string WhyNoReport(const StatusRound& round, size_t i, uint64_t own_lineage
 MemberReport ReportOf(const StatusRound& round, size_t i, uint64_t own_lineage) {
   MemberReport report;
   const StatusOr<transport::CallResponse>& response = round.reports[i].result;
-  if (round.reports[i].support() == server::Support::kNo && round.versions[i].ok()) {
+  if (round.reports[i].support() == member::Support::kNo && round.versions[i].ok()) {
     const std::optional<Version> version =
         ParseServerVersion(Json(round.versions[i].result->body)["etcdserver"].String());
     report.set_version(version ? "etcd " + version->Short() : "unknown");
@@ -249,7 +249,7 @@ void MergeLeaderChanges(ClusterStatusResponse& status) {
     report.clear_leader_changes();
   }
   for (const auto& [term, change] : by_term) {
-    if (std::cmp_less(status.leader_changes_size(), server::LeaderLog::kChangesMax)) {
+    if (std::cmp_less(status.leader_changes_size(), member::LeaderLog::kChangesMax)) {
       *status.add_leader_changes() = change;
     }
   }
@@ -259,14 +259,14 @@ void MergeLeaderChanges(ClusterStatusResponse& status) {
 
 std::string DisplayName(const membership::View& cluster, MemberId id) {
   const membership::Member* const member = cluster.Find(id);
-  return member != nullptr && member->IsStarted() ? server::PrintablePrefix(member->name)
+  return member != nullptr && member->IsStarted() ? member::PrintablePrefix(member->name)
                                                   : HexId(id.value());
 }
 
-StatusCollector::StatusCollector(server::Server& server, const StatusSource* source)
+StatusCollector::StatusCollector(member::Server& server, const StatusSource* source)
     : server_(server), c_(server.context()), source_(source) {
   server.peer_routes().Add(
-      kReportRoute, server::PeerRoutes::Needs::kNothing, [this](server::PeerCall call) {
+      kReportRoute, member::PeerRoutes::Needs::kNothing, [this](member::PeerCall call) {
         call.respond({kHttpOk, transport::kProtobufBody, OwnReport().SerializeAsString()});
       });
 }
@@ -276,7 +276,7 @@ MemberReport StatusCollector::OwnReport() const {
   report.set_id(c_.self.value());
   report.set_detailed(true);
   report.set_version("Mainstay " + server_.options().release_version);
-  const server::HealthInfo health = server_.GetHealth();
+  const member::HealthInfo health = server_.GetHealth();
   report.set_problem(ProblemOf(health));
   report.set_faulty(!health.stopping && (health.store_faulty || health.log_incomplete ||
                                          (health.ready && !health.serving)));
@@ -303,8 +303,8 @@ MemberReport StatusCollector::OwnReport() const {
   if (source_ != nullptr) {
     source_->FillReport(report);
   }
-  const server::MemberActivity activity = server_.GetActivity();
-  for (const server::LeaderLog::Change& seen : activity.leader_changes) {
+  const member::MemberActivity activity = server_.GetActivity();
+  for (const member::LeaderLog::Change& seen : activity.leader_changes) {
     LeaderChange& change = *report.add_leader_changes();
     change.set_time(UnixSeconds(seen.time));
     change.set_term(seen.term.value());
@@ -316,7 +316,7 @@ MemberReport StatusCollector::OwnReport() const {
 }
 
 void StatusCollector::Collect(std::shared_ptr<ClusterStatusResponse> status,
-                              server::Responder responder) {
+                              member::Responder responder) {
   bool starts = false;
   {
     MutexLock lock(mu_);
@@ -331,8 +331,8 @@ void StatusCollector::Collect(std::shared_ptr<ClusterStatusResponse> status,
   }
 }
 
-server::Sequence StatusCollector::RunRounds() {
-  server::Step step;
+member::Sequence StatusCollector::RunRounds() {
+  member::Step step;
   while (true) {
     std::vector<Request> served;
     {
@@ -364,7 +364,7 @@ server::Sequence StatusCollector::RunRounds() {
   }
 }
 
-void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* status) {
+void StatusCollector::StartRound(member::Step& step, ClusterStatusResponse* status) {
   const std::shared_ptr<const membership::View> cluster = server_.Members();
   const std::vector<MemberId> others = cluster->Others(c_.self);
   const auto round = std::make_shared<StatusRound>();
@@ -382,15 +382,15 @@ void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* stat
     JudgeLinks(*cluster, *status);
     RequireSameVoters(*cluster, *status);
     MergeLeaderChanges(*status);
-    std::vector<server::AlarmMember> alarms = server_.GetHealth().alarms;
+    std::vector<member::AlarmMember> alarms = server_.GetHealth().alarms;
     for (const MemberReport& member : status->members()) {
-      const server::AlarmMember full{MemberId(member.id()), server::AlarmType::kNoSpace};
+      const member::AlarmMember full{MemberId(member.id()), member::AlarmType::kNoSpace};
       if (member.full() && std::ranges::count(alarms, full) == 0) {
         alarms.push_back(full);
       }
     }
-    for (const server::AlarmMember& alarm : alarms) {
-      status->add_alarms(server::AlarmName(alarm.type) + " on " +
+    for (const member::AlarmMember& alarm : alarms) {
+      status->add_alarms(member::AlarmName(alarm.type) + " on " +
                          DisplayName(*cluster, alarm.member));
     }
     step.Complete({});
@@ -399,12 +399,12 @@ void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* stat
     return finish();
   }
   for (const auto& [path, into] :
-       {std::pair<const char*, server::MemberResponses*>{kReportRoute.path, &round->reports},
+       {std::pair<const char*, member::MemberResponses*>{kReportRoute.path, &round->reports},
         {transport::kVersionRoute.path, &round->versions},
         {transport::kLineageRoute.path, &round->claims},
         {transport::kDowngradeEnabledRoute.path, &round->probes}}) {
-    server::FanOut(c_.peers, others, {"GET", path}, kReportTimeout,
-                   [round, finish, responses = into](server::MemberResponses received) {
+    member::FanOut(c_.peers, others, {"GET", path}, kReportTimeout,
+                   [round, finish, responses = into](member::MemberResponses received) {
                      *responses = std::move(received);
                      if (--round->outstanding == 0) {
                        finish();
@@ -413,4 +413,4 @@ void StatusCollector::StartRound(server::Step& step, ClusterStatusResponse* stat
   }
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -18,7 +18,7 @@
 #include "member/transport/routes.h"
 #include "proto/mainstay/status.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 // A GET on this peer path returns the member's mainstay.MemberReport in protobuf encoding.
 inline constexpr transport::Route kReportRoute{"GET", "/mainstay/report"};
@@ -32,29 +32,29 @@ class StatusCollector {
  public:
   // Begins to serve kReportRoute. `source` may be null.
   // REQUIRES: `server` has not been started.
-  StatusCollector(server::Server& server, const StatusSource* source);
+  StatusCollector(member::Server& server, const StatusSource* source);
 
   // Asks all members for their state, stores the result in `*status`, and responds. It takes at
   // most about three seconds and needs no quorum. Fails only with kTooManyRequests or kStopped.
-  void Collect(std::shared_ptr<ClusterStatusResponse> status, server::Responder responder);
+  void Collect(std::shared_ptr<ClusterStatusResponse> status, member::Responder responder);
 
  private:
   struct Request {
     std::shared_ptr<ClusterStatusResponse> status;
-    server::Responder responder;
+    member::Responder responder;
   };
   MemberReport OwnReport() const;
   // Runs rounds of queries until no request is waiting.
-  server::Sequence RunRounds();
+  member::Sequence RunRounds();
   // Sends the queries of one round. Completes `step` once it has filled in `*status`.
-  void StartRound(server::Step& step, ClusterStatusResponse* status);
+  void StartRound(member::Step& step, ClusterStatusResponse* status);
 
-  const server::Server& server_;
-  const server::Context& c_;
+  const member::Server& server_;
+  const member::Context& c_;
   const StatusSource* const source_;
   Mutex mu_;
   std::vector<Request> waiting_ ABSL_GUARDED_BY(mu_);
   bool running_ ABSL_GUARDED_BY(mu_) = false;
 };
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -6,7 +6,7 @@
 #include "api/admin/status_source.h"
 #include "proto/mainstay/diagnostics.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 void Diagnostics(const CallPtr& call, const DiagnosticsRequest& asked) {
@@ -39,4 +39,4 @@ void AddDiagnosticsMethods(Service& admin) {
   admin.Add("Diagnostics", When::kAlways, Diagnostics, DiagnosticsPart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

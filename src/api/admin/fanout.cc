@@ -8,22 +8,22 @@
 #include "member/context/context.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 // The requests to other members time out first. The call's own timer therefore only covers this member.
 constexpr std::chrono::milliseconds kOwnPartGrace{500};
 
-EncodedPart PartFrom(const membership::View& cluster, server::MemberResponse response) {
+EncodedPart PartFrom(const membership::View& cluster, member::MemberResponse response) {
   EncodedPart part{.member = DisplayName(cluster, response.member)};
   if (!response.result.ok()) {
     part.problem = "does not respond";
   } else if (response.result->status == kHttpOk) {
     part.message = std::move(response.result->body);
-  } else if (response.support() == server::Support::kNo) {
+  } else if (response.support() == member::Support::kNo) {
     part.problem = "runs etcd";
   } else if (response.result->status == kHttpInternalError && !response.result->body.empty()) {
-    part.problem = server::PrintablePrefix(response.result->body);
+    part.problem = member::PrintablePrefix(response.result->body);
   } else {
     part.problem =
         "refuses the request with HTTP status " + std::to_string(response.result->status);
@@ -86,7 +86,7 @@ void CollectParts(const CallPtr& call,
                                      "key or prefix",
                                      kPartRequestBytesMax)});
   }
-  server::Server& server = ServerOf(*call);
+  member::Server& server = ServerOf(*call);
   const auto collection = std::make_shared<PartCollection>();
   collection->call = call;
   collection->then = std::move(then);
@@ -112,10 +112,10 @@ void CollectParts(const CallPtr& call,
   question.path += call->method().name;
   std::vector<MemberId> peers = cluster->Others(server.context().self);
   std::erase_if(peers, [only](MemberId id) { return only != MemberId() && id != only; });
-  server::FanOut(server.context().peers, peers, question, kPartTimeout,
-                 [mailbox, cluster](server::MemberResponses responses) {
+  member::FanOut(server.context().peers, peers, question, kPartTimeout,
+                 [mailbox, cluster](member::MemberResponses responses) {
                    MutexLock lock(mailbox->mu);
-                   for (server::MemberResponse& response : responses) {
+                   for (member::MemberResponse& response : responses) {
                      mailbox->parts.push_back(PartFrom(*cluster, std::move(response)));
                    }
                    mailbox->Arrived();
@@ -138,4 +138,4 @@ void RunPartInPool(Services& services,
   }
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

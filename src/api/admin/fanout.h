@@ -21,7 +21,7 @@
 #include "member/transport/routes.h"
 #include "proto/mainstay/common.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 // A POST to this peer path, followed by the name of an Admin method, returns the member's part.
 inline constexpr transport::Route kPartRoute{"POST", "/mainstay/admin/", transport::kProtobufBody};
@@ -96,4 +96,4 @@ void KeepFirst(google::protobuf::RepeatedPtrField<Row>& rows, int limit, Before 
   }
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -19,7 +19,7 @@
 #include "proto/mainstay/history.pb.h"
 #include "store/mvcc/key_history.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr int kKeyRevisionsMax = 1000;
@@ -47,7 +47,7 @@ void ReadPast(const CallPtr& call, bool serializable, Read read, Then then) {
             return FinishInternalError(call, result->status());
           }
           // Check again, because the client may have lost its role before the view was taken.
-          if (Permitted(call, server::Access::kAdmin)) {
+          if (Permitted(call, member::Access::kAdmin)) {
             then(std::move(**result));
           }
         });
@@ -67,9 +67,9 @@ void FillOrigin(const mvcc::JournalRecord& record,
   to->set_cause(mvcc::WriteCauseName(origin.cause));
   to->set_changes(record.changes);
   to->set_time_ms(origin.time_ms);
-  to->set_user(server::PrintablePrefix(origin.user));
+  to->set_user(member::PrintablePrefix(origin.user));
   to->set_user_from_certificate(origin.user_from_certificate);
-  to->set_client_address(server::PrintablePrefix(origin.client_address));
+  to->set_client_address(member::PrintablePrefix(origin.client_address));
   if (origin.proposer == 0) {
     to->set_unknown_reason(mvcc::kProposedByEtcdReason);
   } else {
@@ -78,7 +78,7 @@ void FillOrigin(const mvcc::JournalRecord& record,
 }
 
 // Returns the history of a key according to this member. Blocks on the disk.
-StatusOr<KeyHistoryResponse> ReadKeyHistory(const server::Server& server,
+StatusOr<KeyHistoryResponse> ReadKeyHistory(const member::Server& server,
                                             const mvcc::ReadView& view,
                                             const KeyHistoryRequest& request) {
   KeyHistoryResponse response;
@@ -305,4 +305,4 @@ void AddHistoryMethods(Service& admin) {
   admin.Add("RevisionAtTime", When::kReady, RevisionAtTime, RevisionAtTimePart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

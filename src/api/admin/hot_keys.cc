@@ -11,7 +11,7 @@
 #include "kube/encoding.h"
 #include "kube/objects.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr int64_t kHotKeysSecondsDefault = 60;
@@ -104,10 +104,10 @@ void DescribeWrites(const KeySchema& schema,
                     std::string_view key,
                     const WriteTally& tally,
                     WriteCount& to) {
-  to.set_name(server::PrintablePrefix(key));
-  key = key.substr(0, server::kGroupPrefixBytesMax);
+  to.set_name(member::PrintablePrefix(key));
+  key = key.substr(0, member::kGroupPrefixBytesMax);
   to.set_key(std::string(key));
-  to.set_resource(server::PrintablePrefix(schema.ResourceOf(key)));
+  to.set_resource(member::PrintablePrefix(schema.ResourceOf(key)));
   to.set_writes(tally.writes);
   to.set_bytes(tally.bytes);
 }
@@ -127,7 +127,7 @@ Status AddHotKeys(const KeySchema& schema,
       value_bytes += encoded.size();
       if (mvcc::Record record; mvcc::DecodeRecord(encoded.view(), &record)) {
         value_bytes += kube::FramedSize(record.value).value_or(0);
-        count.set_writer(server::PrintablePrefix(kube::LastManagerOf(record.value)));
+        count.set_writer(member::PrintablePrefix(kube::LastManagerOf(record.value)));
       }
     }
   }
@@ -143,7 +143,7 @@ void AddHotGroups(const KeySchema& schema,
   WriteTallies groups, namespaces;
   for (const auto& [key, tally] : keys) {
     total.Add(tally);
-    if (const server::Subgroup group = server::SubgroupOf(schema, prefix, key); !group.is_key) {
+    if (const member::Subgroup group = member::SubgroupOf(schema, prefix, key); !group.is_key) {
       groups[std::string(group.prefix)].Add(tally);
     }
     if (const std::string_view name = schema.Parse(key).namespace_name; !name.empty()) {
@@ -194,4 +194,4 @@ StatusOr<HotKeysResponse> FindHotKeys(const HotKeysRequest& request,
   return response;
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

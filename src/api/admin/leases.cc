@@ -14,7 +14,7 @@
 #include "api/admin/service.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 // A connection with fewer leases shares its row with the other such connections of its user and host.
@@ -103,7 +103,7 @@ std::map<const ClientName*, LeaseHolder> SumByConnection(const lease::Lessor& le
     const bool exists = lessor.Inspect(id, [&one](int64_t ttl_seconds, const lease::KeySet& keys) {
       one.set_keys(std::ssize(keys));
       one.set_longest_ttl_seconds(ttl_seconds);
-      one.set_example_key(keys.empty() ? "" : server::PrintablePrefix(*keys.begin()));
+      one.set_example_key(keys.empty() ? "" : member::PrintablePrefix(*keys.begin()));
     });
     if (exists) {
       one.set_leases(1);
@@ -183,7 +183,7 @@ LockQueues FindLockKeys(const lease::Lessor& lessor,
   return queues;
 }
 
-StatusOr<LocksResponse> ListLocks(const server::Server& server,
+StatusOr<LocksResponse> ListLocks(const member::Server& server,
                                   const LeaseClients& clients,
                                   const LocksRequest& asked) {
   const int limit = RowLimit(asked.limit());
@@ -209,7 +209,7 @@ StatusOr<LocksResponse> ListLocks(const server::Server& server,
         break;
       }
       LockEntry& entry = *response.add_entries();
-      entry.set_name(server::PrintablePrefix(queue->first));
+      entry.set_name(member::PrintablePrefix(queue->first));
       entry.set_position(position++);
       entry.set_lease(LeaseIdText(contender->lease));
       entry.set_ttl_seconds(contender->ttl_seconds);
@@ -247,14 +247,14 @@ void LeaseUsesPart(Service& admin, const LeaseHoldersRequest&, PartDone done) {
 void LeaseHolders(const CallPtr& call, const LeaseHoldersRequest& asked) {
   ReplyFromLeases<LeaseHoldersResponse>(
       call,
-      [limit = RowLimit(asked.limit())](const server::Server& server, const LeaseClients& clients) {
+      [limit = RowLimit(asked.limit())](const member::Server& server, const LeaseClients& clients) {
         return ListLeaseHolders(server.lessor(), clients, limit);
       });
 }
 
 void Locks(const CallPtr& call, const LocksRequest& asked) {
   ReplyFromLeases<LocksResponse>(
-      call, [asked](const server::Server& server, const LeaseClients& clients) {
+      call, [asked](const member::Server& server, const LeaseClients& clients) {
         return ListLocks(server, clients, asked);
       });
 }
@@ -266,4 +266,4 @@ void AddLeaseMethods(Service& admin) {
   admin.Add("Locks", When::kReady, Locks, LeaseUsesPart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

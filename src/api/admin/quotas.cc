@@ -14,7 +14,7 @@
 #include "member/space/quota_table.h"
 #include "proto/mainstay/quota.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr int kRequestedPrefixesMax = 100;
@@ -23,7 +23,7 @@ constexpr size_t kLargestPrefixes = 10;
 constexpr int kQuotaChangeAttemptsMax = 64;
 
 void FillSpace(PrefixSpace* to, std::string_view prefix, const mvcc::Usage& usage) {
-  to->set_prefix(server::PrintablePrefix(prefix));
+  to->set_prefix(member::PrintablePrefix(prefix));
   to->set_keys(usage.keys);
   to->set_live_bytes(usage.live_bytes);
   to->set_history_bytes(usage.history_bytes);
@@ -41,10 +41,10 @@ void ReplyWithUnsupported(const CallPtr& call, Response& response) {
   ReplyWith(call, response);
 }
 
-QuotaListResponse ListQuotas(const server::Server& server) {
+QuotaListResponse ListQuotas(const member::Server& server) {
   QuotaListResponse response;
-  for (const server::QuotaUsage& measured :
-       server::MeasureQuotas(server.View(), *server.space().quotas())) {
+  for (const member::QuotaUsage& measured :
+       member::MeasureQuotas(server.View(), *server.space().quotas())) {
     QuotaListResponse::Entry& entry = *response.add_quotas();
     entry.mutable_quota()->set_pattern(measured.quota.pattern);
     entry.mutable_quota()->set_bytes(measured.quota.bytes);
@@ -61,13 +61,13 @@ QuotaListResponse ListQuotas(const server::Server& server) {
 
 struct QuotaEdit {
   std::string pattern;
-  std::optional<server::PrefixQuota> quota;  // Unset to delete the quota.
+  std::optional<member::PrefixQuota> quota;  // Unset to delete the quota.
   int attempt = 1;
 };
 
 // Returns this member's quota table after `edit`. Ends the call, and returns nullopt, if the edit is
 // not possible.
-std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEdit& edit) {
+std::optional<member::QuotaTable> EditedTable(const CallPtr& call, const QuotaEdit& edit) {
   const auto refuse = [&call](Code code, const std::string& why) {
     call->Finish({code, "mainstay: " + why});
     return std::nullopt;
@@ -76,15 +76,15 @@ std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEd
     return refuse(Code::kUnavailable,
                   "this member has not caught up with the newest quotas; try again");
   }
-  server::QuotaTable table = *ServerOf(*call).space().quota_table();
+  member::QuotaTable table = *ServerOf(*call).space().quota_table();
   const auto is_edited = [&edit](const auto& quota) { return quota.pattern == edit.pattern; };
   if (std::erase_if(table.quotas, is_edited) == 0 && !edit.quota) {
     return refuse(Code::kNotFound, "no quota has this pattern; see `mainstayctl quota list`");
   }
-  if (table.quotas.size() >= server::kQuotasMax) {
+  if (table.quotas.size() >= member::kQuotasMax) {
     return refuse(Code::kResourceExhausted,
                   fmt::format("there are already {} quotas; delete one, or use a pattern with *",
-                              server::kQuotasMax));
+                              member::kQuotasMax));
   }
   if (edit.quota) {
     table.quotas.push_back(*edit.quota);
@@ -93,20 +93,20 @@ std::optional<server::QuotaTable> EditedTable(const CallPtr& call, const QuotaEd
 }
 
 void ChangeQuota(const CallPtr& call, const QuotaEdit& edit) {
-  const auto respond = [sets = edit.quota.has_value()](const CallPtr& c, server::Reply&&) {
+  const auto respond = [sets = edit.quota.has_value()](const CallPtr& c, member::Reply&&) {
     QuotaSetResponse response;
     sets ? ReplyWithUnsupported(c, response) : ReplyWith(c, QuotaDeleteResponse());
   };
-  const auto on_reply = [call, edit, respond](server::Reply&& reply) {
+  const auto on_reply = [call, edit, respond](member::Reply&& reply) {
     if (reply.error == Error::kCanceled && !call->ended()) {
       return ChangeQuota(call, {edit.pattern, edit.quota, edit.attempt + 1});
     }
     OnSuccess(call, respond)(std::move(reply));
   };
   AfterBarrier(call, [call, edit, on_reply] {
-    if (std::optional<server::QuotaTable> table = EditedTable(call, edit)) {
-      call->loop().Propose({.kind = server::kQuotaRequestKind,
-                            .request = server::EncodeQuotaChange(*std::move(table))},
+    if (std::optional<member::QuotaTable> table = EditedTable(call, edit)) {
+      call->loop().Propose({.kind = member::kQuotaRequestKind,
+                            .request = member::EncodeQuotaChange(*std::move(table))},
                            on_reply, call.get());
     }
   });
@@ -114,8 +114,8 @@ void ChangeQuota(const CallPtr& call, const QuotaEdit& edit) {
 
 void QuotaSet(const CallPtr& call, const QuotaSetRequest& set) {
   const QuotaSpec& spec = set.quota();
-  const server::PrefixQuota quota{spec.pattern(), spec.bytes(), spec.keys(), spec.warn_only()};
-  if (const mainstay::Status status = server::CheckQuota(quota); !status.ok()) {
+  const member::PrefixQuota quota{spec.pattern(), spec.bytes(), spec.keys(), spec.warn_only()};
+  if (const mainstay::Status status = member::CheckQuota(quota); !status.ok()) {
     return call->Finish({Code::kInvalidArgument, "mainstay: " + std::string(Message(status))});
   }
   ChangeQuota(call, {quota.pattern, quota});
@@ -145,8 +145,8 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
         {Code::kInvalidArgument,
          fmt::format("mainstay: a request may have at most {} prefixes", kRequestedPrefixesMax)});
   }
-  const server::Server& server = ServerOf(*call);
-  const server::Options& options = server.options();
+  const member::Server& server = ServerOf(*call);
+  const member::Options& options = server.options();
   const mvcc::ReadView view = server.View();
   SpaceStatusResponse response;
   response.set_quota_bytes(options.quota_bytes());
@@ -156,26 +156,26 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
   }
   if (asked.prefixes().empty()) {
     for (const auto& [prefix, usage] :
-         server::LargestPrefixes(*options.key_schema, view, kLargestPrefixes)) {
+         member::LargestPrefixes(*options.key_schema, view, kLargestPrefixes)) {
       FillSpace(response.add_prefixes(), prefix, usage);
     }
   }
   for (PrefixSpace& space : *response.mutable_prefixes()) {
     space.set_resource(options.key_schema->ResourceOf(space.prefix()));
   }
-  const server::SpaceState& space = server.space();
+  const member::SpaceState& space = server.space();
   response.set_used_bytes(space.fill().bytes);
   response.set_limit_bytes(space.fill_within_quota().limit);
   response.set_reserve_bytes(
       space.quota_raises_alarm() && options.quota_bytes() >= 0 ? 0 : space.reserve_bytes());
-  const server::CompactionPolicy policy = space.compaction_policy();
+  const member::CompactionPolicy policy = space.compaction_policy();
   response.set_emergency_objection(policy.objection);
   if (policy.objection.empty()) {
     response.set_emergency_retention_seconds(policy.retention / std::chrono::seconds(1));
   }
   response.set_no_space_alarm(std::ranges::count(server.GetHealth().alarms,
-                                                 server::AlarmType::kNoSpace,
-                                                 &server::AlarmMember::type) > 0);
+                                                 member::AlarmType::kNoSpace,
+                                                 &member::AlarmMember::type) > 0);
   ReplyWithUnsupported(call, response);
 }
 
@@ -188,4 +188,4 @@ void AddQuotaMethods(Service& admin) {
   admin.Add("SpaceStatus", When::kReady, SpaceStatus);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

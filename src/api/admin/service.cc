@@ -6,7 +6,7 @@
 #include "member/context/peer_routes.h"
 #include "proto/mainstay/admin.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 Service::Service(Services& services, const StatusSource* source)
     : services_(services),
@@ -20,7 +20,7 @@ Service::Service(Services& services, const StatusSource* source)
   AddLeaseMethods(*this);
   Add("ClusterStatus", When::kAlways, [this](const CallPtr& call, const ClusterStatusRequest&) {
     const auto response = std::make_shared<ClusterStatusResponse>();
-    const auto respond = [response](const CallPtr& c, server::Reply&&) { ReplyWith(c, *response); };
+    const auto respond = [response](const CallPtr& c, member::Reply&&) { ReplyWith(c, *response); };
     status_.Collect(response, RespondTo(call, respond));
   });
   AddDiagnosticsMethods(*this);
@@ -33,7 +33,7 @@ void Service::AddPart(Method& method, PartFn part) {
   method.part = std::move(part);
   transport::Route route = kPartRoute;
   route.path = part_paths_.emplace_back(route.path + std::string(method.name)).c_str();
-  const auto serve = [this, &method](server::PeerCall call) {
+  const auto serve = [this, &method](member::PeerCall call) {
     PartDone done = [respond = std::move(call.respond)](StatusOr<std::string> encoded) mutable {
       if (encoded.ok()) {
         return respond({kHttpOk, transport::kProtobufBody, *std::move(encoded)});
@@ -46,7 +46,7 @@ void Service::AddPart(Method& method, PartFn part) {
     }
     method.part(call.request.body, std::move(done));
   };
-  server().peer_routes().Add(route, server::PeerRoutes::Needs::kNothing, serve);
+  server().peer_routes().Add(route, member::PeerRoutes::Needs::kNothing, serve);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -16,7 +16,7 @@
 #include "api/admin/usage_samples.h"
 #include "api/rpc/service_builder.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 class Service {
  public:
@@ -48,7 +48,7 @@ class Service {
   }
 
   Services& services() { return services_; }
-  server::Server& server() { return services_.server(); }
+  member::Server& server() { return services_.server(); }
   Clock& clock() { return services_.clock(); }
   const StatusSource* source() const { return source_; }
   StatusCollector& status() { return status_; }
@@ -76,4 +76,4 @@ void AddQuotaMethods(Service& admin);
 void AddTrafficMethods(Service& admin);
 void AddUsageMethods(Service& admin);
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

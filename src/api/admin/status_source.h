@@ -8,7 +8,7 @@
 #include "proto/mainstay/diagnostics.pb.h"
 #include "proto/mainstay/status.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 class StatusSource {
  public:
@@ -22,4 +22,4 @@ class StatusSource {
   virtual void FillBackups(const BackupPartRequest& request, MemberBackups& out) const = 0;
 };
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

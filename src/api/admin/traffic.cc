@@ -11,7 +11,7 @@
 #include "api/rpc/recent_traffic.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 // A part has up to this many rows whatever the limit is, because a row that is light on each member
@@ -49,8 +49,8 @@ void AddReadRows(const KeySchema& schema,
       continue;
     }
     ReadCount& row = *part.add_reads();
-    row.set_name(server::PrintablePrefix(group));
-    row.set_resource(server::PrintablePrefix(schema.ResourceOf(group)));
+    row.set_name(member::PrintablePrefix(group));
+    row.set_resource(member::PrintablePrefix(schema.ResourceOf(group)));
     row.set_method(std::string(kReadMethodNames[method]));
     row.set_reads(static_cast<int64_t>(tally.reads));
     row.set_reads_per_second(static_cast<double>(tally.reads) / window);
@@ -70,7 +70,7 @@ TrafficResponse OwnTraffic(Service& admin, const TrafficRequest& asked) {
     if (group.starts_with(asked.prefix()) || asked.prefix().starts_with(group)) {
       AddReadRows(*admin.server().options().key_schema, group, tallies, part);
       if (group.size() < asked.prefix().size()) {
-        part.set_widened_prefix(server::PrintablePrefix(group));
+        part.set_widened_prefix(member::PrintablePrefix(group));
       }
     }
   }
@@ -127,4 +127,4 @@ void AddTrafficMethods(Service& admin) {
   admin.Add("Traffic", When::kAlways, Traffic, TrafficPart);
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -9,18 +9,18 @@
 #include "api/admin/usage_report.h"
 #include "api/rpc/protobuf.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 // Checks a request for a report about a prefix, and responds with `report(request, server, clock)`, which
 // runs on the worker pool.
 template <class Request, class Response, class Report>
 void ServePrefixReport(const CallPtr& call, Request request, Report report) {
-  if (request.prefix().size() > server::kGroupPrefixBytesMax) {
+  if (request.prefix().size() > member::kGroupPrefixBytesMax) {
     return call->Finish(
         {Code::kInvalidArgument,
          fmt::format("mainstay: a prefix may have at most {} bytes; use a shorter one",
-                     server::kGroupPrefixBytesMax)});
+                     member::kGroupPrefixBytesMax)});
   }
   // Unknown fields could make the request large while it waits in the pool's queue.
   request.DiscardUnknownFields();
@@ -34,7 +34,7 @@ void ServePrefixReport(const CallPtr& call, Request request, Report report) {
         if (!response->ok()) {
           return FinishInternalError(call, response->status());
         }
-        (*response)->set_member(server::PrintablePrefix(ServerOf(*call).options().name));
+        (*response)->set_member(member::PrintablePrefix(ServerOf(*call).options().name));
         ReplyWith(call, **response);
       });
 }
@@ -42,7 +42,7 @@ void ServePrefixReport(const CallPtr& call, Request request, Report report) {
 void Usage(const UsageSamples& samples, const CallPtr& call, const UsageRequest& request) {
   ServePrefixReport<UsageRequest, UsageResponse>(
       call, request,
-      [&samples](const UsageRequest& asked, const server::Server& server, const Clock& clock) {
+      [&samples](const UsageRequest& asked, const member::Server& server, const Clock& clock) {
         UsageResponse response = ReportUsage(asked, server.View(), samples, clock);
         response.set_quota_bytes(server.options().quota_bytes());
         return response;
@@ -52,7 +52,7 @@ void Usage(const UsageSamples& samples, const CallPtr& call, const UsageRequest&
 void HotKeys(const UsageSamples& samples, const CallPtr& call, const HotKeysRequest& request) {
   ServePrefixReport<HotKeysRequest, HotKeysResponse>(
       call, request,
-      [&samples](const HotKeysRequest& asked, const server::Server& server, const Clock& clock) {
+      [&samples](const HotKeysRequest& asked, const member::Server& server, const Clock& clock) {
         return FindHotKeys(asked, server.View(), samples, clock);
       });
 }
@@ -68,4 +68,4 @@ void AddUsageMethods(Service& admin) {
   });
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -6,7 +6,7 @@
 #include <tuple>
 #include <utility>
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr int kUsageDepthMax = 8;
@@ -20,7 +20,7 @@ constexpr std::string_view kClusterScoped = "(cluster-scoped)";
 
 // A group that has been measured, and may become part of the response.
 struct MeasuredGroup {
-  server::Subgroup group;
+  member::Subgroup group;
   mvcc::Usage usage = {};
   int64_t growth_bytes = 0;
   bool growth_exact = true;
@@ -58,7 +58,7 @@ class UsageTreeBuilder {
   };
   using Namespaces = std::map<std::string_view, Namespace>;
 
-  MeasuredGroup Measure(const server::Subgroup& group, const mvcc::Usage& usage) const {
+  MeasuredGroup Measure(const member::Subgroup& group, const mvcc::Usage& usage) const {
     if (earlier_ == nullptr) {
       return {group, usage, 0, false};
     }
@@ -71,7 +71,7 @@ class UsageTreeBuilder {
   std::vector<MeasuredGroup> List(std::string_view parent,
                                   size_t steps,
                                   int64_t* skipped_bytes_max) {
-    const server::SubgroupList list = server::ListSubgroups(schema_, view_, parent, steps);
+    const member::SubgroupList list = member::ListSubgroups(schema_, view_, parent, steps);
     steps_left_ -= std::min(steps_left_, list.groups.size());
     *skipped_bytes_max += list.skipped_bytes_max;
     std::vector<MeasuredGroup> groups;
@@ -83,10 +83,10 @@ class UsageTreeBuilder {
   }
 
   void Describe(const MeasuredGroup& from, UsageGroup& to) const {
-    to.set_name(server::PrintablePrefix(from.group.prefix));
+    to.set_name(member::PrintablePrefix(from.group.prefix));
     to.set_prefix(std::string(from.group.prefix));
     to.set_is_key(from.group.is_key);
-    to.set_resource(server::PrintablePrefix(schema_.ResourceOf(from.group.prefix)));
+    to.set_resource(member::PrintablePrefix(schema_.ResourceOf(from.group.prefix)));
     to.set_keys(from.usage.keys);
     to.set_live_bytes(from.usage.live_bytes);
     to.set_history_bytes(from.usage.history_bytes);
@@ -125,7 +125,7 @@ class UsageTreeBuilder {
 
   // Adds the children of `parent`, and returns all subgroups that it has measured.
   std::vector<MeasuredGroup> Expand(UsageGroup& parent, size_t steps) {
-    if (parent.is_key() || parent.prefix().size() >= server::kGroupPrefixBytesMax ||
+    if (parent.is_key() || parent.prefix().size() >= member::kGroupPrefixBytesMax ||
         groups_left_ == 0) {
       return {};
     }
@@ -264,9 +264,9 @@ void AddLargestValues(const KeySchema& schema,
       static_cast<size_t>(RequestedOr(request.largest_values(), 0, kLargestValuesMax));
   for (const std::string_view key : view.LargestKeys(request.prefix(), count)) {
     LargeValue& value = *response.add_largest_values();
-    value.set_name(server::PrintablePrefix(key));
-    value.set_key(std::string(key.substr(0, server::kGroupPrefixBytesMax)));
-    value.set_resource(server::PrintablePrefix(schema.ResourceOf(value.key())));
+    value.set_name(member::PrintablePrefix(key));
+    value.set_key(std::string(key.substr(0, member::kGroupPrefixBytesMax)));
+    value.set_resource(member::PrintablePrefix(schema.ResourceOf(value.key())));
     value.set_live_bytes(view.UsageOf({key, {}}).live_bytes);
   }
 }
@@ -314,4 +314,4 @@ UsageResponse ReportUsage(const UsageRequest& request,
   return response;
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -16,7 +16,7 @@
 #include "base/env/clock.h"
 #include "proto/mainstay/usage.pb.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 // The default limits on the work for one request.
 inline constexpr size_t kUsageGroupsExaminedMax = 100'000;
@@ -46,4 +46,4 @@ Number RequestedOr(Number requested, int64_t fallback, int64_t highest) {
   return static_cast<Number>(requested <= 0 ? fallback : std::min<int64_t>(requested, highest));
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

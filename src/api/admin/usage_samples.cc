@@ -4,7 +4,7 @@
 #include <functional>
 #include <utility>
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 constexpr std::chrono::hours kMinuteSamplesKept{24};
@@ -35,8 +35,8 @@ class GroupSampler {
         }
         Expand(*parent);
         for (SampledGroup& child : parent->children) {
-          if (!server::SubgroupOf(schema_, parent->prefix, child.prefix).is_key &&
-              child.prefix.size() < server::kGroupPrefixBytesMax) {
+          if (!member::SubgroupOf(schema_, parent->prefix, child.prefix).is_key &&
+              child.prefix.size() < member::kGroupPrefixBytesMax) {
             below.push_back(&child);
           }
         }
@@ -53,11 +53,11 @@ class GroupSampler {
 
   // Records the largest subgroups of `parent` as its children.
   void Expand(SampledGroup& parent) {
-    server::SubgroupList list =
-        server::ListSubgroups(schema_, view_, parent.prefix, kSampleStepsPerGroup);
+    member::SubgroupList list =
+        member::ListSubgroups(schema_, view_, parent.prefix, kSampleStepsPerGroup);
     steps_ += list.groups.size();
     std::ranges::stable_sort(list.groups, std::greater(),
-                             [](const server::SubgroupUsage& g) { return g.usage.live_bytes; });
+                             [](const member::SubgroupUsage& g) { return g.usage.live_bytes; });
     int64_t directory_bytes_max = list.skipped_bytes_max;
     int keys = 0;
     for (const auto& [group, usage] : list.groups) {
@@ -92,11 +92,11 @@ void DropSamplesBefore(MonoTime oldest_needed, std::deque<Sample>& samples, Time
 }  // namespace
 
 SampledGroup::Size SampledGroup::SizeOf(const KeySchema& schema,
-                                        const server::Subgroup& wanted) const {
+                                        const member::Subgroup& wanted) const {
   if (!wanted.is_key && wanted.prefix == prefix) {
     return {live_bytes};
   }
-  const server::Subgroup next = server::SubgroupOf(schema, prefix, wanted.prefix);
+  const member::Subgroup next = member::SubgroupOf(schema, prefix, wanted.prefix);
   auto child = std::ranges::lower_bound(children, next.prefix, std::less(), &SampledGroup::prefix);
   const bool found = child != children.end() && child->prefix == next.prefix;
   if (!next.is_key) {
@@ -171,4 +171,4 @@ std::shared_ptr<const UsageSamples::Groups> UsageSamples::GroupsAt(MonoTime time
   return found;
 }
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

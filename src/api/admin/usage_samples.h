@@ -20,7 +20,7 @@
 #include "member/server/server.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 
 inline constexpr std::chrono::minutes kGroupSampleInterval{5};
 inline constexpr std::chrono::hours kGrowthPeriodMax{1};
@@ -39,7 +39,7 @@ struct SampledGroup {
     bool exact = true;  // If false, `live_bytes` is an upper bound.
   };
   // Returns the size that `wanted` had. REQUIRES: its prefix starts with this group's prefix.
-  Size SizeOf(const KeySchema& schema, const server::Subgroup& wanted) const;
+  Size SizeOf(const KeySchema& schema, const member::Subgroup& wanted) const;
 };
 
 class UsageSamples : public Task {
@@ -55,7 +55,7 @@ class UsageSamples : public Task {
   };
 
   // Both arguments must outlive this object.
-  UsageSamples(const server::Server& server, const Clock& clock) : server_(server), clock_(clock) {}
+  UsageSamples(const member::Server& server, const Clock& clock) : server_(server), clock_(clock) {}
 
   // Records the size of the store once per second, and the sizes of its largest groups every
   // kGroupSampleInterval. The latter can take tens of milliseconds.
@@ -76,7 +76,7 @@ class UsageSamples : public Task {
   void AddTotal(const mvcc::ReadView& view, MonoTime now);
   void AddGroups(const mvcc::ReadView& view, MonoTime now);
 
-  const server::Server& server_;
+  const member::Server& server_;
   const Clock& clock_;
   MonoTime next_total_{0}, next_groups_{0};
   mutable Mutex mu_;
@@ -85,4 +85,4 @@ class UsageSamples : public Task {
   std::deque<std::shared_ptr<const Groups>> groups_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -11,13 +11,13 @@
 #include "proto/etcdserverpb/raft_internal.pb.h"
 #include "store/auth/view.h"
 
-namespace mainstay::rpc::auth_service {
+namespace mainstay::api::auth_service {
 namespace {
 
-using server::Access;
-using server::RequestKind;
+using member::Access;
+using member::RequestKind;
 
-void ReplyWithHeader(const CallPtr& call, server::Reply&& reply) {
+void ReplyWithHeader(const CallPtr& call, member::Reply&& reply) {
   call->Reply(EncodeHeaderOnly(MakeHeader(*call, reply), &call->loop().arena()));
 }
 
@@ -64,7 +64,7 @@ void Read(const CallPtr& call, const Request& request, Own own, Fill fill) {
   AfterBarrier(call, [call, request, own, fill] {
     const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();
     if (view->enabled) {
-      const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
+      const ErrorOr<member::RequestInfo> who = IdentifyCaller(*call);
       const Error error = who.ok() ? view->MayManage(who->username) : who.error();
       if (error != Error::kOk && !(who.ok() && own(*view, who->username, request))) {
         return FinishError(call, error);
@@ -83,8 +83,8 @@ void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request);
 
 void RespondToLogin(const CallPtr& call,
-                    const server::Logins::Login& login,
-                    const server::LoginResult& result,
+                    const member::Logins::Login& login,
+                    const member::LoginResult& result,
                     const ResponseHeader& header) {
   auto token = std::make_shared<ErrorOr<std::string>>(Error::kInternal);
   // Signing a JWT is slow, so the token is created on the worker pool.
@@ -106,22 +106,22 @@ void RespondToLogin(const CallPtr& call,
 
 void ProposeLogin(const CallPtr& call,
                   const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request,
-                  const std::shared_ptr<const server::Logins::Login>& login) {
+                  const std::shared_ptr<const member::Logins::Login>& login) {
   etcdserverpb::InternalAuthenticateRequest entry;  // The Raft entry never contains the password.
   entry.set_name(login->user);
   entry.set_simple_token(login->letters);
-  server::Proposal proposal;
+  member::Proposal proposal;
   proposal.kind = RequestKind::kAuthenticate;
   proposal.request = wire::Serialize(entry);
   proposal.info.client_address = std::string(call->client_address());
-  auto on_reply = [call, request, login](server::Reply&& reply) {
+  auto on_reply = [call, request, login](member::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return FinishError(call, reply.error);
     }
     if (call->ended()) {
       return;
     }
-    const auto& result = std::get<server::LoginResult>(reply.body);
+    const auto& result = std::get<member::LoginResult>(reply.body);
     if (result.auth_revision != login->auth_revision) {
       // The password may have changed since it was verified, so start over.
       return LogIn(call, request);
@@ -135,16 +135,16 @@ void LogIn(const CallPtr& call,
            const std::shared_ptr<const etcdserverpb::AuthenticateRequest>& request) {
   // A second login is harmless, so a stall may treat this one like a read.
   call->loop().stalls().Track(*call, Awaits::kBarrier);
-  ErrorOr<server::Logins::Login> prepared = ServerOf(*call).logins().Prepare(request->name());
+  ErrorOr<member::Logins::Login> prepared = ServerOf(*call).logins().Prepare(request->name());
   if (!prepared.ok()) {
     return FinishError(call, prepared.error());
   }
-  const auto login = std::make_shared<const server::Logins::Login>(*std::move(prepared));
+  const auto login = std::make_shared<const member::Logins::Login>(*std::move(prepared));
   const auto valid = std::make_shared<bool>(false);
   call->loop().services().passwords().RunInPool(
       call,
       [request, login, valid] {
-        *valid = server::Logins::VerifyPassword(request->password(), *login);
+        *valid = member::Logins::VerifyPassword(request->password(), *login);
       },
       [call, request, login, valid] {
         if (!*valid) {
@@ -196,12 +196,12 @@ void ReplacePermission(const CallPtr& call,
   revoke.set_range_end(grant.perm().range_end());
   const auto revoked = std::make_shared<bool>(false);
   ProposeFor(call, RequestKind::kAuthRoleRevokePermission, wire::Serialize(revoke),
-             [revoked](const CallPtr&, server::Reply&&) { *revoked = true; });
+             [revoked](const CallPtr&, member::Reply&&) { *revoked = true; });
   if (call->ended()) {
     return;
   }
   ProposeFor(call, RequestKind::kAuthRoleGrantPermission, wire::Serialize(grant),
-             [revoked](const CallPtr& c, server::Reply&& r) {
+             [revoked](const CallPtr& c, member::Reply&& r) {
                if (!*revoked) {
                  // The revocation was lost or overtaken, so the outcome is unknown.
                  return FinishError(c, Error::kTimeout);
@@ -221,7 +221,7 @@ void Disable(const CallPtr& call, const etcdserverpb::AuthDisableRequest& reques
 void Status(const CallPtr& call, const etcdserverpb::AuthStatusRequest&) {
   AfterBarrier(call, [call] {
     // AuthStatus needs no permission, but a request with an invalid token still fails.
-    if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
+    if (const ErrorOr<member::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
       return FinishError(call, who.error());
     }
     const std::shared_ptr<const auth::View> view = ServerOf(*call).Users();
@@ -342,7 +342,7 @@ void RoleDelete(const CallPtr& call, const etcdserverpb::AuthRoleDeleteRequest& 
 void RoleGrantPermission(const CallPtr& call,
                          const etcdserverpb::AuthRoleGrantPermissionRequest& grant) {
   ProposeFor(call, RequestKind::kAuthRoleGrantPermission, wire::Serialize(grant),
-             [grant](const CallPtr& c, server::Reply&& r) {
+             [grant](const CallPtr& c, member::Reply&& r) {
                if (RoleExceeds(*ServerOf(*c).Users(), grant)) {
                  return ReplacePermission(c, grant);
                }
@@ -390,4 +390,4 @@ void Register(MethodRegistry& registry) {
               {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/revoke"}});
 }
 
-}  // namespace mainstay::rpc::auth_service
+}  // namespace mainstay::api::auth_service

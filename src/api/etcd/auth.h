@@ -11,9 +11,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::auth_service {
+namespace mainstay::api::auth_service {
 
 // Adds the Auth service to `registry`.
 void Register(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc::auth_service
+}  // namespace mainstay::api::auth_service

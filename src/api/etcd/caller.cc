@@ -5,7 +5,7 @@
 
 #include "api/rpc/handler_util.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 Caller::Caller(const Call& call) : server_(&ServerOf(call)) {
   if (!TokenOf(call).has_value()) {
@@ -13,14 +13,14 @@ Caller::Caller(const Call& call) : server_(&ServerOf(call)) {
     return;
   }
   const std::shared_ptr<const auth::View> users = server_->Users();
-  const ErrorOr<server::RequestInfo> who = IdentifyCaller(call);
+  const ErrorOr<member::RequestInfo> who = IdentifyCaller(call);
   if (const auth::Account* const account = who.ok() ? users->Find(who->username) : nullptr) {
     user_ = account->user.name;
     password_hash_ = account->user.password;
   }
 }
 
-Error Caller::Check(const server::Operation& operation) const {
+Error Caller::Check(const member::Operation& operation) const {
   if (!server_->authorizer().enabled()) {
     return Error::kOk;
   }
@@ -34,4 +34,4 @@ Error Caller::Check(const server::Operation& operation) const {
   return error == Error::kOk ? error : Error::kPermissionDenied;
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -13,7 +13,7 @@
 #include "base/common/error.h"
 #include "member/server/server.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class Caller {
  public:
@@ -23,12 +23,12 @@ class Caller {
   // Returns kOk if the user may perform `operation` now, and kPermissionDenied if not. Returns
   // kInvalidAuthToken if the client must log in again: it is anonymous although authentication is
   // enabled, or its user was deleted, or the password with which it logged in was changed.
-  Error Check(const server::Operation& operation) const;
+  Error Check(const member::Operation& operation) const;
 
  private:
-  const server::Server* server_;
+  const member::Server* server_;
   std::string user_;
   std::optional<std::string> password_hash_;  // Set if a token identified the user.
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

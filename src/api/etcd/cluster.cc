@@ -5,10 +5,10 @@
 #include "api/rpc/protobuf.h"
 #include "api/rpc/service_builder.h"
 
-namespace mainstay::rpc::cluster {
+namespace mainstay::api::cluster {
 namespace {
 
-using Kind = server::MemberChange::Kind;
+using Kind = member::MemberChange::Kind;
 
 void Fill(etcdserverpb::Member* to, const membership::Member& from) {
   to->set_id(from.id.value());
@@ -35,9 +35,9 @@ Response WithMembers(const CallPtr& call, const membership::View& view) {
 }
 
 template <class Response>
-void Change(const CallPtr& call, server::MemberChange change) {
-  const auto respond = [](const CallPtr& c, server::Reply&& r) {
-    const auto& result = std::get<server::MembersResult>(r.body);
+void Change(const CallPtr& call, member::MemberChange change) {
+  const auto respond = [](const CallPtr& c, member::Reply&& r) {
+    const auto& result = std::get<member::MembersResult>(r.body);
     auto response = WithMembers<Response>(c, *result.members);
     if constexpr (std::is_same_v<Response, etcdserverpb::MemberAddResponse>) {
       Fill(response.mutable_member(), *result.members->Find(result.changed));
@@ -100,4 +100,4 @@ void Register(MethodRegistry& registry) {
   service.Add("MemberPromote", MemberPromote, {.routes = {"/v3/cluster/member/promote"}});
 }
 
-}  // namespace mainstay::rpc::cluster
+}  // namespace mainstay::api::cluster

@@ -7,9 +7,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::cluster {
+namespace mainstay::api::cluster {
 
 // Adds the Cluster service to `registry`.
 void Register(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc::cluster
+}  // namespace mainstay::api::cluster

@@ -12,7 +12,7 @@
 #include "api/rpc/service_builder.h"
 #include "proto/v3electionpb/v3election.pb.h"
 
-namespace mainstay::rpc::election {
+namespace mainstay::api::election {
 namespace {
 
 // Proposes the transaction of a Proclaim or Resign request, and sends a response that contains only
@@ -20,11 +20,11 @@ namespace {
 // key is gone, the call fails with `lost`, or succeeds if `lost` is kOk.
 template <class Response>
 void RunAsLeader(const CallPtr& call, const etcdserverpb::TxnRequest& txn, Error lost) {
-  const std::optional<server::RequestInfo> who = InnerClient(call);
+  const std::optional<member::RequestInfo> who = InnerClient(call);
   if (!who.has_value()) {
     return;
   }
-  ProposeTxn(call->loop(), call.get(), *who, txn, [call, lost](server::Reply&& reply) {
+  ProposeTxn(call->loop(), call.get(), *who, txn, [call, lost](member::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return FinishInner(call, reply.error);
     }
@@ -276,4 +276,4 @@ void Register(MethodRegistry& registry) {
               {.who = Who::kHandlerDecides, .routes = {"/v3/election/observe"}});
 }
 
-}  // namespace mainstay::rpc::election
+}  // namespace mainstay::api::election

@@ -7,9 +7,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::election {
+namespace mainstay::api::election {
 
 // Adds the Election service to `registry`.
 void Register(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc::election
+}  // namespace mainstay::api::election

@@ -8,7 +8,7 @@
 #include "base/common/field_numbers.h"
 #include "base/common/limits.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 uint64_t U(int64_t v) {
@@ -315,4 +315,4 @@ BufferChain EncodeLease(const ResponseHeader& header,
   return BufferChain(arena->Commit(size));
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -19,7 +19,7 @@
 #include "store/mvcc/request.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Encodes a response whose only field is the header (field 1).
 BufferChain EncodeHeaderOnly(const ResponseHeader& header, BufferArena* arena);
@@ -77,4 +77,4 @@ BufferChain EncodeLease(const ResponseHeader& header,
                         int64_t ttl_s,
                         BufferArena* arena);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -9,7 +9,7 @@
 #include "api/rpc/service_builder.h"
 #include "proto/grpc/health/v1/health.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using grpc::health::v1::HealthCheckRequest;
@@ -89,4 +89,4 @@ void RegisterHealth(MethodRegistry& registry) {
   service.Add("List", HealthList, {.who = Who::kAnybody, .when = When::kVoter});
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -4,7 +4,7 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Adds the Health service to `registry`. As in etcd, only the empty service name is known. Its
 // status is NOT_SERVING while the member is starting or HealthInfo::serving is false, which tells
@@ -15,4 +15,4 @@ void RegisterHealth(MethodRegistry& registry);
 // offer reflection.
 void RegisterReflection(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -8,7 +8,7 @@
 #include "base/common/limits.h"
 #include "base/common/mutex.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Receives watch responses on one of watch::Hub's threads and forwards them, in order, to the
 // call's event loop. One wake-up of the event loop delivers all queued responses.
@@ -29,7 +29,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Fail(Error error) override { Offer({.error = error}); }
   void OnRequestHandled() override { Offer({.took = true}); }
   Error CheckAccess(std::string_view key, std::string_view range_end) const override {
-    return caller_.Check({server::Access::kRead, key, range_end});
+    return caller_.Check({member::Access::kRead, key, range_end});
   }
 
   // Stops forwarding watch responses to the HubStream. Later responses are dropped, but are still
@@ -172,4 +172,4 @@ void HubStream::Drained(size_t bytes) {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

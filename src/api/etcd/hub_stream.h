@@ -17,7 +17,7 @@
 #include "base/common/error.h"
 #include "store/watch/hub.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // The callbacks through which a call's handler receives the responses and errors of its watch
 // stream (HubStream).
@@ -69,4 +69,4 @@ class HubStream {
   size_t undrained_ = 0;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

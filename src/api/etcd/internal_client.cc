@@ -5,7 +5,7 @@
 #include "base/common/check.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 GrpcStatus InnerStatus(Error error) {
   GrpcStatus status = ToStatus(error);
@@ -18,8 +18,8 @@ GrpcStatus InnerStatus(Error error) {
   return status;
 }
 
-std::optional<server::RequestInfo> InnerClient(const CallPtr& call) {
-  ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
+std::optional<member::RequestInfo> InnerClient(const CallPtr& call) {
+  ErrorOr<member::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     FinishInner(call, who.error());
     return std::nullopt;
@@ -30,7 +30,7 @@ std::optional<server::RequestInfo> InnerClient(const CallPtr& call) {
 Error CheckQueuePermission(const Call& call, const std::string& prefix) {
   std::string end = prefix;
   ++end.back();
-  const server::Operation read{.access = server::Access::kRead, .key = prefix, .range_end = end};
+  const member::Operation read{.access = member::Access::kRead, .key = prefix, .range_end = end};
   return CheckPermission(call, {&read, 1});
 }
 
@@ -44,11 +44,11 @@ void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::Tx
 
 void ProposeInner(Loop& loop,
                   const Call* call,
-                  server::RequestInfo who,
-                  server::RequestKind kind,
+                  member::RequestInfo who,
+                  member::RequestKind kind,
                   Buffer request,
                   Loop::ReplyFn then) {
-  server::Proposal proposal;
+  member::Proposal proposal;
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = std::move(who);
@@ -57,7 +57,7 @@ void ProposeInner(Loop& loop,
 
 void ProposeTxn(Loop& loop,
                 const Call* call,
-                server::RequestInfo who,
+                member::RequestInfo who,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then) {
   Buffer bytes = Buffer::Copy(txn.SerializeAsString());
@@ -67,16 +67,16 @@ void ProposeTxn(Loop& loop,
   // client's Lock or Election request.
   const Error error = mvcc::CheckTxn(request, loop.services().options().txn_ops_max);
   if (error != Error::kOk) {
-    server::Reply refused;
+    member::Reply refused;
     refused.error = error;
     return then(std::move(refused));
   }
-  ProposeInner(loop, call, std::move(who), server::RequestKind::kTxn, std::move(bytes),
+  ProposeInner(loop, call, std::move(who), member::RequestKind::kTxn, std::move(bytes),
                std::move(then));
 }
 
 void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
-  server::Server& server = ServerOf(*call);
+  member::Server& server = ServerOf(*call);
   if (server.ReadBarrierInline()) {
     mvcc::ReadView view = server.View();
     if (view.revision() >= revision) {
@@ -86,7 +86,7 @@ void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
   // Wait for a read barrier. It completes when all committed entries are applied, so the view will
   // then include `revision`.
   server.ReadBarrier(
-      call->loop().Await([call, then = std::move(then)](server::Reply&& reply) mutable {
+      call->loop().Await([call, then = std::move(then)](member::Reply&& reply) mutable {
         if (reply.error != Error::kOk) {
           FinishInner(call, reply.error);
         } else if (!call->ended()) {
@@ -114,4 +114,4 @@ StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
   return found->kvs.empty() ? Buffer() : std::move(found->kvs.front());
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -20,7 +20,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Returns the gRPC status that the Lock and Election services report for `error`. As in etcd, they
 // keep the error's message, but report most errors with the code Unknown.
@@ -30,7 +30,7 @@ inline void FinishInner(const CallPtr& call, Error error) {
 }
 
 // Returns the caller's identity. If its token is invalid, ends the call and returns nullopt.
-std::optional<server::RequestInfo> InnerClient(const CallPtr& call);
+std::optional<member::RequestInfo> InnerClient(const CallPtr& call);
 // Returns kOk if the caller may read all keys under `prefix`, which must end with a slash.
 Error CheckQueuePermission(const Call& call, const std::string& prefix);
 
@@ -43,14 +43,14 @@ void RequireCreatedAt(const std::string& key, int64_t revision, etcdserverpb::Tx
 // Loop::Await() for `call`.
 void ProposeInner(Loop& loop,
                   const Call* call,
-                  server::RequestInfo who,
-                  server::RequestKind kind,
+                  member::RequestInfo who,
+                  member::RequestKind kind,
                   Buffer request,
                   Loop::ReplyFn then);
 // Validates `txn` and proposes it like ProposeInner().
 void ProposeTxn(Loop& loop,
                 const Call* call,
-                server::RequestInfo who,
+                member::RequestInfo who,
                 const etcdserverpb::TxnRequest& txn,
                 Loop::ReplyFn then);
 
@@ -86,4 +86,4 @@ void InPoolInner(const CallPtr& call, Work work, Then then) {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

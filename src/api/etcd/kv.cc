@@ -13,10 +13,10 @@
 #include "api/rpc/service_builder.h"
 #include "store/mvcc/txn_work.h"
 
-namespace mainstay::rpc::kv {
+namespace mainstay::api::kv {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 
 // A transaction may have this many scans and lookups (mvcc::TxnWork), or twice --max-txn-ops if
 // that is more. Only a nested transaction can exceed that.
@@ -126,11 +126,11 @@ std::optional<mvcc::TxnResult> ResultOfEmptyTxn(const mvcc::TxnRequest& txn) {
 // transaction skips Raft. It still fails like a normal write if the client's token is invalid or
 // the CORRUPT alarm is active.
 void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
-  if (const ErrorOr<server::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
+  if (const ErrorOr<member::RequestInfo> who = IdentifyCaller(*call); !who.ok()) {
     return FinishError(call, who.error());
   }
-  for (const server::AlarmMember& alarm : ServerOf(*call).GetHealth().alarms) {
-    if (alarm.type == server::AlarmType::kCorrupt) {
+  for (const member::AlarmMember& alarm : ServerOf(*call).GetHealth().alarms) {
+    if (alarm.type == member::AlarmType::kCorrupt) {
       return FinishError(call, Error::kCorrupt);
     }
   }
@@ -150,7 +150,7 @@ void RespondWithDeferred(const CallPtr& call, Open open, Send send) {
       });
 }
 
-void RespondToDelete(const CallPtr& call, server::Reply&& reply) {
+void RespondToDelete(const CallPtr& call, member::Reply&& reply) {
   call->MarkApplied();
   const ResponseHeader header = MakeHeader(*call, reply);
   auto& deleted = std::get<mvcc::DeleteResult>(reply.body);
@@ -170,7 +170,7 @@ void RespondToDelete(const CallPtr& call, server::Reply&& reply) {
       });
 }
 
-void RespondToWriteTxn(const CallPtr& call, server::Reply&& reply) {
+void RespondToWriteTxn(const CallPtr& call, member::Reply&& reply) {
   call->MarkApplied();
   const ResponseHeader header = MakeHeader(*call, reply);
   const auto result =
@@ -241,7 +241,7 @@ void Put(const CallPtr& call, Buffer request) {
   }
   call->trace().subject.AddKeys(put.key, {});
   call->trace().request_count = 1;
-  ProposeFor(call, RequestKind::kPut, std::move(request), [](const CallPtr& c, server::Reply&& r) {
+  ProposeFor(call, RequestKind::kPut, std::move(request), [](const CallPtr& c, member::Reply&& r) {
     c->MarkApplied();
     c->Reply(EncodePut(MakeHeader(*c, r), std::get<mvcc::PutResult>(r.body), &c->loop().arena()));
   });
@@ -293,7 +293,7 @@ void Compact(const CallPtr& call, Buffer request) {
   // If the request sets `physical`, the reply arrives only after the compacted revisions have been
   // removed from the backend.
   ProposeFor(call, RequestKind::kCompaction, std::move(request),
-             [](const CallPtr& c, server::Reply&& r) {
+             [](const CallPtr& c, member::Reply&& r) {
                c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
              });
 }
@@ -316,4 +316,4 @@ void Register(MethodRegistry& registry) {
   service.Add("Compact", Compact, {.routes = {"/v3/kv/compaction"}, .movable = true});
 }
 
-}  // namespace mainstay::rpc::kv
+}  // namespace mainstay::api::kv

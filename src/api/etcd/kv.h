@@ -9,7 +9,7 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::kv {
+namespace mainstay::api::kv {
 
 // Adds the KV service to `registry`.
 void Register(MethodRegistry& registry);
@@ -17,4 +17,4 @@ void Register(MethodRegistry& registry);
 void Range(const CallPtr& call, Buffer request);
 std::unique_ptr<StreamHandler> RangeStream(const CallPtr& call);
 
-}  // namespace mainstay::rpc::kv
+}  // namespace mainstay::api::kv

@@ -9,10 +9,10 @@
 #include "api/rpc/protobuf.h"
 #include "api/rpc/service_builder.h"
 
-namespace mainstay::rpc::lease_service {
+namespace mainstay::api::lease_service {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 
 // A keep-alive stream pauses its input when kRenewalsPendingMax renewals are queued, and resumes it
 // when the queue has shrunk to kRenewalsPendingResume.
@@ -62,8 +62,8 @@ class KeepAliveHandler : public StreamHandler {
     for (const auto& observer : call_.observers()) {
       observer->OnRenewalBegan(id.value());
     }
-    const server::Operation renew[] = {{.access = server::Access::kAuthenticated},
-                                       {.access = server::Access::kWriteLease, .lease = id}};
+    const member::Operation renew[] = {{.access = member::Access::kAuthenticated},
+                                       {.access = member::Access::kWriteLease, .lease = id}};
     if (!Permitted(call_.shared_from_this(), renew)) {
       return;
     }
@@ -80,14 +80,14 @@ class KeepAliveHandler : public StreamHandler {
     // lease could be revoked in between, and the response would report a live lease at a revision
     // where the lease no longer exists.
     const int64_t revision = ServerOf(call_).View().revision();
-    const auto on_reply = [this, id, revision](const CallPtr& call, server::Reply&& reply) {
+    const auto on_reply = [this, id, revision](const CallPtr& call, member::Reply&& reply) {
       SendRenewal(*call, id, revision, reply);
     };
     call_.loop().stalls().Track(call_, Awaits::kRenewal);
     ServerOf(call_).LeaseRenew(id, RespondTo(call_.shared_from_this(), on_reply));
   }
-  void SendRenewal(Call& call, LeaseId id, int64_t revision, const server::Reply& reply) {
-    const int64_t ttl_s = std::get<server::LeaseRenewResult>(reply.body).ttl_s;
+  void SendRenewal(Call& call, LeaseId id, int64_t revision, const member::Reply& reply) {
+    const int64_t ttl_s = std::get<member::LeaseRenewResult>(reply.body).ttl_s;
     if (ttl_s > 0) {
       NoteLeaseUse(call, id);
     }
@@ -110,13 +110,13 @@ class KeepAliveHandler : public StreamHandler {
 // false. `keys` must come from the leader's LeaseTimeToLive reply, because this member's own list
 // may be stale.
 bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
-  const server::Operation admin{.access = server::Access::kAdmin};
+  const member::Operation admin{.access = member::Access::kAdmin};
   if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {
     return true;
   }
-  std::vector<server::Operation> operations;
+  std::vector<member::Operation> operations;
   for (const std::string& key : keys) {
-    operations.push_back({.access = server::Access::kRead, .key = key});
+    operations.push_back({.access = member::Access::kRead, .key = key});
   }
   return Permitted(call, operations);
 }
@@ -126,12 +126,12 @@ void Grant(const CallPtr& call, Buffer request) {
       error != Error::kOk) {
     return FinishError(call, error);
   }
-  if (!Permitted(call, server::Access::kAuthenticated)) {
+  if (!Permitted(call, member::Access::kAuthenticated)) {
     return;
   }
   ProposeFor(
-      call, RequestKind::kLeaseGrant, std::move(request), [](const CallPtr& c, server::Reply&& r) {
-        const auto& granted = std::get<server::LeaseGrantResult>(r.body);
+      call, RequestKind::kLeaseGrant, std::move(request), [](const CallPtr& c, member::Reply&& r) {
+        const auto& granted = std::get<member::LeaseGrantResult>(r.body);
         NoteLeaseUse(*c, granted.id);
         c->trace().granted_lease = granted.id.value();
         c->Reply(EncodeLease(MakeHeader(*c, r), granted.id, granted.ttl_s, &c->loop().arena()));
@@ -140,7 +140,7 @@ void Grant(const CallPtr& call, Buffer request) {
 
 void Revoke(const CallPtr& call, Buffer request) {
   ProposeFor(call, RequestKind::kLeaseRevoke, std::move(request),
-             [](const CallPtr& c, server::Reply&& r) {
+             [](const CallPtr& c, member::Reply&& r) {
                c->Reply(EncodeHeaderOnly(MakeHeader(*c, r), &c->loop().arena()));
              });
 }
@@ -151,8 +151,8 @@ std::unique_ptr<StreamHandler> KeepAlive(const CallPtr& call) {
 
 void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest& query) {
   const LeaseId id(query.id());
-  const auto on_reply = [id](const CallPtr& c, server::Reply&& r) {
-    const auto& result = std::get<server::LeaseTimeToLiveResult>(r.body);
+  const auto on_reply = [id](const CallPtr& c, member::Reply&& r) {
+    const auto& result = std::get<member::LeaseTimeToLiveResult>(r.body);
     if (!MayReadKeys(c, result.keys)) {
       return;
     }
@@ -172,7 +172,7 @@ void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest&
   }
   CallQueue& queue = call->loop().services().lease_key_lists();
   queue.Enter(call, [&queue, call, id, on_reply] {
-    auto respond = [&queue, then = OnSuccess(call, on_reply)](server::Reply&& reply) mutable {
+    auto respond = [&queue, then = OnSuccess(call, on_reply)](member::Reply&& reply) mutable {
       then(std::move(reply));
       queue.Leave();
     };
@@ -182,10 +182,10 @@ void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest&
 
 void Leases(const CallPtr& call, const etcdserverpb::LeaseLeasesRequest&) {
   const std::vector<LeaseId> ids = ServerOf(*call).Leases();
-  std::vector<server::Operation> operations{{.access = server::Access::kAuthenticated}};
+  std::vector<member::Operation> operations{{.access = member::Access::kAuthenticated}};
   if (ServerOf(*call).authorizer().enabled()) {
     for (const LeaseId id : ids) {
-      operations.push_back({.access = server::Access::kReadLease, .lease = id});
+      operations.push_back({.access = member::Access::kReadLease, .lease = id});
     }
   }
   if (!Permitted(call, operations)) {
@@ -223,4 +223,4 @@ void Register(MethodRegistry& registry) {
               {.who = Who::kHandlerDecides, .routes = {"/v3/lease/leases", "/v3/kv/lease/leases"}});
 }
 
-}  // namespace mainstay::rpc::lease_service
+}  // namespace mainstay::api::lease_service

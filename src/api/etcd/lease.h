@@ -6,9 +6,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::lease_service {
+namespace mainstay::api::lease_service {
 
 // Adds the Lease service to `registry`.
 void Register(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc::lease_service
+}  // namespace mainstay::api::lease_service

@@ -8,7 +8,7 @@
 #include "api/rpc/service_builder.h"
 #include "proto/v3lockpb/v3lock.pb.h"
 
-namespace mainstay::rpc::lock {
+namespace mainstay::api::lock {
 namespace {
 
 void Lock(const CallPtr& call, const v3lockpb::LockRequest& lock) {
@@ -39,12 +39,12 @@ void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
   if (const Error error = mvcc::CheckDeleteRange(checked); error != Error::kOk) {
     return FinishInner(call, error);
   }
-  const std::optional<server::RequestInfo> who = InnerClient(call);
+  const std::optional<member::RequestInfo> who = InnerClient(call);
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), call.get(), *who, server::RequestKind::kDeleteRange, std::move(bytes),
-               [call](server::Reply&& reply) {
+  ProposeInner(call->loop(), call.get(), *who, member::RequestKind::kDeleteRange, std::move(bytes),
+               [call](member::Reply&& reply) {
                  if (reply.error != Error::kOk) {
                    return FinishInner(call, reply.error);
                  }
@@ -67,4 +67,4 @@ void Register(MethodRegistry& registry) {
               {.who = Who::kHandlerDecides, .routes = {"/v3/lock/unlock"}, .movable = true});
 }
 
-}  // namespace mainstay::rpc::lock
+}  // namespace mainstay::api::lock

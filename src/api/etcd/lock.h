@@ -7,9 +7,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::lock {
+namespace mainstay::api::lock {
 
 // Adds the Lock service to `registry`.
 void Register(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc::lock
+}  // namespace mainstay::api::lock

@@ -11,7 +11,7 @@
 #include "base/common/coding.h"
 #include "base/wire/parse.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
@@ -49,22 +49,22 @@ etcdserverpb::TxnRequest Exit(const QueueEntry& position) {
 
 // Returns kOk if `caller` may still read the queue under `prefix` and write its own `key` there.
 Error MayQueue(const Caller& caller, const std::string& prefix, const std::string& key) {
-  const Error error = caller.Check({server::Access::kRead, prefix, QueueEnd(prefix)});
-  return error != Error::kOk ? error : caller.Check({server::Access::kWrite, key});
+  const Error error = caller.Check({member::Access::kRead, prefix, QueueEnd(prefix)});
+  return error != Error::kOk ? error : caller.Check({member::Access::kWrite, key});
 }
 
 // Deletes the key with which a call was queuing for a lock or election. It is used when the call
 // ends early, because the abandoned key would block later waiters until its lease expires.
-void Leave(Loop& loop, server::RequestInfo who, const QueueEntry& position) {
+void Leave(Loop& loop, member::RequestInfo who, const QueueEntry& position) {
   // The client may have lost its permissions while it waited, so delete the key as root, as the
   // expiry of its lease would.
-  if (const server::Authorizer& authorizer = loop.services().server().authorizer();
+  if (const member::Authorizer& authorizer = loop.services().server().authorizer();
       authorizer.enabled()) {
     who.username = auth::kRoot;
     who.auth_revision = authorizer.revision();
   }
   ProposeTxn(
-      loop, /*call=*/nullptr, who, Exit(position), [key = position.key](server::Reply&& reply) {
+      loop, /*call=*/nullptr, who, Exit(position), [key = position.key](member::Reply&& reply) {
         if (reply.error != Error::kOk) {
           MS_LOG(kWarn,
                  "failed to delete the key of an ended call; it stays until its lease expires")
@@ -81,7 +81,7 @@ class TurnHandler : public StreamHandler, public HubListener {
   TurnHandler(Call& call,
               LockRequest candidate,
               QueueEntry position,
-              server::RequestInfo who,
+              member::RequestInfo who,
               AcquiredFn first)
       : call_(call),
         caller_(call),
@@ -217,7 +217,7 @@ class TurnHandler : public StreamHandler, public HubListener {
   const std::string prefix_;
   const Error lost_;
   const QueueEntry position_;
-  const server::RequestInfo who_;
+  const member::RequestInfo who_;
   AcquiredFn first_;
   std::optional<HubStream> stream_;
   // True once the call has acquired the lock, or its key in the lock's queue is gone. If the call
@@ -261,14 +261,14 @@ std::optional<int64_t> FoundCreated(const mvcc::TxnResult& result) {
 // needs a second transaction, so that a delayed call whose client has gone does not take the key
 // from its own retry.
 void JoinQueue(const CallPtr& call, LockRequest candidate, QueueEntry position, AcquiredFn first) {
-  const std::optional<server::RequestInfo> client = InnerClient(call);
+  const std::optional<member::RequestInfo> client = InnerClient(call);
   if (!client.has_value()) {
     return;
   }
   const etcdserverpb::TxnRequest entry = Entry(candidate, position);
   auto then = [call, who = *client, position = std::move(position),
                candidate = std::move(candidate),
-               first = std::move(first)](server::Reply&& reply) mutable {
+               first = std::move(first)](member::Reply&& reply) mutable {
     if (reply.error != Error::kOk) {
       return FinishInner(call, reply.error);
     }
@@ -305,21 +305,21 @@ void WithLease(const CallPtr& call, LeaseId lease, LeaseFn then) {
   }
   etcdserverpb::LeaseGrantRequest grant;
   grant.set_ttl(kOwnLeaseTtlSeconds);
-  const server::Operation operation{.access = server::Access::kAuthenticated};
+  const member::Operation operation{.access = member::Access::kAuthenticated};
   if (const Error error = CheckPermission(*call, {&operation, 1}); error != Error::kOk) {
     return FinishInner(call, error);
   }
-  const std::optional<server::RequestInfo> who = InnerClient(call);
+  const std::optional<member::RequestInfo> who = InnerClient(call);
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), call.get(), *who, server::RequestKind::kLeaseGrant,
+  ProposeInner(call->loop(), call.get(), *who, member::RequestKind::kLeaseGrant,
                wire::Serialize(grant),
-               [call, then = std::move(then)](server::Reply&& reply) mutable {
+               [call, then = std::move(then)](member::Reply&& reply) mutable {
                  if (reply.error != Error::kOk) {
                    FinishInner(call, reply.error);
                  } else if (!call->ended()) {
-                   const LeaseId id = std::get<server::LeaseGrantResult>(reply.body).id;
+                   const LeaseId id = std::get<member::LeaseGrantResult>(reply.body).id;
                    NoteLeaseUse(*call, id);
                    then(id);
                  }
@@ -337,4 +337,4 @@ void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first
   JoinQueue(call, std::move(candidate), std::move(position), std::move(first));
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -26,7 +26,7 @@
 #include "base/common/response_header.h"
 #include "base/common/types.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Calls `then` with the lease ID to use for a lock or election. Normally this is `lease`. If
 // `lease` is 0, the function grants a new 60-second lease that is never renewed, as etcd does. An
@@ -63,4 +63,4 @@ using AcquiredFn =
     absl::AnyInvocable<void(const CallPtr&, const QueueEntry&, const ResponseHeader& now)>;
 void AcquireInOrder(const CallPtr& call, LockRequest candidate, AcquiredFn first);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -7,18 +7,18 @@
 #include "api/rpc/service_builder.h"
 #include "member/request/alarms.h"
 
-namespace mainstay::rpc::maintenance {
+namespace mainstay::api::maintenance {
 namespace {
 
-using Access = server::Access;
+using Access = member::Access;
 
-etcdserverpb::AlarmType ToProto(server::AlarmType type) {
+etcdserverpb::AlarmType ToProto(member::AlarmType type) {
   return static_cast<etcdserverpb::AlarmType>(type);
 }
 
-std::string AlarmLine(const server::AlarmMember& alarm) {
+std::string AlarmLine(const member::AlarmMember& alarm) {
   return "memberID:" + std::to_string(alarm.member.value()) +
-         " alarm:" + server::AlarmName(alarm.type);
+         " alarm:" + member::AlarmName(alarm.type);
 }
 
 // Returns true if the API defines the alarm type `type`, or if an alarm of that type is active. The
@@ -28,7 +28,7 @@ bool IsKnownAlarm(const Call& call, etcdserverpb::AlarmType type) {
   return etcdserverpb::AlarmType_IsValid(type) ||
          std::ranges::any_of(
              ServerOf(call).GetHealth().alarms,
-             [type](const server::AlarmMember& alarm) { return ToProto(alarm.type) == type; });
+             [type](const member::AlarmMember& alarm) { return ToProto(alarm.type) == type; });
 }
 
 void Alarm(const CallPtr& call, Buffer request) {
@@ -51,19 +51,19 @@ void Alarm(const CallPtr& call, Buffer request) {
     return call->Finish(
         {Code::kResourceExhausted, "mainstay: there are too many alarms; run `alarm disarm`"});
   }
-  ProposeFor(call, server::RequestKind::kAlarm, std::move(request),
-             [read_only, type = alarm.alarm()](const CallPtr& c, server::Reply&& r) {
-               std::vector<server::AlarmMember>& alarms =
-                   std::get<server::AlarmResult>(r.body).alarms;
+  ProposeFor(call, member::RequestKind::kAlarm, std::move(request),
+             [read_only, type = alarm.alarm()](const CallPtr& c, member::Reply&& r) {
+               std::vector<member::AlarmMember>& alarms =
+                   std::get<member::AlarmResult>(r.body).alarms;
                if (read_only) {
                  alarms = ServerOf(*c).GetHealth().alarms;  // This list also shows a full store.
-                 std::erase_if(alarms, [type](const server::AlarmMember& a) {
+                 std::erase_if(alarms, [type](const member::AlarmMember& a) {
                    return type != etcdserverpb::NONE && ToProto(a.type) != type;
                  });
                }
                etcdserverpb::AlarmResponse response;
                FillHeader(response.mutable_header(), MakeHeader(*c, r));
-               for (const server::AlarmMember& a : alarms) {
+               for (const member::AlarmMember& a : alarms) {
                  etcdserverpb::AlarmMember* to = response.add_alarms();
                  to->set_memberid(a.member.value());
                  to->set_alarm(ToProto(a.type));
@@ -73,7 +73,7 @@ void Alarm(const CallPtr& call, Buffer request) {
 }
 
 void Status(const CallPtr& call, const etcdserverpb::StatusRequest&) {
-  const server::MemberStatus status = ServerOf(*call).GetStatus();
+  const member::MemberStatus status = ServerOf(*call).GetStatus();
   etcdserverpb::StatusResponse response;
   FillHeader(response.mutable_header(), MakeHeader(*call, status.revision));
   response.set_version(status.version);
@@ -91,37 +91,37 @@ void Status(const CallPtr& call, const etcdserverpb::StatusRequest&) {
   downgrade->set_targetversion(status.downgrade_target);
   if (status.leader == MemberId(0)) {
     response.add_errors(std::string(ErrorText(Error::kNoLeader)));
-  } else if (const server::HealthInfo health = ServerOf(*call).GetHealth();
+  } else if (const member::HealthInfo health = ServerOf(*call).GetHealth();
              !health.serving && !health.stall.empty()) {
     response.add_errors(health.StallError());
   }
   if (call->loop().services().starting()) {
     response.add_errors(std::string(kStartingText));
   }
-  for (const server::AlarmMember& alarm : status.alarms) {
+  for (const member::AlarmMember& alarm : status.alarms) {
     response.add_errors(AlarmLine(alarm));
   }
   ReplyWith(call, response);
 }
 
 void Defragment(const CallPtr& call, const etcdserverpb::DefragmentRequest&) {
-  const auto respond = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  const auto respond = [](const CallPtr& c, member::Reply&&) { c->Reply({}); };
   ServerOf(*call).Defragment(RespondTo(call, respond));
 }
 
 void Hash(const CallPtr& call, const etcdserverpb::HashRequest&) {
-  const auto respond = [](const CallPtr& c, server::Reply&& r) {
+  const auto respond = [](const CallPtr& c, member::Reply&& r) {
     etcdserverpb::HashResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-    response.set_hash(std::get<server::HashResult>(r.body).hash);
+    response.set_hash(std::get<member::HashResult>(r.body).hash);
     ReplyWith(c, response);
   };
   ServerOf(*call).Hash(RespondTo(call, respond));
 }
 
 void HashKv(const CallPtr& call, const etcdserverpb::HashKVRequest& hash) {
-  const auto respond = [](const CallPtr& c, server::Reply&& r) {
-    const auto& result = std::get<server::HashKvResult>(r.body);
+  const auto respond = [](const CallPtr& c, member::Reply&& r) {
+    const auto& result = std::get<member::HashKvResult>(r.body);
     etcdserverpb::HashKVResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
     response.set_hash(result.hash);
@@ -133,7 +133,7 @@ void HashKv(const CallPtr& call, const etcdserverpb::HashKVRequest& hash) {
 }
 
 void MoveLeader(const CallPtr& call, const etcdserverpb::MoveLeaderRequest& move) {
-  const auto respond = [](const CallPtr& c, server::Reply&&) { c->Reply({}); };
+  const auto respond = [](const CallPtr& c, member::Reply&&) { c->Reply({}); };
   ServerOf(*call).MoveLeader(MemberId(move.targetid()), RespondTo(call, respond));
 }
 
@@ -141,11 +141,11 @@ void Downgrade(const CallPtr& call, const etcdserverpb::DowngradeRequest& downgr
   if (!etcdserverpb::DowngradeRequest_DowngradeAction_IsValid(downgrade.action())) {
     return FinishError(call, Error::kUnknownMethod);
   }
-  const auto action = static_cast<server::Server::DowngradeAction>(downgrade.action());
-  const auto respond = [](const CallPtr& c, server::Reply&& r) {
+  const auto action = static_cast<member::Server::DowngradeAction>(downgrade.action());
+  const auto respond = [](const CallPtr& c, member::Reply&& r) {
     etcdserverpb::DowngradeResponse response;
     FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-    if (const auto* result = std::get_if<server::DowngradeResult>(&r.body)) {
+    if (const auto* result = std::get_if<member::DowngradeResult>(&r.body)) {
       response.set_version(result->version);
     }
     ReplyWith(c, response);
@@ -171,4 +171,4 @@ void Register(MethodRegistry& registry) {
   service.Add("Downgrade", Downgrade, {.routes = {"/v3/maintenance/downgrade"}});
 }
 
-}  // namespace mainstay::rpc::maintenance
+}  // namespace mainstay::api::maintenance

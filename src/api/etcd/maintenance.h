@@ -9,11 +9,11 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc::maintenance {
+namespace mainstay::api::maintenance {
 
 // Adds the Maintenance service to `registry`.
 void Register(MethodRegistry& registry);
 
 std::unique_ptr<StreamHandler> Snapshot(const CallPtr& call);
 
-}  // namespace mainstay::rpc::maintenance
+}  // namespace mainstay::api::maintenance

@@ -10,7 +10,7 @@
 #include "api/etcd/maintenance.h"
 #include "api/etcd/watch.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 void RegisterEtcdServices(MethodRegistry& registry) {
   kv::Register(registry);
@@ -25,4 +25,4 @@ void RegisterEtcdServices(MethodRegistry& registry) {
   election::Register(registry);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -5,9 +5,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Adds every service that etcd 3.7 offers on its client port to `registry`, and server reflection.
 void RegisterEtcdServices(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -11,7 +11,7 @@
 #include "base/common/failpoint.h"
 #include "base/env/this_thread.h"
 
-namespace mainstay::rpc::kv {
+namespace mainstay::api::kv {
 namespace {
 
 // The first message of a RangeStream is small, so that the client receives its first keys quickly.
@@ -242,7 +242,7 @@ class RangeStreamHandler : public StreamHandler {
     }
     may_read_ = [caller = Caller(*call), key = std::string(job_->request.key),
                  end = std::string(job_->request.range_end)] {
-      return caller.Check({server::Access::kRead, key, end});
+      return caller.Check({member::Access::kRead, key, end});
     };
     InPool(
         call, [job = job_] { job->Open(); },
@@ -272,7 +272,7 @@ class RangeStreamHandler : public StreamHandler {
     streamer_->Start();
   }
   static ResponseStreamer::Step NextChunk(RangeJob& job,
-                                          const server::Server& server,
+                                          const member::Server& server,
                                           const Buffer& head,
                                           const Buffer& tail,
                                           size_t bytes_max) {
@@ -335,4 +335,4 @@ std::unique_ptr<StreamHandler> RangeStream(const CallPtr& call) {
   return std::make_unique<RangeStreamHandler>(*call);
 }
 
-}  // namespace mainstay::rpc::kv
+}  // namespace mainstay::api::kv

@@ -5,7 +5,7 @@
 
 #include "api/etcd/txn_response.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // Returns the range that `compare` has to read. Values are read only for a comparison of values.
@@ -152,4 +152,4 @@ void ReadTxn::Run() {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

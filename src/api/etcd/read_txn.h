@@ -12,7 +12,7 @@
 #include "store/mvcc/request.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 struct ReadTxn {
   Buffer bytes;  // The encoded request, which `request` points into.
@@ -47,4 +47,4 @@ struct ReadTxn {
   bool Holds(const mvcc::Compare& compare);
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -13,7 +13,7 @@
 #include "proto/grpc/reflection/v1/reflection.pb.h"
 #include "proto/grpc/reflection/v1alpha/reflection.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using google::protobuf::DescriptorPool;
@@ -124,4 +124,4 @@ void RegisterReflection(MethodRegistry& registry) {
                             grpc::reflection::v1alpha::ServerReflectionResponse>(registry);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -8,11 +8,11 @@
 #include "api/rpc/services.h"
 #include "member/context/context.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
-bool StoreIsAlmostFull(const server::Server& server) {
-  const server::Fill fill = server.space().fill_within_quota();
+bool StoreIsAlmostFull(const member::Server& server) {
+  const member::Fill fill = server.space().fill_within_quota();
   return server.options().manages_space() && fill.almost_full() &&
          server.View().UsageOfPrefix("").history_bytes >= fill.free();
 }
@@ -189,4 +189,4 @@ void ResponseStreamer::OnStep() {
   Start(step.held_bytes);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

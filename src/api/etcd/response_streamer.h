@@ -23,7 +23,7 @@
 #include "base/common/status.h"
 #include "base/env/executor.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class ResponseStreamer {
  public:
@@ -129,4 +129,4 @@ class StreamerHandler : public StreamHandler {
   ResponseStreamer streamer_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -16,7 +16,7 @@
 #include "base/env/this_thread.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::rpc::maintenance {
+namespace mainstay::api::maintenance {
 namespace {
 
 constexpr size_t kChunkBytes = 32 << 10;  // etcd uses the same chunk size.
@@ -71,7 +71,7 @@ class Sending {
     if (!services_.server().store_ok()) {
       return {.parts = {}, .done = true, .status = ToStatus(Error::kStoreFault)};
     }
-    if (const Error error = caller_.Check({.access = server::Access::kAdmin});
+    if (const Error error = caller_.Check({.access = member::Access::kAdmin});
         error != Error::kOk) {
       return {.parts = {}, .done = true, .status = ToStatus(error)};
     }
@@ -177,7 +177,7 @@ class SnapshotHandler : public StreamHandler {
     }
   }
   void OnMessage(Buffer) override {
-    if (!Permitted(call_.shared_from_this(), server::Access::kAdmin)) {
+    if (!Permitted(call_.shared_from_this(), member::Access::kAdmin)) {
       return;
     }
     Services& services = call_.loop().services();
@@ -185,7 +185,7 @@ class SnapshotHandler : public StreamHandler {
     if (slot == nullptr) {
       return FinishError(call_.shared_from_this(), Error::kTooManyRequests);
     }
-    server::Server& server = ServerOf(call_);
+    member::Server& server = ServerOf(call_);
     sending_ =
         std::make_shared<Sending>(services, Caller(call_), server.GetStatus().storage_version);
     // Move `slot`, this download's share of the `snapshots_max` limit, into the lambda. The
@@ -215,4 +215,4 @@ std::unique_ptr<StreamHandler> Snapshot(const CallPtr& call) {
   return std::make_unique<SnapshotHandler>(*call);
 }
 
-}  // namespace mainstay::rpc::maintenance
+}  // namespace mainstay::api::maintenance

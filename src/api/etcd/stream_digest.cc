@@ -6,7 +6,7 @@
 #include "base/common/mutex.h"
 #include "base/common/sha256.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class StreamDigest::Queue {
  public:
@@ -92,4 +92,4 @@ std::string StreamDigest::Finish() {
   return queue_->Finish();
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

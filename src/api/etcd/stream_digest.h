@@ -16,7 +16,7 @@
 #include "base/common/buffer.h"
 #include "base/env/executor.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class StreamDigest {
  public:
@@ -34,4 +34,4 @@ class StreamDigest {
   const std::shared_ptr<Queue> queue_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -10,7 +10,7 @@
 #include "api/etcd/response_streamer.h"
 #include "api/rpc/handler_util.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr size_t kPartBytes = 256 << 10;
@@ -153,4 +153,4 @@ void SendParts(const CallPtr& call, TxnParts encoded, Error if_slow) {
   streamer.Start(held_bytes);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -17,7 +17,7 @@
 #include "store/mvcc/request.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Fills `out` with the result of one range of a transaction, and adds the range's encoded size to
 // `*response_bytes`. If the response still fits in `whole_max` bytes, all key-values are read from
@@ -65,4 +65,4 @@ void SendTxnResponse(const CallPtr& call,
                      const mvcc::TxnResult& result,
                      Error if_slow);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

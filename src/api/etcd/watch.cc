@@ -10,7 +10,7 @@
 #include "api/rpc/service_builder.h"
 #include "base/common/error_table.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 watch::CreateRequest ToCreateRequest(etcdserverpb::WatchCreateRequest&& from) {
@@ -167,8 +167,8 @@ class WatchHandler : public StreamHandler, public HubListener {
     }
     // Check the read permission for the watched range. An empty key stands for the smallest key,
     // "\0". A `range_end` of "\0" requires permission for all keys from `key` on.
-    const server::Operation read{
-        .access = server::Access::kRead,
+    const member::Operation read{
+        .access = member::Access::kRead,
         .key = create.key.empty() ? std::string_view("\0", 1) : std::string_view(create.key),
         .range_end = create.range_end};
     return CheckPermission(call_, {&read, 1});
@@ -199,4 +199,4 @@ void RegisterWatch(MethodRegistry& registry) {
                .stream_awaits = Awaits::kEvents});
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

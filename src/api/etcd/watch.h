@@ -6,9 +6,9 @@
 
 #include "api/rpc/method_registry.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Adds the Watch service to `registry`.
 void RegisterWatch(MethodRegistry& registry);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -72,15 +72,15 @@ class NotFoundSink : public EndpointSink {
 
 // Responds with 200 if the member in the parameter `name`, or else this member, can stop without
 // costing the cluster its quorum. Responds with 503 if it cannot, and with 404 for an unknown name.
-void ServeCanStop(rpc::admin::StatusCollector& collector,
-                  rpc::Loop& loop,
+void ServeCanStop(api::admin::StatusCollector& collector,
+                  api::Loop& loop,
                   const ExchangePtr& exchange) {
-  server::Server& server = loop.services().server();
+  member::Server& server = loop.services().server();
   const Query query(exchange->head().query);
   const std::string name =
       query.Has("name") ? query.First("name") : HexId(server.Header().member_id.value());
   const auto status = std::make_shared<ClusterStatusResponse>();
-  collector.Collect(status, loop.Await([exchange, name, status](server::Reply&& reply) {
+  collector.Collect(status, loop.Await([exchange, name, status](member::Reply&& reply) {
     if (reply.error != Error::kOk) {
       return exchange->Text(kHttpUnavailable, ErrorText(reply.error));
     }
@@ -108,8 +108,8 @@ std::string RefusedHostText(std::string_view host) {
 
 }  // namespace
 
-HttpFront::HttpFront(rpc::Services& services,
-                     rpc::admin::StatusCollector& status,
+HttpFront::HttpFront(api::Services& services,
+                     api::admin::StatusCollector& status,
                      FrontOptions options)
     : services_(services),
       status_(status),
@@ -173,7 +173,7 @@ bool HttpFront::AddCors(Exchange& exchange) const {
 
 std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
   auto exchange = std::make_shared<Exchange>(stream);
-  rpc::Loop& loop = rpc::NetLoop::Of(stream.loop());
+  api::Loop& loop = api::NetLoop::Of(stream.loop());
   if (!options_.metrics_only) {
     if (!HostAllowed(stream)) {
       exchange->Text(kHttpMisdirected, RefusedHostText(HostOf(stream.head().authority)));
@@ -206,7 +206,7 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
   return std::make_unique<EndpointSink>(exchange);
 }
 
-bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
+bool HttpFront::ServeEndpoint(api::Loop& loop, const ExchangePtr& exchange) {
   const std::string& path = exchange->head().path;
   if (path == "/metrics") {
     ServeMetrics(loop, exchange);
@@ -240,7 +240,7 @@ bool HttpFront::ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange) {
   return false;
 }
 
-void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
+void HttpFront::ServeMetrics(api::Loop& loop, const ExchangePtr& exchange) {
   // Render the metrics on the worker pool, because several hundred kilobytes of text would stall
   // the event loop.
   auto text = std::make_shared<std::string>();
@@ -259,7 +259,7 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
     exchange->Respond(kHttpOk, {{"content-type", "text/plain; version=0.0.4; charset=utf-8"}},
                       *text);
   };
-  if (services_.server().context().shared.health.Stalled(server::Stage::kWatches)) {
+  if (services_.server().context().shared.health.Stalled(member::Stage::kWatches)) {
     // Hung reads may occupy the whole pool, and the metrics must report just that.
     ++g_scrapes;
     render();
@@ -275,7 +275,7 @@ void HttpFront::ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange) {
 }
 
 std::string HttpFront::VersionJson() const {
-  const server::MemberStatus status = services_.server().GetStatus();
+  const member::MemberStatus status = services_.server().GetStatus();
   return JsonObject()
       .Add("etcdserver", status.version)
       .Add("etcdcluster", status.cluster_version.empty() ? "not_decided" : status.cluster_version)
@@ -286,8 +286,8 @@ std::string HttpFront::VersionJson() const {
 }
 
 std::string HttpFront::DebugVarsJson() const {
-  const server::MemberStatus status = services_.server().GetStatus();
-  const server::HealthInfo health = services_.server().GetHealth();
+  const member::MemberStatus status = services_.server().GetStatus();
+  const member::HealthInfo health = services_.server().GetHealth();
   const ResponseHeader header = services_.server().Header();
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);

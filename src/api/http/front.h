@@ -3,7 +3,7 @@
 //
 // Role        It routes each request to the health endpoints, /metrics, /version, /debug/vars, the
 //             profiler or the JSON gateway.
-// Threads     OnRequest() can run on any event loop that has an rpc::NetLoop.
+// Threads     OnRequest() can run on any event loop that has an api::NetLoop.
 // Ownership   The constructor's arguments must outlive the HttpFront, which must outlive the
 //             net::Server.
 // Sources     etcd: server/embed/serve.go.
@@ -18,7 +18,7 @@
 #include "api/rpc/services.h"
 #include "net/http/http.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 class StatusCollector;
 }
 
@@ -39,7 +39,7 @@ struct FrontOptions {
 
 class HttpFront : public net::Handler {
  public:
-  HttpFront(rpc::Services& services, rpc::admin::StatusCollector& status, FrontOptions options);
+  HttpFront(api::Services& services, api::admin::StatusCollector& status, FrontOptions options);
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 
  private:
@@ -48,13 +48,13 @@ class HttpFront : public net::Handler {
   bool AddCors(Exchange& exchange) const;
   // Serves /metrics, /version, /debug/vars or a health endpoint. Returns false if the path is none
   // of these.
-  bool ServeEndpoint(rpc::Loop& loop, const ExchangePtr& exchange);
-  void ServeMetrics(rpc::Loop& loop, const ExchangePtr& exchange);
+  bool ServeEndpoint(api::Loop& loop, const ExchangePtr& exchange);
+  void ServeMetrics(api::Loop& loop, const ExchangePtr& exchange);
   std::string VersionJson() const;
   std::string DebugVarsJson() const;
 
-  rpc::Services& services_;
-  rpc::admin::StatusCollector& status_;
+  api::Services& services_;
+  api::admin::StatusCollector& status_;
   const FrontOptions options_;
   HealthMetrics health_metrics_;
   struct Scrapes {

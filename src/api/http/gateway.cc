@@ -19,9 +19,9 @@
 namespace mainstay::http {
 namespace {
 
-using rpc::Code;
-using rpc::GrpcStatus;
-using rpc::MethodType;
+using api::Code;
+using api::GrpcStatus;
+using api::MethodType;
 
 constexpr std::string_view kMetadataPrefix = "grpc-metadata-";
 constexpr std::string_view kGatewayHeaderPrefix = "grpcgateway-";
@@ -36,10 +36,10 @@ void RespondStatus(Exchange& exchange, Code code, std::string_view message) {
 
 class GatewaySink;
 
-// Implements rpc::Call on top of an HTTP exchange, and converts the response messages to JSON.
-class GatewayCall : public rpc::Call {
+// Implements api::Call on top of an HTTP exchange, and converts the response messages to JSON.
+class GatewayCall : public api::Call {
  public:
-  GatewayCall(rpc::Loop& loop, const rpc::Method& method, ExchangePtr exchange)
+  GatewayCall(api::Loop& loop, const api::Method& method, ExchangePtr exchange)
       : Call(loop, method, exchange->stream().peer()), exchange_(std::move(exchange)) {}
 
   std::optional<std::string_view> Metadata(std::string_view key) const override;
@@ -99,7 +99,7 @@ class GatewayCall : public rpc::Call {
     // because keys and values are encoded in base64.
     if (length > loop().services().server().options().budgets.json_response_bytes ||
         !Reserve(length / 3 * 4)) {
-      Finish(rpc::ToStatus(Error::kOverloaded));
+      Finish(api::ToStatus(Error::kOverloaded));
     }
   }
   void DoSendPart(BufferChain part) override {
@@ -119,7 +119,7 @@ class GatewayCall : public rpc::Call {
     }
     // Count the time from here on, including the JSON conversion below, as sending time. The log
     // line for a slow request reports that time separately.
-    trace().Lap(std::exchange(trace().works_on, rpc::CallPhase::kSending),
+    trace().Lap(std::exchange(trace().works_on, api::CallPhase::kSending),
                 loop().services().clock().Now());
     BufferChain response = std::exchange(response_, {});
     if (!status.ok()) {
@@ -131,7 +131,7 @@ class GatewayCall : public rpc::Call {
       return RespondStatus(*exchange_, Code::kInternal, Message(json.status()));
     }
     if (!Reserve(json->size())) {
-      const GrpcStatus failure = ForClient(rpc::ToStatus(Error::kOverloaded));
+      const GrpcStatus failure = ForClient(api::ToStatus(Error::kOverloaded));
       return RespondStatus(*exchange_, failure.code, failure.message);
     }
     exchange_->Respond(
@@ -238,7 +238,7 @@ std::optional<std::string_view> GatewayCall::Metadata(std::string_view key) cons
 // to the call as a protobuf message.
 class GatewaySink : public net::StreamSink {
  public:
-  GatewaySink(rpc::Services& services, std::shared_ptr<GatewayCall> call, ExchangePtr exchange)
+  GatewaySink(api::Services& services, std::shared_ptr<GatewayCall> call, ExchangePtr exchange)
       : receive_bytes_max_(services.options().request_bytes_max + kGrpcOverheadBytes),
         splitter_(2 * receive_bytes_max_),
         call_(std::move(call)),
@@ -352,8 +352,8 @@ class GatewaySink : public net::StreamSink {
                                                  std::to_string(receive_bytes_max_) + ")"});
   }
   void Message(std::string_view json) {
-    const rpc::CallPtr call = call_;
-    const rpc::Call::Work work(*call);
+    const api::CallPtr call = call_;
+    const api::Call::Work work(*call);
     fed_ = true;
     if (exchange_->alive()) {
       exchange_->stream().OnReceived();
@@ -419,11 +419,11 @@ bool SetDeadline(GatewayCall& call, Exchange& exchange) {
 
 }  // namespace
 
-std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
-                                              rpc::Loop& loop,
+std::unique_ptr<net::StreamSink> StartGateway(api::Services& services,
+                                              api::Loop& loop,
                                               ExchangePtr exchange,
                                               std::string_view path) {
-  const rpc::Method* method = services.methods().FindRoute(path);
+  const api::Method* method = services.methods().FindRoute(path);
   if (method == nullptr) {
     RespondStatus(*exchange, Code::kNotFound, "Not Found");
     return std::make_unique<DoneSink>();

@@ -20,8 +20,8 @@ inline constexpr std::string_view kJson = "application/json";
 
 // Starts the RPC that belongs to the URL `path`, and returns the object that receives the request
 // body. An unknown path gets a 404 response.
-std::unique_ptr<net::StreamSink> StartGateway(rpc::Services& services,
-                                              rpc::Loop& loop,
+std::unique_ptr<net::StreamSink> StartGateway(api::Services& services,
+                                              api::Loop& loop,
                                               ExchangePtr exchange,
                                               std::string_view path);
 

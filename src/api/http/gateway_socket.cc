@@ -50,7 +50,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     loop_ = &outer.loop();
   }
 
-  void Start(rpc::Services& services, rpc::Loop& loop) {
+  void Start(api::Services& services, api::Loop& loop) {
     const net::Headers& headers = outer_->head().headers;
     const std::string accept = AcceptKey(headers.Get("sec-websocket-key"));
     net::FieldList fields = {
@@ -234,8 +234,8 @@ net::RequestHead SocketRequest(const net::RequestHead& outer, std::string_view p
   return head;
 }
 
-std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
-                                                    rpc::Loop& loop,
+std::unique_ptr<net::StreamSink> StartGatewaySocket(api::Services& services,
+                                                    api::Loop& loop,
                                                     net::Stream& stream,
                                                     std::string_view path) {
   if (const int status = CheckHandshake(stream.head()); status != 0) {

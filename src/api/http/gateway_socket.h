@@ -22,8 +22,8 @@ namespace mainstay::http {
 // Performs the WebSocket handshake for a request under /v3/. Returns the object that receives the
 // client's frames.
 // REQUIRES: WantsWebSocket() is true for the request.
-std::unique_ptr<net::StreamSink> StartGatewaySocket(rpc::Services& services,
-                                                    rpc::Loop& loop,
+std::unique_ptr<net::StreamSink> StartGatewaySocket(api::Services& services,
+                                                    api::Loop& loop,
                                                     net::Stream& stream,
                                                     std::string_view path);
 

@@ -20,13 +20,13 @@ namespace {
 
 using Done = absl::AnyInvocable<void(std::string_view error)>;
 
-std::string_view HealthAlarmName(server::AlarmType type) {
+std::string_view HealthAlarmName(member::AlarmType type) {
   switch (type) {
-    case server::AlarmType::kNoSpace:
+    case member::AlarmType::kNoSpace:
       return "NOSPACE";
-    case server::AlarmType::kCorrupt:
+    case member::AlarmType::kCorrupt:
       return "CORRUPT";
-    case server::AlarmType::kNone:
+    case member::AlarmType::kNone:
       break;
   }
   return "UNKNOWN";
@@ -34,7 +34,7 @@ std::string_view HealthAlarmName(server::AlarmType type) {
 
 // Returns the reason why a linearizable read would fail, judging only by `health` and without
 // attempting a read. Returns an empty string if `health` shows no problem.
-std::string WhyNotLinearizable(const server::HealthInfo& health) {
+std::string WhyNotLinearizable(const member::HealthInfo& health) {
   if (health.store_faulty) {
     return std::string(ErrorText(Error::kStoreFault));
   }
@@ -52,10 +52,10 @@ std::string WhyNotLinearizable(const server::HealthInfo& health) {
 
 // Checks that this member can serve a linearizable read, using Raft's ReadIndex. Calls `done` with
 // an empty string on success, and with the error message on failure.
-void CheckLinearizableRead(rpc::Loop& loop, Done done) {
-  server::Server& server = loop.services().server();
+void CheckLinearizableRead(api::Loop& loop, Done done) {
+  member::Server& server = loop.services().server();
   if (loop.services().starting() || !server.ready()) {
-    return done(rpc::kStartingText);
+    return done(api::kStartingText);
   }
   if (const std::string why = WhyNotLinearizable(server.GetHealth());
       !why.empty() || server.ReadBarrierInline()) {
@@ -69,13 +69,13 @@ void CheckLinearizableRead(rpc::Loop& loop, Done done) {
   };
   const uint64_t timer =
       loop.host().After(server.options().request_timeout(), [finish] { finish(Error::kTimeout); });
-  server.ReadBarrier(loop.Await([&loop, timer, finish](server::Reply&& reply) {
+  server.ReadBarrier(loop.Await([&loop, timer, finish](member::Reply&& reply) {
     loop.host().Cancel(timer);
     finish(reply.error);
   }));
 }
 
-std::string SerializableRead(const server::HealthInfo& health) {
+std::string SerializableRead(const member::HealthInfo& health) {
   return health.fatal  ? std::string(ErrorText(Error::kStopped))
          : health.hung ? health.StallError()
                        : "";
@@ -93,14 +93,14 @@ void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view 
   exchange.Respond(kHttpOk, {{"content-type", "text/plain; charset=utf-8"}}, body);
 }
 
-void ServeHealthEndpoint(rpc::Loop& loop,
+void ServeHealthEndpoint(api::Loop& loop,
                          HealthMetrics& metrics,
                          const CertificateCheck& certificate,
                          const ExchangePtr& exchange) {
   const Query query(exchange->head().query);
   const std::vector<std::string> excluded = query.All("exclude");
-  const server::HealthInfo health = loop.services().server().GetHealth();
-  for (const server::AlarmMember& alarm : health.alarms) {
+  const member::HealthInfo health = loop.services().server().GetHealth();
+  for (const member::AlarmMember& alarm : health.alarms) {
     const std::string name(HealthAlarmName(alarm.type));
     if (std::find(excluded.begin(), excluded.end(), name) == excluded.end()) {
       return RespondHealth(metrics, *exchange, "ALARM " + name);
@@ -130,10 +130,10 @@ struct Check {
   std::string error;  // Empty if the check passed.
 };
 
-std::string SyncCheck(std::string_view name, const server::HealthInfo& health) {
+std::string SyncCheck(std::string_view name, const member::HealthInfo& health) {
   if (name == "data_corruption") {
-    for (const server::AlarmMember& alarm : health.alarms) {
-      if (alarm.type == server::AlarmType::kCorrupt) {
+    for (const member::AlarmMember& alarm : health.alarms) {
+      if (alarm.type == member::AlarmType::kCorrupt) {
         return "alarm activated: CORRUPT";
       }
     }
@@ -168,14 +168,14 @@ void RespondChecks(HealthMetrics& metrics,
   exchange.Text(kHttpOk, verbose ? lines + "ok" : "ok");
 }
 
-void RunChecks(rpc::Loop& loop,
+void RunChecks(api::Loop& loop,
                HealthMetrics& metrics,
                const CertificateCheck& certificate,
                const ExchangePtr& exchange,
                std::string_view type,
                const std::vector<std::string_view>& names) {
   const std::vector<std::string> excluded = Query(exchange->head().query).All("exclude");
-  const server::HealthInfo health = loop.services().server().GetHealth();
+  const member::HealthInfo health = loop.services().server().GetHealth();
   std::vector<Check> checks;
   bool linearizable = false;
   for (std::string_view name : names) {
@@ -238,7 +238,7 @@ void HealthMetrics::Count(std::string_view type, std::string_view name, bool ok)
       .Add();
 }
 
-bool ServeHealth(rpc::Loop& loop,
+bool ServeHealth(api::Loop& loop,
                  HealthMetrics& metrics,
                  const CertificateCheck& certificate,
                  const ExchangePtr& exchange) {

@@ -34,7 +34,7 @@ using CertificateCheck = std::function<std::string()>;
 // Handles a request for /health, /livez or /readyz and returns true. The response may be sent
 // later, if a check has to wait for a read barrier. For any other path, does nothing and returns
 // false.
-bool ServeHealth(rpc::Loop& loop,
+bool ServeHealth(api::Loop& loop,
                  HealthMetrics& metrics,
                  const CertificateCheck& certificate,
                  const ExchangePtr& exchange);

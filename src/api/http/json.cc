@@ -57,12 +57,12 @@ StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes)
   return EncodeJson(*message);
 }
 
-std::string StatusJson(rpc::Code code, std::string_view message) {
+std::string StatusJson(api::Code code, std::string_view message) {
   return JsonObject().Add("code", static_cast<int>(code)).Add("message", message).Finish();
 }
 
-int HttpStatus(rpc::Code code) {
-  using rpc::Code;
+int HttpStatus(api::Code code) {
+  using api::Code;
   switch (code) {
     case Code::kOk:
       return kHttpOk;

@@ -29,8 +29,8 @@ StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json);
 StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes);
 
 // Returns the JSON body of an error response, such as {"code":3,"message":"..."}.
-std::string StatusJson(rpc::Code code, std::string_view message);
+std::string StatusJson(api::Code code, std::string_view message);
 // Returns the HTTP status that grpc-gateway uses for the gRPC status `code`.
-int HttpStatus(rpc::Code code);
+int HttpStatus(api::Code code);
 
 }  // namespace mainstay::http

@@ -30,7 +30,7 @@ std::atomic<bool> g_dumping_heap{false};
 // that disconnects does not block the next profile.
 class ProfileSink : public net::StreamSink {
  public:
-  ProfileSink(rpc::Loop& loop, ExchangePtr exchange)
+  ProfileSink(api::Loop& loop, ExchangePtr exchange)
       : loop_(loop), exchange_(std::move(exchange)) {}
 
   void OnBody(Buffer) override {}
@@ -118,7 +118,7 @@ class ProfileSink : public net::StreamSink {
     return taken;
   }
 
-  rpc::Loop& loop_;
+  api::Loop& loop_;
   const ExchangePtr exchange_;
   std::unique_ptr<profile::CpuSampler> sampler_;
   uint64_t timer_ = 0;
@@ -126,7 +126,7 @@ class ProfileSink : public net::StreamSink {
 
 }  // namespace
 
-std::unique_ptr<net::StreamSink> ServeProfile(rpc::Loop& loop, ExchangePtr exchange) {
+std::unique_ptr<net::StreamSink> ServeProfile(api::Loop& loop, ExchangePtr exchange) {
   return std::make_unique<ProfileSink>(loop, std::move(exchange));
 }
 

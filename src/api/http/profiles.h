@@ -20,6 +20,6 @@ inline constexpr std::string_view kProfilesPath = "/debug/pprof";
 // Returns an object that receives the rest of the HTTP request and then responds with the requested
 // profile.
 // REQUIRES: the request's path starts with kProfilesPath.
-std::unique_ptr<net::StreamSink> ServeProfile(rpc::Loop& loop, ExchangePtr exchange);
+std::unique_ptr<net::StreamSink> ServeProfile(api::Loop& loop, ExchangePtr exchange);
 
 }  // namespace mainstay::http

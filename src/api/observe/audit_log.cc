@@ -10,7 +10,7 @@
 #include "base/common/time_text.h"
 #include "base/wire/describe.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr size_t kRefusedRequestBytesMax = 4 << 10;
@@ -91,7 +91,7 @@ class AuditObserver : public CallObserver {
   }
 
   // The client has gone, but its write was applied nevertheless. Record the result of the write.
-  void OnLateReply(const server::Reply& reply) override {
+  void OnLateReply(const member::Reply& reply) override {
     if (reply.times.apply_began == MonoTime{0} || !described_) {
       return;
     }
@@ -103,7 +103,7 @@ class AuditObserver : public CallObserver {
       outcome.txn_succeeded = txn->succeeded;
     } else if (const auto* deleted = std::get_if<mvcc::DeleteResult>(&reply.body)) {
       outcome.key_count = deleted->deleted;
-    } else if (const auto* granted = std::get_if<server::LeaseGrantResult>(&reply.body)) {
+    } else if (const auto* granted = std::get_if<member::LeaseGrantResult>(&reply.body)) {
       outcome.granted_lease = granted->id.value();
     }
     Record(outcome);
@@ -243,4 +243,4 @@ std::unique_ptr<CallRecorder> NewAuditLog(AuditLogOptions options,
   return std::make_unique<AuditLog>(std::move(options), std::move(append), metrics);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

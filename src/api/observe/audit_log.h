@@ -20,7 +20,7 @@
 #include "api/rpc/call_trace.h"
 #include "base/common/metrics.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 struct AuditLogOptions {
   std::string member_name{};
@@ -47,4 +47,4 @@ std::unique_ptr<CallRecorder> NewAuditLog(AuditLogOptions options,
                                           AppendLinesFn append,
                                           MetricRegistry& metrics);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -6,7 +6,7 @@
 #include "base/common/text.h"
 #include "base/wire/describe.h"
 
-namespace mainstay::rpc::otlp {
+namespace mainstay::api::otlp {
 namespace {
 
 // The bits of a span's flags. The first one is also a flag of the `traceparent` header.
@@ -127,4 +127,4 @@ StatusOr<uint64_t> RejectedSpans(const std::string& response) {
   return static_cast<uint64_t>(parsed.partial_success().rejected_spans());
 }
 
-}  // namespace mainstay::rpc::otlp
+}  // namespace mainstay::api::otlp

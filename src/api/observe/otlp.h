@@ -15,7 +15,7 @@
 #include "base/env/clock.h"
 #include "proto/otlppb/trace.pb.h"
 
-namespace mainstay::rpc::otlp {
+namespace mainstay::api::otlp {
 
 inline constexpr std::string_view kExportMethod =
     "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
@@ -79,4 +79,4 @@ std::string EncodeExportRequest(const std::map<std::string, std::string>& resour
 // Internal if the response is malformed.
 StatusOr<uint64_t> RejectedSpans(const std::string& response);
 
-}  // namespace mainstay::rpc::otlp
+}  // namespace mainstay::api::otlp

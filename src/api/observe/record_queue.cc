@@ -7,7 +7,7 @@
 #include "base/env/background_task.h"
 #include "net/io/detached_thread.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr std::chrono::seconds kFinalFlushMax(5);
@@ -137,4 +137,4 @@ BackgroundRecordQueue::~BackgroundRecordQueue() {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -27,7 +27,7 @@
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Records that are written together.
 struct RecordBatch {
@@ -117,4 +117,4 @@ class BackgroundRecordQueue {
   std::unique_ptr<TaskHandle> thread_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

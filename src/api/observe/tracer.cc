@@ -16,7 +16,7 @@
 #include "base/fetch/grpc_call.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr std::chrono::seconds kExportTimeout(10);
@@ -317,4 +317,4 @@ std::unique_ptr<CallRecorder> NewTracer(TracerOptions options,
   return std::make_unique<Tracer>(std::move(options), random, metrics);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

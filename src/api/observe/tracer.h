@@ -19,7 +19,7 @@
 #include "base/env/random.h"
 #include "net/http/url.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // The sampling rate at which every call is traced.
 inline constexpr int64_t kSamplingRateMax = 1'000'000;
@@ -38,4 +38,4 @@ std::unique_ptr<CallRecorder> NewTracer(TracerOptions options,
                                         Random& random,
                                         MetricRegistry& metrics);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -12,7 +12,7 @@
 #include "member/context/peer_routes.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr transport::Route kAuthStateRoute{"POST", "/mainstay/admin/AuthState",
@@ -31,19 +31,19 @@ struct AuthState {
 
 // Returns true if the member has caught up with the cluster at some time, and has lost nothing
 // since.
-bool HasCaughtUpOnce(const server::Server& server) {
-  const server::HealthInfo health = server.GetHealth();
+bool HasCaughtUpOnce(const member::Server& server) {
+  const member::HealthInfo health = server.GetHealth();
   if (health.ready) {
     return true;
   }
   const std::shared_ptr<const membership::View> cluster = server.Members();
   const membership::Member* const self = cluster->Find(server.Header().member_id);
-  const server::MemberStatus status = server.GetStatus();
+  const member::MemberStatus status = server.GetStatus();
   return !health.store_faulty && !health.log_incomplete && self != nullptr &&
          !self->client_urls.empty() && status.raft_applied_index >= status.raft_index;
 }
 
-std::optional<AuthState> OwnAuthState(const server::Server& server) {
+std::optional<AuthState> OwnAuthState(const member::Server& server) {
   // Read the users last, so that they are at least as new as the state that was judged.
   const bool caught_up = HasCaughtUpOnce(server);
   const std::shared_ptr<const auth::View> users = server.Users();
@@ -54,17 +54,17 @@ std::optional<AuthState> OwnAuthState(const server::Server& server) {
 }
 
 // Returns true if this is an initial member that waits for its cluster's first election.
-bool AwaitsFirstElection(const server::Server& server) {
-  const server::HealthInfo health = server.GetHealth();
+bool AwaitsFirstElection(const member::Server& server) {
+  const member::HealthInfo health = server.GetHealth();
   const ResponseHeader self = server.Header();
   return !health.store_faulty && !health.log_incomplete && !health.has_leader &&
          self.raft_term <= 1 && server.Members()->Find(self.member_id) != nullptr;
 }
 
-bool OwnAuthStateSuffices(const Call& call, const server::MemberResponses& reports) {
+bool OwnAuthStateSuffices(const Call& call, const member::MemberResponses& reports) {
   std::optional<AuthState> newest = OwnAuthState(ServerOf(call));
   bool is_own = true;
-  for (const server::MemberResponse& report : reports) {
+  for (const member::MemberResponse& report : reports) {
     etcdserverpb::AuthStatusResponse response;
     if (!report.ok() || !response.ParseFromString(report.result->body)) {
       continue;
@@ -87,8 +87,8 @@ bool OwnAuthStateSuffices(const Call& call, const server::MemberResponses& repor
 
 }  // namespace
 
-void ServeAuthState(server::Server& server) {
-  const auto serve = [&server](server::PeerCall call) {
+void ServeAuthState(member::Server& server) {
+  const auto serve = [&server](member::PeerCall call) {
     const std::optional<AuthState> state = OwnAuthState(server);
     if (!state) {
       return call.respond(
@@ -99,7 +99,7 @@ void ServeAuthState(server::Server& server) {
     response.set_enabled(state->enabled);
     call.respond({kHttpOk, transport::kProtobufBody, response.SerializeAsString()});
   };
-  server.peer_routes().Add(kAuthStateRoute, server::PeerRoutes::Needs::kNothing, serve);
+  server.peer_routes().Add(kAuthStateRoute, member::PeerRoutes::Needs::kNothing, serve);
 }
 
 void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
@@ -107,8 +107,8 @@ void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
   if (slot == nullptr) {
     return FinishError(call, Error::kTooManyRequests);
   }
-  const auto reports = std::make_shared<server::MemberResponses>();
-  auto decide = [reports, then = std::move(then)](const CallPtr& c, server::Reply&&) mutable {
+  const auto reports = std::make_shared<member::MemberResponses>();
+  auto decide = [reports, then = std::move(then)](const CallPtr& c, member::Reply&&) mutable {
     if (OwnAuthStateSuffices(*c, *reports)) {
       then();
     } else if (!ServerOf(*c).store_ok()) {
@@ -118,13 +118,13 @@ void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then) {
                                          ", so it cannot check permissions; ask another member"});
     }
   };
-  const server::Context& member = ServerOf(*call).context();
-  server::FanOut(member.peers, member.Others(), CallOf(kAuthStateRoute), kAuthStateTimeout,
+  const member::Context& member = ServerOf(*call).context();
+  member::FanOut(member.peers, member.Others(), CallOf(kAuthStateRoute), kAuthStateTimeout,
                  [reports, slot = std::move(slot), responder = RespondTo(call, std::move(decide))](
-                     server::MemberResponses parts) mutable {
+                     member::MemberResponses parts) mutable {
                    *reports = std::move(parts);
                    responder.Send(Error::kOk);
                  });
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

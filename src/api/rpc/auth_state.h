@@ -13,15 +13,15 @@
 #include "api/rpc/call.h"
 #include "member/server/server.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Lets the other members ask `server` for its auth state.
 // REQUIRES: `server` has not been started.
-void ServeAuthState(server::Server& server);
+void ServeAuthState(member::Server& server);
 
 // Runs `then` if the usual permission checks are sufficient for `call`. Otherwise ends the call
 // with Unavailable, or with kTooManyRequests. Both this function and `then` run on the call's event
 // loop.
 void ConfirmAuthState(const CallPtr& call, absl::AnyInvocable<void()> then);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -11,7 +11,7 @@
 #include "base/wire/describe.h"
 #include "base/wire/parse.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // Requests up to this size are exempt from ServicesOptions::abandoned_bytes_max, the limit on
@@ -353,4 +353,4 @@ void Call::End(const GrpcStatus& status) {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -29,7 +29,7 @@
 #include "net/http/http.h"
 #include "net/io/response_memory.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class ClientRecord;
 class Loop;
@@ -221,4 +221,4 @@ class Call : public std::enable_shared_from_this<Call> {
 
 using CallPtr = std::shared_ptr<Call>;
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -15,11 +15,11 @@
 #include "api/rpc/status.h"
 #include "base/common/error.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 struct Reply;
 }
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class Call;
 
@@ -40,7 +40,7 @@ class CallObserver {
   // the call, for example because the client has disconnected.
   virtual void OnEnd(const GrpcStatus& status) = 0;
   // Reports a reply of the member that has arrived after OnEnd(), and that the client never sees.
-  virtual void OnLateReply(const server::Reply& /*reply*/) {}
+  virtual void OnLateReply(const member::Reply& /*reply*/) {}
 };
 
 class CallRecorder {
@@ -52,4 +52,4 @@ class CallRecorder {
 
 using CallRecorders = std::vector<std::unique_ptr<CallRecorder>>;
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

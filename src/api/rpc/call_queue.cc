@@ -5,7 +5,7 @@
 
 #include "api/rpc/handler_util.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr size_t kTurnsPerOldestCall = 4;
@@ -76,4 +76,4 @@ void CallQueue::RunInPool(const CallPtr& call, Fn work, Fn then) {
   });
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

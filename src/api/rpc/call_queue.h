@@ -18,7 +18,7 @@
 #include "api/rpc/call.h"
 #include "base/common/mutex.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class CallQueue {
  public:
@@ -51,4 +51,4 @@ class CallQueue {
   size_t running_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

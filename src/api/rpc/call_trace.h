@@ -23,7 +23,7 @@
 #include "base/common/buffer.h"
 #include "base/env/clock.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // A string that is stored inline and truncated to kBytesMax bytes.
 template <uint8_t kCapacity>
@@ -181,4 +181,4 @@ struct CallTrace {
   MonoTime proposed_at{0}, applied_at{0};
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -7,7 +7,7 @@
 #include "base/common/renewal.h"
 #include "net/server/server.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // A record takes a sample of its usage this often. A rate covers between one and two such periods.
@@ -186,4 +186,4 @@ std::vector<std::pair<int64_t, LeaseUse>> ClientTable::LeaseUses() const {
   return {lease_uses_.begin(), lease_uses_.end()};
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

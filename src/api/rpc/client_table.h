@@ -34,7 +34,7 @@ namespace mainstay::net {
 class Server;
 }
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 inline constexpr size_t kLeaseUsesMax = 100'000;
 
@@ -160,4 +160,4 @@ class ClientTable {
   size_t leases_until_sweep_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -9,7 +9,7 @@
 #include "base/common/keys.h"
 #include "base/common/status.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // Rough estimates of the CPU time for socket I/O with plaintext gRPC.
@@ -143,4 +143,4 @@ std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries) {
   return JoinAndSort(groups);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -25,7 +25,7 @@
 
 #include "api/rpc/call_trace.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Returns the CPU time that the calls in `usage` have cost. It is the measured time plus an
 // estimate for socket I/O, which cannot be measured per call.
@@ -86,4 +86,4 @@ class CostTable {
 // the highest CPU time first.
 std::vector<ClientCost> RankCosts(const std::vector<ClientCost>& entries);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

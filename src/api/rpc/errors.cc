@@ -5,7 +5,7 @@
 #include "base/common/error_table.h"
 #include "base/env/disk_errors.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 GrpcStatus ToStatus(Error error) {
   return {ErrorCode(error), std::string(ErrorText(error))};
 }
@@ -22,4 +22,4 @@ GrpcStatus ReadFailureStatus(const absl::Status& cause) {
   return ToStatus(Error::kInternal);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

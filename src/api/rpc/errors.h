@@ -9,7 +9,7 @@
 #include "base/common/error_table.h"
 #include "base/common/status.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Returns the status code and the message of `error`.
 GrpcStatus ToStatus(Error error);
@@ -21,4 +21,4 @@ std::string_view FixedErrorText(const GrpcStatus& status);
 // Error::kInternal.
 GrpcStatus ReadFailureStatus(const absl::Status& cause);
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

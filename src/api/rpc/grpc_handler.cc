@@ -7,7 +7,7 @@
 #include "base/common/go_text.h"
 #include "net/io/block_cache.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // The Call implementation for requests that arrive over gRPC instead of through the JSON gateway.
@@ -161,4 +161,4 @@ bool GrpcFront::HasService(std::string_view service) const {
   return false;
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

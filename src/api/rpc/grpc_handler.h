@@ -1,12 +1,12 @@
 // Connects the gRPC server in src/net to the service handlers. GrpcFront turns each incoming gRPC
-// call into an rpc::Call, and NetLoop attaches an rpc::Loop to each network event loop.
+// call into an api::Call, and NetLoop attaches an api::Loop to each network event loop.
 //
 // Role        At startup, the process creates one NetLoop for each net::Loop, and one GrpcFront,
 //             which it passes to net::NewGrpcHandler().
 // Threads     GrpcFront can be used from any event loop. A NetLoop must be created before its event
 //             loop starts.
 // Ownership   Both classes must outlive the net::Server. A NetLoop must also outlive
-//             server::Server::Stop() and the worker pools.
+//             member::Server::Stop() and the worker pools.
 #pragma once
 
 #include <memory>
@@ -17,14 +17,14 @@
 #include "net/grpc/grpc.h"
 #include "net/io/loop.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
-// Attaches the RPC layer's per-thread state (rpc::Loop) to one network event loop (net::Loop). A
-// NetLoop owns the rpc::Loop, and runs its tasks and timers on the net::Loop.
+// Attaches the RPC layer's per-thread state (api::Loop) to one network event loop (net::Loop). A
+// NetLoop owns the api::Loop, and runs its tasks and timers on the net::Loop.
 class NetLoop : public LoopHost {
  public:
   NetLoop(Services& services, net::Loop& loop);
-  // Returns the rpc::Loop of `loop`. REQUIRES: a NetLoop was created for `loop`.
+  // Returns the api::Loop of `loop`. REQUIRES: a NetLoop was created for `loop`.
   static Loop& Of(net::Loop& loop) { return *static_cast<Loop*>(loop.context()); }
 
   void Post(absl::AnyInvocable<void()> work) override { loop_.Post(std::move(work)); }
@@ -57,4 +57,4 @@ class GrpcFront : public net::GrpcRouter {
   Services& services_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

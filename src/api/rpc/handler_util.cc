@@ -1,6 +1,6 @@
 #include "api/rpc/handler_util.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 ResponseHeader MakeHeader(const Call& call, int64_t revision) {
   call.trace().revision = revision;
@@ -9,7 +9,7 @@ ResponseHeader MakeHeader(const Call& call, int64_t revision) {
   return header;
 }
 
-ResponseHeader MakeHeader(const Call& call, const server::Reply& reply) {
+ResponseHeader MakeHeader(const Call& call, const member::Reply& reply) {
   ResponseHeader header = MakeHeader(call, reply.revision);
   header.raft_term = reply.raft_term;
   return header;
@@ -19,7 +19,7 @@ ResponseHeader MakeCurrentHeader(const Call& call) {
   return MakeHeader(call, ServerOf(call).View().revision());
 }
 
-void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
+void TraceWrite(CallTrace& trace, const member::WriteTimes& times) {
   if (times.apply_began == MonoTime{0}) {
     return;
   }
@@ -33,12 +33,12 @@ void TraceWrite(CallTrace& trace, const server::WriteTimes& times) {
   trace.uncharged.busy += times.apply_took;
 }
 
-void FinishError(const CallPtr& call, const server::Reply& reply) {
+void FinishError(const CallPtr& call, const member::Reply& reply) {
   if (call->loop().stalls().SendsAwayAfter(*call, reply.error)) {
     return;
   }
   GrpcStatus status = ToStatus(reply.error);
-  if (const auto* detail = std::get_if<server::ErrorDetail>(&reply.body)) {
+  if (const auto* detail = std::get_if<member::ErrorDetail>(&reply.body)) {
     status.detail = detail->text;
   }
   call->Finish(std::move(status));
@@ -88,17 +88,17 @@ std::optional<std::string_view> CertificateUser(const Call& call) {
   return identifies ? call.certificate_name() : std::nullopt;
 }
 
-ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
+ErrorOr<member::RequestInfo> IdentifyCaller(const Call& call) {
   call.trace().identified = true;
-  server::RequestInfo who;
+  member::RequestInfo who;
   // The trace still has the address if the connection is gone. An empty address would make a lease
   // revocation look like an expiry.
   const CallSubject& subject = call.trace().subject;
   const std::string_view address = call.client_address();
   who.client_address = address.empty() ? subject.address.view() : address;
-  server::Server& server = ServerOf(call);
+  member::Server& server = ServerOf(call);
   if (server.authorizer().enabled()) {
-    const server::Credentials credentials{TokenOf(call), CertificateUser(call)};
+    const member::Credentials credentials{TokenOf(call), CertificateUser(call)};
     if (const Error error = server.logins().Identify(credentials, &who); error != Error::kOk) {
       return error;
     }
@@ -112,15 +112,15 @@ ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call) {
   return who;
 }
 
-Error CheckPermission(const Call& call, std::span<const server::Operation> operations) {
+Error CheckPermission(const Call& call, std::span<const member::Operation> operations) {
   if (!ServerOf(call).authorizer().enabled()) {
     return Error::kOk;
   }
-  const ErrorOr<server::RequestInfo> who = IdentifyCaller(call);
+  const ErrorOr<member::RequestInfo> who = IdentifyCaller(call);
   return who.ok() ? ServerOf(call).Authorize(*who, operations) : who.error();
 }
 
-bool Permitted(const CallPtr& call, std::span<const server::Operation> operations) {
+bool Permitted(const CallPtr& call, std::span<const member::Operation> operations) {
   const Error error = CheckPermission(*call, operations);
   if (error != Error::kOk) {
     FinishError(call, error);
@@ -128,9 +128,9 @@ bool Permitted(const CallPtr& call, std::span<const server::Operation> operation
   return error == Error::kOk;
 }
 
-bool Permitted(const CallPtr& call, server::Access access) {
-  const server::Operation operation{.access = access};
+bool Permitted(const CallPtr& call, member::Access access) {
+  const member::Operation operation{.access = access};
   return Permitted(call, {&operation, 1});
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -18,16 +18,16 @@
 #include "base/common/response_header.h"
 #include "base/common/status.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
-inline server::Server& ServerOf(const Call& call) {
+inline member::Server& ServerOf(const Call& call) {
   return const_cast<Call&>(call).loop().services().server();
 }
 
 // Returns a response header with `revision` and the term of this member's last applied entry.
 ResponseHeader MakeHeader(const Call& call, int64_t revision);
 // Returns a response header with the revision and the term of `reply`.
-ResponseHeader MakeHeader(const Call& call, const server::Reply& reply);
+ResponseHeader MakeHeader(const Call& call, const member::Reply& reply);
 // Returns a response header with the store's current revision.
 ResponseHeader MakeCurrentHeader(const Call& call);
 
@@ -35,7 +35,7 @@ inline void FinishError(const CallPtr& call, Error error) {
   call->Finish(ToStatus(error));
 }
 // Ends the call with the reply's error, and with its ErrorDetail if it has one.
-void FinishError(const CallPtr& call, const server::Reply& reply);
+void FinishError(const CallPtr& call, const member::Reply& reply);
 // Ends a call whose request cannot be decoded. This indicates a bug in the server, because
 // Call::Incoming() has already validated the request.
 void FinishMalformed(const CallPtr& call);
@@ -60,21 +60,21 @@ std::optional<std::string_view> TokenOf(const Call& call);
 std::optional<std::string_view> CertificateUser(const Call& call);
 // Identifies the client by its token or its certificate. Returns kInvalidAuthToken if the client
 // sent a token that is not valid.
-ErrorOr<server::RequestInfo> IdentifyCaller(const Call& call);
+ErrorOr<member::RequestInfo> IdentifyCaller(const Call& call);
 
 // Returns kOk if the client may perform all `operations`, and otherwise the error to report. Always
 // returns kOk while authentication is disabled.
-Error CheckPermission(const Call& call, std::span<const server::Operation> operations);
+Error CheckPermission(const Call& call, std::span<const member::Operation> operations);
 // Returns true if the client has the permission. Otherwise ends the call with an error and returns
 // false.
-bool Permitted(const CallPtr& call, std::span<const server::Operation> operations);
-bool Permitted(const CallPtr& call, server::Access access);
+bool Permitted(const CallPtr& call, std::span<const member::Operation> operations);
+bool Permitted(const CallPtr& call, member::Access access);
 // Like Permitted(), for the rule MethodRules::who of the call's method.
 inline bool MayCallMethod(const CallPtr& call) {
   const Who who = call->method().who;
   return who == Who::kHandlerDecides || who == Who::kAnybody ||
          Permitted(call,
-                   who == Who::kAnyUser ? server::Access::kAuthenticated : server::Access::kAdmin);
+                   who == Who::kAnyUser ? member::Access::kAuthenticated : member::Access::kAdmin);
 }
 // Like Permitted(), for the keys that `request` reads. The caller must take its read view of the
 // store first and check the permission afterwards. In the opposite order, the view could contain
@@ -84,8 +84,8 @@ bool MayDo(const CallPtr& call, const Request& request) {
   if (!ServerOf(*call).authorizer().enabled()) {
     return true;
   }
-  std::vector<server::Operation> operations;
-  server::Flatten(request, &operations);
+  std::vector<member::Operation> operations;
+  member::Flatten(request, &operations);
   return Permitted(call, operations);
 }
 
@@ -96,12 +96,12 @@ inline void NoteLeaseUse(Call& call, LeaseId id) {
 }
 
 // Adds the time that a write spent in each phase (queues, WAL sync, apply) to `trace`.
-void TraceWrite(CallTrace& trace, const server::WriteTimes& times);
+void TraceWrite(CallTrace& trace, const member::WriteTimes& times);
 
 // If `reply` is an error, ends the call with that error. Otherwise invokes `then(call, reply)`,
 // unless the call has already ended.
 template <class Then>
-void HandleReply(const CallPtr& call, server::Reply&& reply, Then&& then) {
+void HandleReply(const CallPtr& call, member::Reply&& reply, Then&& then) {
   TraceWrite(call->trace(), reply.times);
   const Call::Work work(*call);
   if (call->ended()) {
@@ -118,14 +118,14 @@ void HandleReply(const CallPtr& call, server::Reply&& reply, Then&& then) {
 // Returns a reply callback that calls HandleReply().
 template <class Then>
 Loop::ReplyFn OnSuccess(const CallPtr& call, Then then) {
-  return [call, then = std::move(then)](server::Reply&& reply) mutable {
+  return [call, then = std::move(then)](member::Reply&& reply) mutable {
     HandleReply(call, std::move(reply), then);
   };
 }
 // Like OnSuccess(), but wraps the callback in a Responder, the object through which a method of
-// server::Server sends its reply to this event loop.
+// member::Server sends its reply to this event loop.
 template <class Then>
-server::Responder RespondTo(const CallPtr& call, Then then) {
+member::Responder RespondTo(const CallPtr& call, Then then) {
   return call->loop().Await(OnSuccess(call, std::move(then)), call.get());
 }
 
@@ -134,19 +134,19 @@ server::Responder RespondTo(const CallPtr& call, Then then) {
 // parameters.
 template <class Then>
 void ProposeFor(const CallPtr& call,
-                server::RequestKind kind,
+                member::RequestKind kind,
                 Buffer request,
                 Then then,
                 int64_t work_bytes = 0,
                 int64_t growth_bytes_max = 0) {
-  ErrorOr<server::RequestInfo> who = IdentifyCaller(*call);
+  ErrorOr<member::RequestInfo> who = IdentifyCaller(*call);
   if (!who.ok()) {
     return FinishError(call, who.error());
   }
   if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
     return;
   }
-  server::Proposal proposal;
+  member::Proposal proposal;
   proposal.kind = kind;
   proposal.request = std::move(request);
   proposal.info = *std::move(who);
@@ -159,11 +159,11 @@ void ProposeFor(const CallPtr& call,
 // Requests a read barrier for AfterBarrier(), and repeats that while the call waits for a leader.
 template <class Then>
 void RequestBarrier(const CallPtr& call, Then then) {
-  auto on_reply = [call, next = std::move(then)](server::Reply&& reply) mutable {
+  auto on_reply = [call, next = std::move(then)](member::Reply&& reply) mutable {
     if (reply.error == Error::kNoLeader && call->loop().stalls().WaitsForLeader(*call)) {
       return RequestBarrier(call, std::move(next));
     }
-    HandleReply(call, std::move(reply), [&next](const CallPtr&, server::Reply&&) { next(); });
+    HandleReply(call, std::move(reply), [&next](const CallPtr&, member::Reply&&) { next(); });
   };
   ServerOf(*call).ReadBarrier(call->loop().Await(std::move(on_reply), call.get()));
 }
@@ -173,7 +173,7 @@ void RequestBarrier(const CallPtr& call, Then then) {
 // with the barrier's error.
 template <class Then>
 void AfterBarrier(const CallPtr& call, Then then) {
-  server::Server& server = ServerOf(*call);
+  member::Server& server = ServerOf(*call);
   if (server.ReadBarrierInline()) {
     then();
     return;
@@ -205,4 +205,4 @@ void InPool(const CallPtr& call, Work work, Then then) {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -13,7 +13,7 @@
 #include "member/request/entry_codec.h"
 #include "member/request/quota.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // Limits on the number and length of the client API versions that become metric labels. A version
@@ -35,34 +35,34 @@ constexpr size_t kRepliesPerTurn = 64;
 template <class Request>
 void DecodeOperations(std::string_view encoded,
                       bool (*decode)(std::string_view, Request*),
-                      std::vector<server::Operation>* out) {
+                      std::vector<member::Operation>* out) {
   if (Request request; decode(encoded, &request)) {
-    server::Flatten(request, out);
+    member::Flatten(request, out);
   }
 }
 
 // Returns the permission error with which applying `proposal` would fail now, or kOk. The caller can
 // thus reject the write before it meets the space rules or enters the Raft log.
-Error PermissionErrorOf(const server::Server& server, const server::Proposal& proposal) {
-  using enum server::RequestKind;
+Error PermissionErrorOf(const member::Server& server, const member::Proposal& proposal) {
+  using enum member::RequestKind;
   if (!server.authorizer().enabled()) {
     return Error::kOk;
   }
-  const server::RequestKind kind = proposal.kind;
-  std::vector<server::Operation> operations;
+  const member::RequestKind kind = proposal.kind;
+  std::vector<member::Operation> operations;
   if (kind == kPut) {
     DecodeOperations(proposal.request.view(), mvcc::DecodePut, &operations);
   } else if (kind == kDeleteRange) {
     DecodeOperations(proposal.request.view(), mvcc::DecodeDeleteRange, &operations);
   } else if (kind == kTxn) {
     DecodeOperations(proposal.request.view(), mvcc::DecodeTxn, &operations);
-  } else if (kind != kAuthenticate && server::FindRequestKind(static_cast<uint32_t>(kind))->scope ==
-                                          server::RequestScope::kAuth) {
-    operations.push_back({.access = server::Access::kAdmin});
+  } else if (kind != kAuthenticate && member::FindRequestKind(static_cast<uint32_t>(kind))->scope ==
+                                          member::RequestScope::kAuth) {
+    operations.push_back({.access = member::Access::kAdmin});
   }
   // Checking a lease visits all of its keys, which is too slow here. The applier still does it.
-  std::erase_if(operations, [](const server::Operation& operation) {
-    return operation.access == server::Access::kWriteLease;
+  std::erase_if(operations, [](const member::Operation& operation) {
+    return operation.access == member::Access::kWriteLease;
   });
   // The handlers of all other requests check the permission themselves.
   return operations.empty() ? Error::kOk : server.Authorize(proposal.info, operations);
@@ -71,20 +71,20 @@ Error PermissionErrorOf(const server::Server& server, const server::Proposal& pr
 // Returns the error for a write that has failed the permission check. Normally the result is
 // `refusal`, the permission error. But an oversized request or a stored alarm takes precedence,
 // because etcd checks those first.
-Error FirstErrorOf(const server::Server& server, const server::Proposal& proposal, Error refusal) {
+Error FirstErrorOf(const member::Server& server, const member::Proposal& proposal, Error refusal) {
   const auto kind = static_cast<uint32_t>(proposal.kind);
   const std::string_view request = proposal.request.view();
-  if (server::EncodedEntrySize({}, kind, request) > server.options().max_request_bytes) {
+  if (member::EncodedEntrySize({}, kind, request) > server.options().max_request_bytes) {
     return Error::kRequestTooLarge;
   }
-  if (server::FindRequestKind(kind)->scope != server::RequestScope::kKeys) {
+  if (member::FindRequestKind(kind)->scope != member::RequestScope::kKeys) {
     return refusal;
   }
-  const server::Alarms& alarms = server.stored_alarms();
+  const member::Alarms& alarms = server.stored_alarms();
   if (alarms.corrupt()) {
     return Error::kCorrupt;
   }
-  return alarms.no_space() && server::RequestCost(kind, request) > 0 ? Error::kNoSpace : refusal;
+  return alarms.no_space() && member::RequestCost(kind, request) > 0 ? Error::kNoSpace : refusal;
 }
 
 }  // namespace
@@ -101,13 +101,13 @@ Loop::~Loop() {
   // Reply with kStopped to the proposals that were never submitted, because destroying a Responder
   // that has not replied is a fatal error. No call is left to receive these replies, so `unsent` is
   // never flushed.
-  server::ReplyBatch unsent;
-  for (server::Proposal& proposal : proposals_) {
+  member::ReplyBatch unsent;
+  for (member::Proposal& proposal : proposals_) {
     unsent.Add(proposal.responder, Error::kStopped);
   }
 }
 
-server::Responder Loop::Await(ReplyFn then, const Call* call) {
+member::Responder Loop::Await(ReplyFn then, const Call* call) {
   if (call == nullptr) {
     return {this, replies_.Add({std::move(then)})};
   }
@@ -115,12 +115,12 @@ server::Responder Loop::Await(ReplyFn then, const Call* call) {
   return {this, replies_.Add({std::move(then), call->client_address().data()}), &call->abandoned()};
 }
 
-void Loop::Propose(server::Proposal proposal, ReplyFn then, const Call* call) {
-  const auto enqueue = [this, call](server::Proposal& admitted, ReplyFn& reply_to) {
+void Loop::Propose(member::Proposal proposal, ReplyFn then, const Call* call) {
+  const auto enqueue = [this, call](member::Proposal& admitted, ReplyFn& reply_to) {
     admitted.responder = Await(std::move(reply_to), call);
     proposals_.push_back(std::move(admitted));
   };
-  server::Server& server = services_.server();
+  member::Server& server = services_.server();
   if (PermissionErrorOf(server, proposal) == Error::kOk) {
     return enqueue(proposal, then);
   }
@@ -128,16 +128,16 @@ void Loop::Propose(server::Proposal proposal, ReplyFn then, const Call* call) {
   // only after being written to every member's WAL and to the backups. This member's users and roles
   // may be stale, so first catch up with the leader (ReadIndex) and check again.
   server.ReadBarrier(Await([&server, call, enqueue, proposal = std::move(proposal),
-                            then = std::move(then)](server::Reply&& barrier) mutable {
+                            then = std::move(then)](member::Reply&& barrier) mutable {
     if (call != nullptr && call->ended()) {
-      return then(server::Reply{.error = Error::kCanceled});
+      return then(member::Reply{.error = Error::kCanceled});
     }
     const Error refusal =
         barrier.error == Error::kOk ? PermissionErrorOf(server, proposal) : barrier.error;
     if (refusal == Error::kOk) {
       return enqueue(proposal, then);
     }
-    then(server::Reply{.error = FirstErrorOf(server, proposal, refusal)});
+    then(member::Reply{.error = FirstErrorOf(server, proposal, refusal)});
   }));
 }
 
@@ -252,7 +252,7 @@ void Loop::PostResponse(WorkFn work, size_t bytes) {
   is_short ? host_.PostShort(std::move(drain)) : host_.Post(std::move(drain));
 }
 
-void Loop::Deliver(uint64_t slot, server::Reply&& reply) {
+void Loop::Deliver(uint64_t slot, member::Reply&& reply) {
   MutexLock lock(mu_);
   delivered_.push_back({slot, std::move(reply)});
 }
@@ -306,7 +306,7 @@ void Loop::DrainReplies() {
   EndTurns();
 }
 
-void Loop::RunOrDefer(Awaited awaited, server::Reply&& reply) {
+void Loop::RunOrDefer(Awaited awaited, member::Reply&& reply) {
   Turn& turn = turns_[awaited.connection];
   if (turn.deferred.empty() && turn.replies_run++ < kRepliesPerTurn) {
     awaited.then(std::move(reply));
@@ -366,4 +366,4 @@ Counter& Loop::ClientRequests(std::string_view version, bool stream) {
   return *it->second;
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -1,4 +1,4 @@
-// rpc::Loop holds the state that one event loop needs to serve calls: callbacks that wait for the
+// api::Loop holds the state that one event loop needs to serve calls: callbacks that wait for the
 // server's replies, proposals that are being batched, and work posted by other threads.
 //
 // Role        The transport creates one Loop for each event loop and implements LoopHost. The
@@ -37,11 +37,11 @@
 #include "member/request/proposal.h"
 #include "member/request/reply.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class Services;
 
-// The operations that rpc::Loop needs from the underlying event loop. Only Post() and PostShort()
+// The operations that api::Loop needs from the underlying event loop. Only Post() and PostShort()
 // are thread-safe.
 class LoopHost {
  public:
@@ -98,9 +98,9 @@ class SlotTable {
   std::vector<uint32_t> free_;
 };
 
-class Loop : public server::ReplySink {
+class Loop : public member::ReplySink {
  public:
-  using ReplyFn = absl::AnyInvocable<void(server::Reply&&)>;
+  using ReplyFn = absl::AnyInvocable<void(member::Reply&&)>;
   using WorkFn = absl::AnyInvocable<void()>;
   // Any pointer that identifies a client connection. It is never dereferenced.
   using ConnectionKey = const void*;
@@ -116,17 +116,17 @@ class Loop : public server::ReplySink {
   // Returns the arena from which handlers on this event loop allocate small response buffers.
   BufferArena& arena() { return arena_; }
 
-  // Returns a Responder to pass to a method of server::Server. When the server replies, `then`
+  // Returns a Responder to pass to a method of member::Server. When the server replies, `then`
   // receives the reply on the event loop. `then` always runs later, and never from inside that
   // server method.
   //
   // `call` is the call that waits for the reply, and `then` must keep it alive. It is null for a
   // request that has to be carried out in any case. The callbacks of one connection run in the order
   // of their replies. If many replies arrive at once, the connections take turns.
-  server::Responder Await(ReplyFn then, const Call* call = nullptr);
+  member::Responder Await(ReplyFn then, const Call* call = nullptr);
   // Queues a write, which OnBatchEnd() submits to the server. `then` receives the result or the
   // error. See Await() for `call`.
-  void Propose(server::Proposal proposal, ReplyFn then, const Call* call);
+  void Propose(member::Proposal proposal, ReplyFn then, const Call* call);
   // Submits the queued proposals. The transport calls this at the end of each event loop iteration.
   void OnBatchEnd();
 
@@ -155,8 +155,8 @@ class Loop : public server::ReplySink {
   // the calling thread may run it itself (see LoopHost::PostShort()).
   void PostResponse(WorkFn work, size_t bytes);
 
-  // ---- Implementation of server::ReplySink.
-  void Deliver(uint64_t slot, server::Reply&& reply) override;
+  // ---- Implementation of member::ReplySink.
+  void Deliver(uint64_t slot, member::Reply&& reply) override;
   void Flush() override;
 
   // Returns the etcd_server_client_requests_total counter for this client API version and call
@@ -166,7 +166,7 @@ class Loop : public server::ReplySink {
  private:
   struct Delivered {
     uint64_t slot;
-    server::Reply reply;
+    member::Reply reply;
   };
   struct Awaited {
     ReplyFn then;
@@ -174,7 +174,7 @@ class Loop : public server::ReplySink {
   };
   struct Deferred {
     ReplyFn then;
-    server::Reply reply;
+    member::Reply reply;
   };
   // The replies of one connection during a burst of replies.
   struct Turn {
@@ -188,7 +188,7 @@ class Loop : public server::ReplySink {
   void ContinueAfterPool(uint64_t slot);
   void SubmitCosts();
   void DrainReplies();
-  void RunOrDefer(Awaited awaited, server::Reply&& reply);
+  void RunOrDefer(Awaited awaited, member::Reply&& reply);
   void RunDeferred();
   void EndTurns();
   void DrainWork(bool only_short);
@@ -203,7 +203,7 @@ class Loop : public server::ReplySink {
   bool turns_scheduled_ = false;  // True if RunDeferred() has been posted and has not run yet.
   SlotTable<AfterPool> works_;
   CostTable costs_;
-  std::vector<server::Proposal> proposals_;
+  std::vector<member::Proposal> proposals_;
   absl::flat_hash_map<std::string, Counter*> client_requests_[2];
   StallGuard stalls_{*this};
 
@@ -216,4 +216,4 @@ class Loop : public server::ReplySink {
   std::shared_ptr<bool> alive_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

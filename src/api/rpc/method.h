@@ -20,7 +20,7 @@
 #include "base/common/status.h"
 #include "base/wire/schema.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 enum class MethodType : uint8_t { kUnary, kServerStream, kBidiStream };
 
@@ -90,4 +90,4 @@ struct Method : MethodRules {
   std::shared_ptr<std::once_flag> first_call;  // Set if the first call registers the metrics.
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -6,7 +6,7 @@
 #include "api/rpc/errors.h"
 #include "base/common/check.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr std::string_view kTypeNames[] = {"unary", "server_stream", "bidi_stream"};
@@ -88,4 +88,4 @@ const Method* MethodRegistry::FindRoute(std::string_view path) const {
   return it == by_route_.end() ? nullptr : it->second;
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -14,7 +14,7 @@
 #include "api/rpc/method.h"
 #include "base/common/metrics.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // When the metrics of a method appear. Only the services that etcd lists from the start use kStart.
 enum class MetricsFrom : uint8_t { kFirstCall, kStart };
@@ -52,4 +52,4 @@ class MethodRegistry {
   absl::flat_hash_map<absl::string_view, const Method*> by_route_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -11,7 +11,7 @@
 #include "base/wire/parse.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Parses a request that Call::Incoming() has validated. On failure, ends the call and returns
 // false.
@@ -36,4 +36,4 @@ inline void FillHeader(etcdserverpb::ResponseHeader* to, const ResponseHeader& f
   MS_CHECK(to->ParseFromArray(fields, static_cast<int>(PutHeaderField(bytes, from) - fields)));
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

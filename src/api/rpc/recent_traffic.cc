@@ -7,7 +7,7 @@
 #include "base/common/metrics.h"
 #include "base/common/status.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 void AddTally(const ReadTally& from, ReadTally& to) {
@@ -102,4 +102,4 @@ std::string_view RecentTraffic::GroupOf(const CallTrace& trace) {
   return slash == std::string_view::npos ? kTopLevelGroup : key.substr(0, slash + 1);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -25,7 +25,7 @@
 #include "base/common/latency_histogram.h"
 #include "base/common/mutex.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // When reads are ranked, each one weighs as much as this many bytes of responses.
 inline constexpr uint64_t kBytesPerRead = 4000;
@@ -73,4 +73,4 @@ class RecentTraffic {
   std::string scratch_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

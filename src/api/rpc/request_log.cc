@@ -14,7 +14,7 @@
 #include "base/common/time_text.h"
 #include "base/wire/describe.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr size_t kCostliestShown = 3;
@@ -190,4 +190,4 @@ void RequestLog::LogCosts() {
       .Raw("clients", clients.Finish());
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

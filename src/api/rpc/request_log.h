@@ -4,7 +4,7 @@
 //
 // Invariants  I1 No log line contains a value, a password or a token.
 // Threads     All methods are thread-safe. A request that is neither logged nor slow takes no lock.
-// Limits      server::SlowLineLimit limits the rate of each type of warning.
+// Limits      member::SlowLineLimit limits the rate of each type of warning.
 // Sources     The log texts follow etcd: server/etcdserver/api/v3rpc/interceptor.go and
 //             txn/util.go.
 #pragma once
@@ -22,7 +22,7 @@
 #include "base/env/clock.h"
 #include "member/request/slow_line_limit.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 struct RequestLogOptions {
   // A request that takes longer than this is logged as slow.
@@ -82,11 +82,11 @@ class RequestLog {
   const MonoTime began_;
   Counter& slow_requests_;
   Counter& slow_applies_;
-  server::SlowLineLimit request_lines_, read_lines_;
+  member::SlowLineLimit request_lines_, read_lines_;
 
   Mutex mu_;
   std::vector<ClientCost> costs_ ABSL_GUARDED_BY(mu_);
   std::deque<SlowCall> recent_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

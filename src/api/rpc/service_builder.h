@@ -15,7 +15,7 @@
 #include "api/rpc/protobuf.h"
 #include "base/common/check.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 class ServiceBuilder {
  public:
@@ -70,4 +70,4 @@ class ServiceBuilder {
   const MetricsFrom metrics_from_;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -8,7 +8,7 @@
 #include "base/common/check.h"
 #include "base/common/utf8.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 constexpr size_t kFanoutsMax = 32;
@@ -177,4 +177,4 @@ std::shared_ptr<void> Services::ReserveFanoutSlot() {
   return ReserveSlot(fanouts_, kFanoutsMax);
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -31,13 +31,13 @@
 #include "base/env/executor.h"
 #include "member/server/server.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // A function that turns a point-in-time view of the member's data (`state`) into a stream of bytes.
 // The bytes are an etcd snapshot file without its trailing checksum. Reading the stream fails once
 // `control` is canceled. Both the function and the stream are used on a worker pool.
 using SnapshotOpener = std::function<StatusOr<std::unique_ptr<ByteStream>>(
-    server::PinnedState state, const WorkControl& control)>;
+    member::PinnedState state, const WorkControl& control)>;
 
 struct ServicesOptions {
   size_t txn_ops_max = 128;            // Set by --max-txn-ops.
@@ -94,7 +94,7 @@ struct ServicesMetrics {
 };
 
 // The kinds of read, as used in the `type` label of etcd_server_request_duration_seconds. Writes
-// are not listed, because server::Server records their durations.
+// are not listed, because member::Server records their durations.
 enum class ReadType : uint8_t { kRange, kReadonlyTxn, kCount };
 
 // The error message for requests that are rejected while Services::starting() is true.
@@ -105,9 +105,9 @@ class Services {
  public:
   struct Params {
     ServicesOptions options;
-    server::Server& server;
+    member::Server& server;
     Clock& clock;
-    // The general-purpose worker pool, which is shared with server::Server.
+    // The general-purpose worker pool, which is shared with member::Server.
     WorkPool& pool;
     // The worker pool that reads the data of large, streamed responses. These reads have their own
     // pool so that they cannot delay writes, which depend on `pool`.
@@ -152,7 +152,7 @@ class Services {
   // request.
   static void FinishAsNotReady(Call& call);
 
-  server::Server& server() { return p_.server; }
+  member::Server& server() { return p_.server; }
   Clock& clock() { return p_.clock; }
   WorkPool& pool() { return p_.pool; }
   WorkPool& long_response_pool() { return p_.long_response_pool; }
@@ -211,4 +211,4 @@ class Services {
   const std::shared_ptr<std::atomic<size_t>> fanouts_ = std::make_shared<std::atomic<size_t>>(0);
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -10,11 +10,11 @@
 #include "api/rpc/handler_util.h"
 #include "member/context/context.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
-using server::Condition;
-using server::Stage;
+using member::Condition;
+using member::Stage;
 
 // A client insists after this many refusals of one request, which take it 0.2 s. A client with three
 // endpoints picks the same one so often for fewer than one request in 6,000.
@@ -130,9 +130,9 @@ bool StallGuard::Admit(Call& call, Awaits what) {
 void StallGuard::SendAway(Call& call, bool after_pause) {
   Forget(call);
   sent_away_.Add();
-  const server::Server& server = ServerOf(call);
+  const member::Server& server = ServerOf(call);
   GrpcStatus status = ToStatus(LacksLeader(call) ? Error::kNoLeader : Error::kNoConnection);
-  if (const server::HealthInfo health = server.GetHealth(); !health.stall.empty()) {
+  if (const member::HealthInfo health = server.GetHealth(); !health.stall.empty()) {
     status.detail = health.StallError();
   }
   if (!after_pause) {
@@ -165,7 +165,7 @@ bool StallGuard::WaitsForLeader(const Call& call) const {
 bool StallGuard::StalledFor(std::chrono::nanoseconds span) const {
   const MonoTime limit = loop_.host().woke_at() - span;
   return health_.condition() == Condition::kBlocked &&
-         std::ranges::any_of(server::kStages,
+         std::ranges::any_of(member::kStages,
                              [&](Stage stage) { return health_.StalledSince(stage) <= limit; });
 }
 
@@ -179,7 +179,7 @@ bool StallGuard::LacksLeader(const Call& call) const {
 
 void StallGuard::ScheduleSweep() {
   if (!std::exchange(sweep_scheduled_, true)) {
-    const server::Options& options = loop_.services().server().options();
+    const member::Options& options = loop_.services().server().options();
     loop_.host().After(
         health_.condition() == Condition::kSound ? options.election_timeout : options.heartbeat,
         [this] { Sweep(); });
@@ -212,8 +212,8 @@ void StallGuard::Sweep() {
 }
 
 void StallGuard::EndIfStuck(Call& call, MonoTime now) {
-  const server::Context& member = ServerOf(call).context();
-  const server::Options& options = member.options;
+  const member::Context& member = ServerOf(call).context();
+  const member::Options& options = member.options;
   const bool lasting = health_.condition() >= Condition::kImpaired;
   const bool blocked = health_.condition() == Condition::kBlocked;
   const bool unary = call.method().type == MethodType::kUnary;
@@ -262,4 +262,4 @@ void StallGuard::EndIfStuck(Call& call, MonoTime now) {
   }
 }
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

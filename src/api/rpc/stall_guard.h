@@ -22,11 +22,11 @@
 #include "base/common/error.h"
 #include "base/common/metrics.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 class Health;
-}  // namespace mainstay::server
+}  // namespace mainstay::member
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Returns true if the call has the metadata `hasleader`.
 bool RequiresLeader(const Call& call);
@@ -72,7 +72,7 @@ class StallGuard {
   void EndIfStuck(Call& call, MonoTime now);
 
   Loop& loop_;
-  const server::Health& health_;
+  const member::Health& health_;
   Counter& sent_away_;
   std::vector<Call*> calls_;
   absl::flat_hash_map<size_t, Refusals> refusals_;  // By a hash of connection, method and request.
@@ -80,4 +80,4 @@ class StallGuard {
   bool sweep_scheduled_ = false;
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

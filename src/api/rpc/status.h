@@ -6,7 +6,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 
 // Abseil's status codes have the same names and numbers as gRPC's.
 using Code = absl::StatusCode;
@@ -21,4 +21,4 @@ struct GrpcStatus {
   static GrpcStatus Ok() { return {}; }
 };
 
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

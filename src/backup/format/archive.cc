@@ -50,8 +50,8 @@ Status CheckFormat(const std::string& name, const Json& json) {
 // only its ID, time and size. The request's content is left out, because fingerprints are stored
 // unencrypted and could be used to guess keys and values.
 std::string IdentityOf(const raft::Entry& entry) {
-  server::DecodedEntry decoded;
-  if (IsRequest(entry) && server::DecodeEntry(entry.data.view(), &decoded) &&
+  member::DecodedEntry decoded;
+  if (IsRequest(entry) && member::DecodeEntry(entry.data.view(), &decoded) &&
       decoded.header.id != 0) {
     return fmt::format("{} {} {}", decoded.header.id, decoded.header.wall_time_ns,
                        entry.data.size());

@@ -15,7 +15,7 @@
 namespace mainstay::backup {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 
 // The number of the `password` field in both AuthUserAddRequest and AuthUserChangePasswordRequest.
 constexpr uint32_t kPasswordField = 2;
@@ -26,8 +26,8 @@ constexpr uint32_t kUnsupportedKind = 19999;
 
 // Returns an entry that has no effect, to be archived in place of a real request. The entry holds
 // an empty Range request with the ID and time from `header`.
-Buffer PlaceholderFor(const server::EntryHeader& header) {
-  return server::EncodeEntry({.id = header.id, .wall_time_ns = header.wall_time_ns},
+Buffer PlaceholderFor(const member::EntryHeader& header) {
+  return member::EncodeEntry({.id = header.id, .wall_time_ns = header.wall_time_ns},
                              static_cast<uint32_t>(RequestKind::kRange), "");
 }
 
@@ -48,25 +48,25 @@ std::string WithoutPassword(std::string_view request) {
 // authentication is enabled. Returns false for lease requests, compactions and alarms. Their
 // permissions are checked before they are proposed, so they take effect even if the entry names no
 // user.
-bool NeedsUserAtApply(const server::RequestKindInfo& info) {
+bool NeedsUserAtApply(const member::RequestKindInfo& info) {
   return info.kind == RequestKind::kPut || info.kind == RequestKind::kDeleteRange ||
-         info.kind == RequestKind::kTxn || info.scope == server::RequestScope::kAuth;
+         info.kind == RequestKind::kTxn || info.scope == member::RequestScope::kAuth;
 }
 
 // Returns the request `data` without its sensitive parts. Sets `*auth_enabled` to false if the
 // request may disable authentication.
 Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
-  server::DecodedEntry decoded;
-  if (!server::DecodeAnyEntry(data, &decoded)) {
+  member::DecodedEntry decoded;
+  if (!member::DecodeAnyEntry(data, &decoded)) {
     // Archive only a placeholder. The cluster could not decode this entry either, so it had no
     // effect.
     return PlaceholderFor({});
   }
-  const server::EntryHeader& header = decoded.header;
+  const member::EntryHeader& header = decoded.header;
   if (!decoded.supported) {
-    return server::EncodeEntry(header, kUnsupportedKind, "");
+    return member::EncodeEntry(header, kUnsupportedKind, "");
   }
-  const server::RequestKindInfo& info = *server::FindRequestKind(decoded.kind);
+  const member::RequestKindInfo& info = *member::FindRequestKind(decoded.kind);
   // Treat a request as anonymous if it has no user name. Testing the auth revision would not work,
   // because a client certificate without a common name yields an auth revision but no user.
   const bool anonymous = header.username.empty();
@@ -74,7 +74,7 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
   // content may be sensitive. This applies to logins (snapshots hold no tokens), requests that
   // change no state, and anonymous requests that the cluster rejected.
   if (info.kind == RequestKind::kAuthenticate ||
-      (info.scope == server::RequestScope::kNothing && !server::IsQuotaRequest(decoded)) ||
+      (info.scope == member::RequestScope::kNothing && !member::IsQuotaRequest(decoded)) ||
       (*auth_enabled && anonymous && NeedsUserAtApply(info))) {
     return PlaceholderFor(header);
   }
@@ -82,9 +82,9 @@ Buffer RedactRequest(std::string_view data, bool* auth_enabled) {
     *auth_enabled = false;
   }
   if (info.kind == RequestKind::kAuthUserAdd || info.kind == RequestKind::kAuthUserChangePassword) {
-    return server::EncodeEntry(header, decoded.kind, WithoutPassword(decoded.request));
+    return member::EncodeEntry(header, decoded.kind, WithoutPassword(decoded.request));
   }
-  return server::EncodeEntry(header, decoded.kind, decoded.request);
+  return member::EncodeEntry(header, decoded.kind, decoded.request);
 }
 
 }  // namespace

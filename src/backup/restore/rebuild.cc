@@ -140,8 +140,8 @@ StatusOr<Label> ChooseBase(Archive& archive,
 // Returns the time of a request according to its proposer's clock, clamped to the time range of the
 // WAL segment. Returns nullopt for a request without a time, such as one proposed by etcd.
 std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft::Entry& entry) {
-  server::DecodedEntry decoded;
-  if (!server::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
+  member::DecodedEntry decoded;
+  if (!member::DecodeAnyEntry(entry.data.view(), &decoded) || decoded.header.wall_time_ns == 0) {
     return std::nullopt;
   }
   return std::min(std::max(WallTime(decoded.header.wall_time_ns), segment.not_before),
@@ -413,10 +413,10 @@ class Rebuilder {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, replay_->View());
-    server::DecodedEntry decoded;
+    member::DecodedEntry decoded;
     std::optional<mvcc::WriteOrigin> origin;
-    if (entry != nullptr && server::DecodeAnyEntry(entry->data.view(), &decoded)) {
-      origin = server::OriginOfWrite(decoded);
+    if (entry != nullptr && member::DecodeAnyEntry(entry->data.view(), &decoded)) {
+      origin = member::OriginOfWrite(decoded);
     }
     return inspector_->on_revision(view, time, origin ? &*origin : nullptr);
   }

@@ -35,7 +35,7 @@ Status WriteSnapshotFile(FileSystem& files,
                          const std::string& path) {
   const backend::AppliedPosition position = backend.applied();
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
-                      server::LoadNonKeyBuckets(backend, nullptr, {position.term, position.index}));
+                      member::LoadNonKeyBuckets(backend, nullptr, {position.term, position.index}));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<ByteStream> stream,
                       snapshot::OpenSnapshot(view, std::move(buckets)));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kCreate));
@@ -65,14 +65,14 @@ class StoreReplay : public Replay {
     last_ = {backend_->applied().term, backend_->applied().index};
     MS_ASSIGN_OR_RETURN(store_, mvcc::Store::Open(*backend_, {}));
     store_->KeepEvents(false);
-    MS_ASSIGN_OR_RETURN(cluster_, server::LoadCluster(*backend_, ClusterId(0), options_));
-    MS_ASSIGN_OR_RETURN(conf_state_, server::LoadConfState(*backend_));
-    MS_ASSIGN_OR_RETURN(lessor_, server::LoadLessor(*backend_, *store_, options_, metrics_));
-    MS_ASSIGN_OR_RETURN(auth::View users, server::LoadUsers(*backend_));
+    MS_ASSIGN_OR_RETURN(cluster_, member::LoadCluster(*backend_, ClusterId(0), options_));
+    MS_ASSIGN_OR_RETURN(conf_state_, member::LoadConfState(*backend_));
+    MS_ASSIGN_OR_RETURN(lessor_, member::LoadLessor(*backend_, *store_, options_, metrics_));
+    MS_ASSIGN_OR_RETURN(auth::View users, member::LoadUsers(*backend_));
     users_.emplace(std::move(users));
     logins_.emplace(options_, *users_, env_.clock, env_.random);
     authorizer_.emplace(*users_, *lessor_);
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, server::LoadAlarmKeys(*backend_));
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, member::LoadAlarmKeys(*backend_));
     for (const std::string& key : alarms) {
       MS_RETURN_IF_ERROR(alarms_.Load(key));
     }
@@ -89,8 +89,8 @@ class StoreReplay : public Replay {
     if (entry.is_conf_change()) {
       return ChangeMembers(entry);
     }
-    server::DecodedEntry decoded;
-    if (entry.data.empty() || !server::DecodeAnyEntry(entry.data.view(), &decoded)) {
+    member::DecodedEntry decoded;
+    if (entry.data.empty() || !member::DecodeAnyEntry(entry.data.view(), &decoded)) {
       return absl::OkStatus();  // Skip an empty or undecodable entry, as the original cluster did.
     }
     if (decoded.kind == kMigrationStepField) {
@@ -103,12 +103,12 @@ class StoreReplay : public Replay {
           fmt::format("log entry {} needs a newer version of Mainstay", entry.index.value()));
     }
     {
-      const server::StateMachine state{*store_,      *lessor_,    *cluster_,
+      const member::StateMachine state{*store_,      *lessor_,    *cluster_,
                                        alarms_,      *users_,     *logins_,
                                        *authorizer_, MemberId(0), /*quota_bytes=*/-1};
       // `effects` must go out of scope before Commit(), because it may hold a read view that would
       // delay a compaction.
-      server::ApplyEffects effects;
+      member::ApplyEffects effects;
       state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects);
     }
     return batch_.bytes() < kReplayBatchBytes ? absl::OkStatus() : Commit();
@@ -146,8 +146,8 @@ class StoreReplay : public Replay {
       }
     }
     conf_state_ = *next;
-    backend::PutBucketEntry(batch_, server::kMetaBucket, server::kConfStateKey,
-                            server::ConfStateToJson(conf_state_));
+    backend::PutBucketEntry(batch_, member::kMetaBucket, member::kConfStateKey,
+                            member::ConfStateToJson(conf_state_));
     return absl::OkStatus();
   }
 
@@ -163,16 +163,16 @@ class StoreReplay : public Replay {
   }
 
   const Environment env_;
-  server::Options options_;
+  member::Options options_;
   MetricRegistry metrics_;
   std::unique_ptr<backend::Backend> backend_;
   std::unique_ptr<mvcc::Store> store_;
   std::unique_ptr<membership::Cluster> cluster_;
   std::unique_ptr<lease::Lessor> lessor_;
   std::optional<auth::Store> users_;
-  std::optional<server::Logins> logins_;
-  std::optional<server::Authorizer> authorizer_;
-  server::Alarms alarms_{metrics_};
+  std::optional<member::Logins> logins_;
+  std::optional<member::Authorizer> authorizer_;
+  member::Alarms alarms_{metrics_};
   raft::ConfState conf_state_;
   raft::EntryId last_;
   backend::WriteBatch batch_;

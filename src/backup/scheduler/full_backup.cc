@@ -277,7 +277,7 @@ Status AbortUploadsIfAllowed(Archive& archive) {
 
 Status WriteBackup(const Environment& env,
                    Archive& archive,
-                   server::PinnedState state,
+                   member::PinnedState state,
                    const WorkControl& control,
                    const WorkControl& hash_control,
                    Manifest* manifest) {
@@ -289,7 +289,7 @@ Status WriteBackup(const Environment& env,
   // steps ran in sequence, the second step's view would stay open during the first step's scan.
   HashTask hashing(state.view, hash_control);
   std::unique_ptr<TaskHandle> hash_thread = env.start_task("backup-hash", hashing);
-  auto stream = server::OpenSnapshot(std::move(state), control);
+  auto stream = member::OpenSnapshot(std::move(state), control);
   hash_thread.reset();
   MS_ASSIGN_OR_RETURN(const auto of_store, hashing.Result());
   MS_CHECK(of_store.ok());

@@ -22,7 +22,7 @@ namespace mainstay::backup {
 // all other steps.
 Status WriteBackup(const Environment& env,
                    Archive& archive,
-                   server::PinnedState state,
+                   member::PinnedState state,
                    const WorkControl& control,
                    const WorkControl& hash_control,
                    Manifest* manifest);

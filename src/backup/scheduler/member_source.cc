@@ -60,7 +60,7 @@ int64_t CountKeys(const mvcc::ReadView& view) {
 }
 
 StatusOr<LogHead> FindLogHead(const MemberSource& member,
-                              const server::PinnedState& state,
+                              const member::PinnedState& state,
                               const LogHead& last,
                               const Environment& env,
                               const WorkControl& control) {

@@ -41,15 +41,15 @@ class MemberSource {
   virtual ~MemberSource() = default;
   virtual Condition condition() const = 0;
   // Returns the ID and the origin (such as a bootstrap or a restore) of the member's data. See
-  // server::Server::lineage().
+  // member::Server::lineage().
   virtual Lineage lineage() const = 0;
   // Returns the names of the cluster's members, separated by commas.
   virtual std::string member_names() const = 0;
   // Waits until the member has applied every entry that was committed before the call.
   virtual Status CatchUp(const WorkControl& control) = 0;
-  // Returns a consistent view of the member's applied state. See server::Server::PinState().
-  virtual server::PinnedState Pin() const = 0;
-  // Reads entries from the member's WAL. See server::Server::ReadLog().
+  // Returns a consistent view of the member's applied state. See member::Server::PinState().
+  virtual member::PinnedState Pin() const = 0;
+  // Reads entries from the member's WAL. See member::Server::ReadLog().
   virtual StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
                                                      Index to,
                                                      size_t bytes_max) const = 0;
@@ -62,7 +62,7 @@ int64_t CountKeys(const mvcc::ReadView& view);
 // Waits up to two seconds for that entry to reach the WAL. `last` is the previous result, which is
 // reused if nothing has been applied since.
 StatusOr<LogHead> FindLogHead(const MemberSource& member,
-                              const server::PinnedState& state,
+                              const member::PinnedState& state,
                               const LogHead& last,
                               const Environment& env,
                               const WorkControl& control);

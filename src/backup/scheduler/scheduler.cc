@@ -583,7 +583,7 @@ class RunningScheduler : public Scheduler {
     const MonoTime began = Now();
     deadline_ = began + p_.settings.timeout;
     MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_control_));
-    server::PinnedState state = p_.member->Pin();
+    member::PinnedState state = p_.member->Pin();
     if (const auto condition = p_.member->condition();
         condition.corrupt_alarm || !condition.healthy) {
       return FailedPrecondition(

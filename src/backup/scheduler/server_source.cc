@@ -17,13 +17,13 @@ namespace {
 
 class ServerAsSource : public MemberSource {
  public:
-  ServerAsSource(server::Server& server, SleepFunction sleep)
+  ServerAsSource(member::Server& server, SleepFunction sleep)
       : server_(server), sleep_(std::move(sleep)) {}
 
   Condition condition() const override {
-    const server::HealthInfo health = server_.GetHealth();
-    const auto is_corrupt = [](const server::AlarmMember& alarm) {
-      return alarm.type == server::AlarmType::kCorrupt;
+    const member::HealthInfo health = server_.GetHealth();
+    const auto is_corrupt = [](const member::AlarmMember& alarm) {
+      return alarm.type == member::AlarmType::kCorrupt;
     };
     return {.healthy = !health.fatal && !health.store_faulty && !health.log_incomplete,
             .disk_stalled = health.disk_stalled,
@@ -53,8 +53,8 @@ class ServerAsSource : public MemberSource {
     }
     // The reply is shared with the callback, which may run after a canceled call has returned.
     const auto result = std::make_shared<std::atomic<std::optional<Error>>>();
-    server_.ReadBarrier(server::Responder::Calling(
-        [result](const server::Reply& reply) { result->store(reply.error); }));
+    server_.ReadBarrier(member::Responder::Calling(
+        [result](const member::Reply& reply) { result->store(reply.error); }));
     Backoff polls(std::chrono::milliseconds(1), objstore::kControlCheckPeriod);
     while (!result->load()) {
       MS_RETURN_IF_ERROR(control.Check());
@@ -64,7 +64,7 @@ class ServerAsSource : public MemberSource {
     return error == Error::kOk ? absl::OkStatus() : Behind(error);
   }
 
-  server::PinnedState Pin() const override { return server_.PinState(); }
+  member::PinnedState Pin() const override { return server_.PinState(); }
 
   StatusOr<std::vector<raft::Entry>> ReadLog(Index from,
                                              Index to,
@@ -81,13 +81,13 @@ class ServerAsSource : public MemberSource {
                                    : "the leader did not confirm its commit index"));
   }
 
-  server::Server& server_;
+  member::Server& server_;
   const SleepFunction sleep_;
 };
 
 }  // namespace
 
-std::unique_ptr<MemberSource> NewServerSource(server::Server& server, SleepFunction sleep) {
+std::unique_ptr<MemberSource> NewServerSource(member::Server& server, SleepFunction sleep) {
   return std::make_unique<ServerAsSource>(server, std::move(sleep));
 }
 

@@ -1,4 +1,4 @@
-// Implements MemberSource on top of a running server::Server, which gives the backup scheduler
+// Implements MemberSource on top of a running member::Server, which gives the backup scheduler
 // access to the member's data and status.
 #pragma once
 
@@ -13,6 +13,6 @@ namespace mainstay::backup {
 // Returns the object through which the backup scheduler reads data from `server`. Its CatchUp()
 // waits by calling `sleep`. The server must outlive the returned object, and must not be stopped
 // while one of the object's methods is running.
-std::unique_ptr<MemberSource> NewServerSource(server::Server& server, SleepFunction sleep);
+std::unique_ptr<MemberSource> NewServerSource(member::Server& server, SleepFunction sleep);
 
 }  // namespace mainstay::backup

@@ -13,7 +13,7 @@
 #include "member/datadir/initial_cluster.h"
 #include "store/membership/member.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kJoinFailed = "failed to join discovery cluster (";
@@ -70,7 +70,7 @@ StatusOr<std::vector<std::string>> ClusterOfService(const Config& config,
 }
 
 struct Source {
-  server::UrlsByName cluster;
+  member::UrlsByName cluster;
   std::string token;
 };
 
@@ -113,7 +113,7 @@ std::vector<std::string> DiscoveryUrls(const Config& config) {
 Status Discover(const Config& config,
                 const FirstBootTools& tools,
                 MemberId self,
-                server::UrlsByName* cluster) {
+                member::UrlsByName* cluster) {
   MS_LOG(kInfo, "Bootstrapping cluster using v3 discovery.");
   DiscoveryParams params{.endpoints = DiscoveryUrls(config),
                          .token = config.discovery_token,
@@ -127,7 +127,7 @@ Status Discover(const Config& config,
     params.user.resize(colon);
   }
   const StatusOr<std::string> text =
-      DiscoverCluster(params, self, server::InitialClusterText(*cluster), tools.call_discovery);
+      DiscoverCluster(params, self, member::InitialClusterText(*cluster), tools.call_discovery);
   if (!text.ok()) {
     return Annotate(absl::StatusCode::kFailedPrecondition, text.status(), kJoinFailed, ")");
   }
@@ -136,7 +136,7 @@ Status Discover(const Config& config,
     return FailedPrecondition(fmt::format("{}discovery: invalid peer URL)", kJoinFailed));
   }
   *cluster = *std::move(parsed);
-  return server::CheckJoinedCluster(config.name, *cluster);
+  return member::CheckJoinedCluster(config.name, *cluster);
 }
 
 }  // namespace
@@ -163,16 +163,16 @@ StatusOr<std::string> ClusterFromDns(const Config& config, NameService& names) {
   return fmt::format("{}", fmt::join(members, ","));
 }
 
-Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options) {
+Status SetFirstBoot(const Config& config, const FirstBootTools& tools, member::Options* options) {
   StatusOr<Source> source = ClusterFromConfig(config, tools.names);
   if (!source.ok()) {
     return Annotate(absl::StatusCode::kFailedPrecondition, source.status(),
                     "error setting up initial cluster: ");
   }
-  server::UrlsByName& cluster = source->cluster;
+  member::UrlsByName& cluster = source->cluster;
   options->initial_cluster_token = source->token;
   if (config.initial_cluster_state == "existing") {
-    MS_RETURN_IF_ERROR(server::CheckJoinedCluster(config.name, cluster));
+    MS_RETURN_IF_ERROR(member::CheckJoinedCluster(config.name, cluster));
     if (!config.discovery_endpoints.empty()) {
       return FailedPrecondition(
           "discovery URL should not be set when joining existing initial cluster");
@@ -186,14 +186,14 @@ Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::O
                            tools.call_peer, tools.names));
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(server::CheckNewCluster(config.name, config.initial_advertise_peer_urls,
+  MS_RETURN_IF_ERROR(member::CheckNewCluster(config.name, config.initial_advertise_peer_urls,
                                              cluster, tools.names));
   const MemberId self = membership::ComputeMemberId(cluster.at(config.name), source->token);
   if (!config.discovery_endpoints.empty()) {
     MS_RETURN_IF_ERROR(Discover(config, tools, self, &cluster));
   }
-  options->initial_cluster = server::InitialMembers(cluster);
+  options->initial_cluster = member::InitialMembers(cluster);
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

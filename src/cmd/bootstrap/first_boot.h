@@ -16,7 +16,7 @@
 #include "cmd/config/config.h"
 #include "member/state/options.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // The DNS, HTTP and sleep functions that a member uses to find its cluster when it starts for the
 // first time. Tests replace them with fakes.
@@ -30,11 +30,11 @@ struct FirstBootTools {
 // Fills in the bootstrap settings for a member that starts for the first time. Sets
 // `options->initial_cluster` for a new cluster, or `options->join` for
 // --initial-cluster-state=existing. Also sets `options->initial_cluster_token`.
-Status SetFirstBoot(const Config& config, const FirstBootTools& tools, server::Options* options);
+Status SetFirstBoot(const Config& config, const FirstBootTools& tools, member::Options* options);
 
 // Looks up the SRV records of --discovery-srv and returns the members in the format of
 // --initial-cluster. DNS provides no member names, so this member is listed under its --name and
 // the other members are numbered, as in "name=url,0=url,1=url".
 StatusOr<std::string> ClusterFromDns(const Config& config, NameService& names);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -9,7 +9,7 @@
 #include "base/common/text.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kGatewayErrorBytesMax = 1000;
@@ -68,4 +68,4 @@ Status GatewayClient::Call(const std::string& path,
   return PostToGateway(*this, path, session.token(), request, response);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

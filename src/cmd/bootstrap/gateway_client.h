@@ -16,7 +16,7 @@ namespace google::protobuf {
 class Message;
 }
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 struct GatewayClient {
   UrlCaller call_url;
@@ -31,4 +31,4 @@ struct GatewayClient {
               google::protobuf::Message* response) const;
 };
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

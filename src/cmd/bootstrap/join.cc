@@ -21,7 +21,7 @@
 #include "cmd/bootstrap/join_advice.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using Members = std::vector<membership::Member>;
@@ -155,12 +155,12 @@ class Joiner {
  public:
   Joiner(const Config& config, const JoinTools& tools) : config_(config), tools_(tools) {}
 
-  StatusOr<server::JoinedCluster> Run() {
+  StatusOr<member::JoinedCluster> Run() {
     std::string logged;
     LogLimit repeats(kRepeatedErrorWindow);
     for (int failures = 0;;) {
       waiting_ = false;
-      StatusOr<server::JoinedCluster> joined = Attempt();
+      StatusOr<member::JoinedCluster> joined = Attempt();
       if (joined.ok() || absl::IsFailedPrecondition(joined.status())) {
         return joined;
       }
@@ -182,7 +182,7 @@ class Joiner {
   enum class Liveness : uint8_t { kDead, kResponds, kConnected };
 
   // Runs all checks before the first change, so that a join that cannot work removes nobody.
-  StatusOr<server::JoinedCluster> Attempt() {
+  StatusOr<member::JoinedCluster> Attempt() {
     const MonoTime dead_since = std::exchange(dead_since_, kNever);
     MS_RETURN_IF_ERROR(ListMembers());
     MS_ASSIGN_OR_RETURN(const std::optional<membership::Member> replaced, FindReplaced());
@@ -422,7 +422,7 @@ class Joiner {
     return absl::OkStatus();
   }
 
-  StatusOr<server::JoinedCluster> AddLearner() {
+  StatusOr<member::JoinedCluster> AddLearner() {
     etcdserverpb::MemberAddRequest request;
     request.mutable_peerurls()->Add(config_.initial_advertise_peer_urls.begin(),
                                     config_.initial_advertise_peer_urls.end());
@@ -436,7 +436,7 @@ class Joiner {
     }
     waiting_ = EtcdErrorOf(status) == Error::kTooManyLearners;
     MS_RETURN_IF_ERROR(status);
-    server::JoinedCluster out{
+    member::JoinedCluster out{
         ClusterId(response.header().cluster_id()), MemberId(response.member().id()), {}};
     int learners = 0;
     for (const membership::Member& member : MembersIn(response)) {
@@ -490,7 +490,7 @@ JoinTools SystemJoinTools(UrlCaller call_client, UrlCaller call_peer) {
           [] { return SystemClock().Now(); }};
 }
 
-StatusOr<server::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools) {
+StatusOr<member::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools) {
   MS_RETURN_IF_ERROR(CheckOwnCertificates(config));
   return Joiner(config, tools).Run();
 }
@@ -498,7 +498,7 @@ StatusOr<server::JoinedCluster> JoinCluster(const Config& config, const JoinTool
 Promoter::Promoter(const Config& config,
                    JoinTools tools,
                    const Clock& clock,
-                   const server::Server& server)
+                   const member::Server& server)
     : config_(config),
       tools_(std::move(tools)),
       clock_(clock),
@@ -576,4 +576,4 @@ Status Promoter::Promote() {
   return EtcdErrorOf(status) == Error::kMemberNotLearner ? absl::OkStatus() : status;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -29,7 +29,7 @@
 #include "cmd/config/config.h"
 #include "member/server/server.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // The functions through which a joining member reaches the outside. Tests replace them with fakes.
 struct JoinTools {
@@ -44,13 +44,13 @@ JoinTools SystemJoinTools(UrlCaller call_client, UrlCaller call_peer);
 
 // Removes the member that --replace names, if any, and adds this member as a learner. Returns the
 // cluster with the ID of this member. Waits while another running learner takes the place.
-StatusOr<server::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools);
+StatusOr<member::JoinedCluster> JoinCluster(const Config& config, const JoinTools& tools);
 
 // Promotes this member once it has caught up, and retries until it is a voter. Does nothing if the
 // member is a voter already. `config`, `clock` and `server` must outlive the Promoter.
 class Promoter : public Task {
  public:
-  Promoter(const Config& config, JoinTools tools, const Clock& clock, const server::Server& server);
+  Promoter(const Config& config, JoinTools tools, const Clock& clock, const member::Server& server);
 
   bool RunOnce() override;
   bool HasMore() const override { return false; }
@@ -66,11 +66,11 @@ class Promoter : public Task {
   const Config& config_;
   const JoinTools tools_;
   const Clock& clock_;
-  const server::Server& server_;
+  const member::Server& server_;
   MonoTime next_removal_check_;
   MonoTime next_attempt_{0};
   size_t attempts_ = 0;
   LogLimit warnings_;
 };
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include "base/x509/files.h"
 #include "base/x509/names.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 Status CheckCertificateFits(const std::string& member,
@@ -86,4 +86,4 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
              : "";
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

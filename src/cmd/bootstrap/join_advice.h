@@ -8,7 +8,7 @@
 #include "base/common/status.h"
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // Returns FailedPrecondition if the peer certificate fits none of the advertised peer URLs. Such a
 // member could become a voter over its own connections, although nobody can connect to it. Only
@@ -19,4 +19,4 @@ Status CheckOwnCertificates(const Config& config);
 // string if none is known.
 std::string_view JoinAdvice(const Config& config, std::string_view endpoint, const Status& error);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

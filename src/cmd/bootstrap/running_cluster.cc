@@ -16,7 +16,7 @@
 #include "base/common/semver.h"
 #include "member/transport/identity.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using std::chrono::seconds;
@@ -29,7 +29,7 @@ struct RunningCluster {
   std::vector<membership::Member> members;
 };
 
-std::vector<std::string> UrlsOfOthers(const server::UrlsByName& cluster, const std::string& name) {
+std::vector<std::string> UrlsOfOthers(const member::UrlsByName& cluster, const std::string& name) {
   std::vector<std::string> out;
   for (const auto& [member, urls] : cluster) {
     if (member != name) {
@@ -92,13 +92,13 @@ std::string Describe(const RunningCluster& cluster) {
 // member ID for each name that had to match. `name` is the name of this member.
 StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& running,
                                                        const std::string& name,
-                                                       const server::UrlsByName& cluster,
+                                                       const member::UrlsByName& cluster,
                                                        NameService& names) {
   // A member that has lost its data still has the flags with which it joined. They list the members
   // of that time, so only its own entry has to match.
   for (const membership::Member& member : running.members) {
     if (member.name == name && !member.client_urls.empty() &&
-        server::CompareUrls(member.peer_urls, cluster.at(name), names).ok()) {
+        member::CompareUrls(member.peer_urls, cluster.at(name), names).ok()) {
       return std::map<std::string, MemberId>{{name, member.id}};
     }
   }
@@ -114,7 +114,7 @@ StatusOr<std::map<std::string, MemberId>> MatchMembers(const RunningCluster& run
     });
     if (match == cluster.end()) {
       match = std::ranges::find_if(cluster, [&](const auto& named) {
-        differs = server::CompareUrls(member.peer_urls, named.second, names);
+        differs = member::CompareUrls(member.peer_urls, named.second, names);
         return differs.ok();
       });
     }
@@ -233,7 +233,7 @@ Status CheckCompatible(const std::vector<membership::Member>& others,
   return versions.empty() ? incompatible : absl::OkStatus();
 }
 
-StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
+StatusOr<member::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const UrlCaller& call_url,
                                                    NameService& names) {
   const StatusOr<RunningCluster> running =
@@ -260,7 +260,7 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
             "error validating peerURLs {}: two members share the URLs of one", Describe(*running))),
         kAddAdvice);
   }
-  server::JoinedCluster out{running->id, self->second, {}};
+  member::JoinedCluster out{running->id, self->second, {}};
   std::vector<membership::Member> others;
   size_t learners = 0;
   for (const membership::Member& member : running->members) {
@@ -279,12 +279,12 @@ StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
   return out;
 }
 
-server::PeerGetter PeerGetterOf(UrlCaller call_url) {
+member::PeerGetter PeerGetterOf(UrlCaller call_url) {
   return [call_url = std::move(call_url)](const std::string& url,
-                                          const char* path) -> StatusOr<server::PeerDocument> {
+                                          const char* path) -> StatusOr<member::PeerDocument> {
     MS_ASSIGN_OR_RETURN(transport::UrlResponse got, call_url(url, {.path = path}, kSurveyTimeout));
-    return server::PeerDocument{got.response.status, got.cluster, std::move(got.response.body)};
+    return member::PeerDocument{got.response.status, got.cluster, std::move(got.response.body)};
   };
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -17,7 +17,7 @@
 #include "member/transport/network.h"
 #include "store/membership/member.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // A function that sends an HTTP request to a URL. In production it is transport::CallUrl() with
 // suitable TLS options.
@@ -33,7 +33,7 @@ Status CheckCompatible(const std::vector<membership::Member>& others,
 
 struct JoinParams {
   const std::string& name;            // The name of this member.
-  const server::UrlsByName& cluster;  // The parsed --initial-cluster.
+  const member::UrlsByName& cluster;  // The parsed --initial-cluster.
   // Timeout of each HTTP request that asks another member for its version or downgrade status.
   std::chrono::nanoseconds timeout{0};
   size_t learners_max = 1;
@@ -42,11 +42,11 @@ struct JoinParams {
 // members. Fails unless the cluster has exactly the members in `params.cluster`, including this
 // one, and runs a compatible version. If this member has served before, the other members in
 // `params.cluster` may be out of date.
-StatusOr<server::JoinedCluster> JoinRunningCluster(const JoinParams& params,
+StatusOr<member::JoinedCluster> JoinRunningCluster(const JoinParams& params,
                                                    const UrlCaller& call_url,
                                                    NameService& names);
 
 // Returns a PeerGetter that sends its requests through `call_url`, with a timeout of one second.
-server::PeerGetter PeerGetterOf(UrlCaller call_url);
+member::PeerGetter PeerGetterOf(UrlCaller call_url);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

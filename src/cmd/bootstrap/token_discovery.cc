@@ -11,7 +11,7 @@
 #include "cmd/bootstrap/gateway_client.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using std::chrono::seconds;
@@ -151,4 +151,4 @@ StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
   return Discovery(params, id, call_url).Join(member);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "base/common/types.h"
 #include "cmd/bootstrap/running_cluster.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 struct DiscoveryParams {
   std::vector<std::string> endpoints;  // URLs of the discovery cluster.
@@ -37,4 +37,4 @@ StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       const std::string& member,
                                       const UrlCaller& call_url);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

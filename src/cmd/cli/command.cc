@@ -8,7 +8,7 @@
 
 #include "base/common/go_text.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Returns the flags that the last command in `path` inherits from its ancestors, starting with
@@ -347,4 +347,4 @@ void Err(std::string_view text) {
   std::fwrite(text.data(), 1, text.size(), stderr);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

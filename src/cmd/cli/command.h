@@ -17,7 +17,7 @@
 
 #include "cmd/cli/flags.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Process exit codes. Except for kExitMissing, they have the same values as in etcdctl.
 inline constexpr int kExitOk = 0;
@@ -102,13 +102,13 @@ void Out(std::string_view text);
 // Writes `text` to stderr.
 void Err(std::string_view text);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd
 
 // Evaluates `step`, which yields an exit code. If that code is not kExitOk, the calling function
 // returns it.
 #define MS_RETURN_IF_FAILED(step)                                                    \
   do {                                                                               \
-    if (const int ms_exit_code = (step); ms_exit_code != ::mainstay::cli::kExitOk) { \
+    if (const int ms_exit_code = (step); ms_exit_code != ::mainstay::cmd::kExitOk) { \
       return ms_exit_code;                                                           \
     }                                                                                \
   } while (false)

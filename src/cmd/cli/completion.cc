@@ -4,7 +4,7 @@
 
 #include <vector>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // The completions that the shell offers after one command.
@@ -110,4 +110,4 @@ std::string CompletionScript(const std::string& program,
   return "";
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the completion script for `shell`, which is "bash", "zsh", "fish" or "powershell".
 // Returns an empty string for any other shell.
@@ -15,4 +15,4 @@ std::string CompletionScript(const std::string& program,
                              const Command& root,
                              std::string_view shell);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 StatusOr<std::vector<std::string>> DiscoverEndpoints(NameService& names,
                                                      const std::string& domain,
@@ -31,4 +31,4 @@ StatusOr<std::vector<std::string>> DiscoverEndpoints(NameService& names,
   return out;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 #include "base/common/status.h"
 #include "base/env/name_service.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns an https:// URL for each SRV record of _etcd-client-ssl._tcp.`domain`. If
 // `allow_plaintext` is true, it also returns an http:// URL for each record of
@@ -18,4 +18,4 @@ StatusOr<std::vector<std::string>> DiscoverEndpoints(NameService& names,
                                                      const std::string& suffix,
                                                      bool allow_plaintext);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 #include "base/common/go_text.h"
 #include "base/common/text.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 std::string_view TypeName(FlagType type) {
@@ -251,4 +251,4 @@ std::string FlagUsages(const std::vector<FlagSpec>& flags, bool with_hidden) {
   return out;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

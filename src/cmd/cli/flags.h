@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 enum class FlagType { kBool, kString, kInt, kUint, kDuration, kStrings };
 
@@ -81,4 +81,4 @@ class FlagSet {
 // flags are included only if `with_hidden` is true.
 std::string FlagUsages(const std::vector<FlagSpec>& flags, bool with_hidden = false);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

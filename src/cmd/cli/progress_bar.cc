@@ -11,7 +11,7 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 ProgressBar::ProgressBar(int64_t total, std::function<int64_t()> done) {
   if (::isatty(STDERR_FILENO) == 0) {
@@ -30,4 +30,4 @@ ProgressBar::ProgressBar(int64_t total, std::function<int64_t()> done) {
   });
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

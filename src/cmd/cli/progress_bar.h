@@ -8,7 +8,7 @@
 #include <functional>
 #include <thread>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class ProgressBar {
  public:
@@ -20,4 +20,4 @@ class ProgressBar {
   std::jthread painter_;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

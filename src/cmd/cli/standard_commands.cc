@@ -6,7 +6,7 @@
 #include "base/release/release.h"
 #include "cmd/cli/completion.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kUtilityGroup = "Utility commands";
@@ -82,4 +82,4 @@ Command HelpCommand() {
           .run = [](Invocation&) { return kExitOk; }};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -3,7 +3,7 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the `version` command, which prints the etcd and Mainstay versions.
 Command VersionCommand();
@@ -14,4 +14,4 @@ Command CompletionCommand();
 // Returns the `help` command, which prints the help of another command.
 Command HelpCommand();
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

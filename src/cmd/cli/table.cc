@@ -7,7 +7,7 @@
 
 #include "base/common/text.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 struct Border {
@@ -124,4 +124,4 @@ std::string RenderColumns(const std::vector<std::string>& head,
   return out;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 enum class TableStyle {
   kUnicode,  // Unicode box-drawing characters, as in etcdctl 3.7.
@@ -30,4 +30,4 @@ inline constexpr size_t kColumnGap = 2;
 std::string RenderColumns(const std::vector<std::string>& head,
                           const std::vector<std::vector<std::string>>& rows);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -23,7 +23,7 @@
 #include "member/state/options.h"
 #include "net/server/server.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // The TLS flags of either the client port or the peer port.
 struct TlsConfig {
@@ -36,8 +36,8 @@ struct TlsConfig {
 };
 
 // Returns the default options of a member that serves the Kubernetes cluster with `layout`.
-inline server::Options MemberDefaults(const kube::Layout& layout) {
-  server::Options options;
+inline member::Options MemberDefaults(const kube::Layout& layout) {
+  member::Options options;
   options.key_schema = std::make_shared<kube::Layout>(layout);
   return options;
 }
@@ -47,9 +47,9 @@ struct Config {
 
   // The options structs of the server's components. A flag whose value needs no conversion is
   // parsed directly into one of these structs.
-  server::Options member = MemberDefaults(kube::Layout());
+  member::Options member = MemberDefaults(kube::Layout());
   net::ServerOptions listeners;
-  rpc::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};
+  api::ServicesOptions services{.log = {.cost_interval = std::chrono::minutes(1)}};
   http::FrontOptions front{};
   backup::Settings backups;
 
@@ -182,4 +182,4 @@ struct FeatureGate {
 // Returns the feature gates that --feature-gates accepts, which are those of etcd 3.7.
 const std::vector<FeatureGate>& KnownFeatureGates();
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -22,7 +22,7 @@
 #include "cmd/config/config.h"
 #include "cmd/config/flag_table.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 // Maximum number of maps to visit. YAML aliases could otherwise make a small file recurse forever.
@@ -262,4 +262,4 @@ std::string LoadConfigFile(const std::string& path,
   return {};
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

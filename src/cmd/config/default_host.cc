@@ -6,7 +6,7 @@
 
 #include "base/env/address.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 StatusOr<std::string> DefaultHost() {
   // These addresses are reserved for documentation (RFC 5737, RFC 3849), so only the default route
@@ -30,4 +30,4 @@ StatusOr<std::string> DefaultHost() {
   return NotFound("could not find default route");
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -6,10 +6,10 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // Returns the local address of the interface that has the default route, preferring IPv4. Sends no
 // packets. Returns NotFound if there is no default route.
 StatusOr<std::string> DefaultHost();
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -13,7 +13,7 @@
 
 #include "base/common/go_text.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 template <class T>
@@ -188,12 +188,12 @@ const FlagRow kMemberFlags[] = {
      .help = "Path of a dedicated directory for the write-ahead log (WAL). The default is "
              "member/wal in the data directory."},
     {.name = "snapshot-count",
-     .value = Into(&server::Options::snapshot_count),
+     .value = Into(&member::Options::snapshot_count),
      .help = "Number of applied Raft entries after which the WAL is truncated. It is truncated "
              "earlier if the entries are large, but never before the store has been flushed to "
              "disk, which can take a minute."},
     {.name = "snapshot-catchup-entries",
-     .value = Into(&server::Options::snapshot_catchup_entries),
+     .value = Into(&member::Options::snapshot_catchup_entries),
      .help = "Number of Raft entries to keep so that a slow follower can catch up without a "
              "snapshot. They normally take at most half of the space that --max-wals allows."},
     {.name = "max-snapshots",
@@ -201,7 +201,7 @@ const FlagRow kMemberFlags[] = {
      .no_effect = "snapshots are not kept as files",
      .deprecation = "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."},
     {.name = "max-wals",
-     .value = Into(&server::Options::max_wals),
+     .value = Into(&member::Options::max_wals),
      .help = "Number of 64 MB WAL segments to keep, even if the store no longer needs them. 0 "
              "keeps all segments. Fewer are kept while disk space is short."},
     {.name = "heartbeat-interval",
@@ -213,7 +213,7 @@ const FlagRow kMemberFlags[] = {
              "milliseconds. It must be at least five times --heartbeat-interval and at most "
              "50000."},
     {.name = "initial-election-tick-advance",
-     .value = Into(&server::Options::initial_election_tick_advance),
+     .value = Into(&member::Options::initial_election_tick_advance),
      .help = "Shorten the first election timeout after startup, so that the cluster elects a "
              "leader sooner."},
     {.name = "member-address",
@@ -236,7 +236,7 @@ const FlagRow kMemberFlags[] = {
      .value = Urls(&Config::listen_metrics_urls),
      .help = "Comma-separated additional URLs that serve /metrics and the health endpoints."},
     {.name = "quota-backend-bytes",
-     .value = Bytes(Into(&server::Options::quota_backend_bytes)),
+     .value = Bytes(Into(&member::Options::quota_backend_bytes)),
      .help = "Size of the store, in bytes, at which the member raises the NOSPACE alarm and "
              "rejects writes. 0 means 2 GiB, and a negative value disables the quota."},
     {.name = "backend-bbolt-freelist-type",
@@ -249,10 +249,10 @@ const FlagRow kMemberFlags[] = {
      .value = Discard<int64_t>(),
      .no_effect = "the store is written after each batch of applied entries"},
     {.name = "max-txn-ops",
-     .value = Into(&rpc::ServicesOptions::txn_ops_max),
+     .value = Into(&api::ServicesOptions::txn_ops_max),
      .help = "Maximum number of operations in one transaction."},
     {.name = "max-request-bytes",
-     .value = Bytes(Into(&server::Options::max_request_bytes)),
+     .value = Bytes(Into(&member::Options::max_request_bytes)),
      .help = "Maximum size of a client request, in bytes."},
     {.name = "memory-limit-bytes",
      .value = Bytes(Into(&Config::memory_limit_bytes)),
@@ -394,10 +394,10 @@ const FlagRow kClusteringFlags[] = {
      .value = OneOf(&Config::discovery_fallback, {"exit", "proxy"}, ""),
      .no_effect = "the process always exits if discovery fails"},
     {.name = "strict-reconfig-check",
-     .value = Into(&server::Options::strict_reconfig_check),
+     .value = Into(&member::Options::strict_reconfig_check),
      .help = "Reject membership changes that would leave too few healthy members for a quorum."},
     {.name = "pre-vote",
-     .value = Into(&server::Options::pre_vote),
+     .value = Into(&member::Options::pre_vote),
      .help = "Use Raft's pre-vote phase, which keeps a member that rejoins after a partition from "
              "disrupting the leader."},
     {.name = "auto-compaction-mode",
@@ -572,13 +572,13 @@ const FlagRow kMonitoringFlags[] = {
              "keep rotated files), maxbackups (number of rotated files), localtime and compress. "
              "A maxage or maxbackups of 0 means no limit."},
     {.name = "warning-apply-duration",
-     .value = Into(&server::Options::warning_apply_duration),
+     .value = Into(&member::Options::warning_apply_duration),
      .help = "Log a warning if applying an entry or executing a read takes longer than this."},
     {.name = "warning-unary-request-duration",
-     .value = Into(&rpc::RequestLogOptions::slow_request),
+     .value = Into(&api::RequestLogOptions::slow_request),
      .help = "Log a warning if a unary request takes longer than this."},
     {.name = "client-cost-log-interval",
-     .value = Into(&rpc::RequestLogOptions::cost_interval),
+     .value = Into(&api::RequestLogOptions::cost_interval),
      .help = "Interval at which to log the clients that cause the most load, from 1s to 24h. 0 "
              "disables this log line."},
 };
@@ -618,38 +618,38 @@ const FlagRow kTracingFlags[] = {
 
 const FlagRow kFeatureFlags[] = {
     {.name = "corrupt-check-time",
-     .value = Into(&server::Options::corrupt_check_time),
+     .value = Into(&member::Options::corrupt_check_time),
      .help = "Interval at which the leader compares the hashes of the members' stores to detect "
              "corruption. 0 disables this check."},
     {.name = "compact-hash-check-time",
-     .value = Into(&server::Options::compact_hash_check_time),
+     .value = Into(&member::Options::compact_hash_check_time),
      .help = "Interval at which the leader compares the hashes that the members computed at "
              "recent compactions. It applies only with the feature gate CompactHashCheck."},
     {.name = "compaction-batch-limit",
-     .value = Into(&server::Options::compaction_batch_limit),
+     .value = Into(&member::Options::compaction_batch_limit),
      .help = "Number of revisions that a compaction deletes between two pauses."},
     {.name = "compaction-sleep-interval",
-     .value = Into(&server::Options::compaction_sleep_interval),
+     .value = Into(&member::Options::compaction_sleep_interval),
      .help = "Minimum pause between two batches of a compaction. With 0, the compaction paces "
              "itself."},
     {.name = "emergency-compaction",
-     .value = Into(&server::Options::emergency_compaction),
+     .value = Into(&member::Options::emergency_compaction),
      .help = "Compact the oldest history when writes are about to be refused for lack of space. "
              "With --auto-compaction-retention, this is off unless the flag is set explicitly."},
     {.name = "emergency-compaction-retention",
-     .value = Into(&server::Options::emergency_retention),
+     .value = Into(&member::Options::emergency_retention),
      .help = "Recent history that an emergency compaction always keeps, from 1s to 1h."},
     {.name = "protected-prefixes",
-     .value = Into(&server::Options::protected_prefixes),
+     .value = Into(&member::Options::protected_prefixes),
      .help = "Comma-separated key prefixes whose writes go first under overload and keep working "
              "when the store is full. A * stands for one directory. The leases of Kubernetes are "
              "always protected."},
     {.name = "watch-progress-notify-interval",
-     .value = Into(&server::Options::watch_progress_interval),
+     .value = Into(&member::Options::watch_progress_interval),
      .help = "Interval between progress notifications to idle watchers that request them. 0 means "
              "10m, and the minimum is 100ms."},
     {.name = "watch-follow-up-notifications",
-     .value = Into(&server::Options::watch_follow_ups),
+     .value = Into(&member::Options::watch_follow_ups),
      .help = "After a progress request, report new revisions to the watch stream for 120ms. This "
              "speeds up consistent reads in Kubernetes. With false, only the request gets a "
              "response, as in etcd."},
@@ -662,7 +662,7 @@ const FlagRow kFeatureFlags[] = {
      .help = "Defragment in the background at startup if that would free at least this many "
              "megabytes. 0 disables it."},
     {.name = "max-learners",
-     .value = Into(&server::Options::learners_max),
+     .value = Into(&member::Options::learners_max),
      .help = "Maximum number of learners in the cluster."},
 };
 
@@ -709,19 +709,19 @@ const FlagRow kUnsafeFlags[] = {
              "The flag is refused while the other members have a quorum, and is ignored if the "
              "previous start had it too."},
     {.name = "force-new-cluster-despite-quorum",
-     .value = Into(&server::Options::force_despite_quorum),
+     .value = Into(&member::Options::force_despite_quorum),
      .help = "Carry out --force-new-cluster although the other members have a quorum. They stop "
              "when they reach this member, and the writes that only they have are lost."},
     {.name = "force-vote",
-     .value = Into(&server::Options::force_vote),
+     .value = Into(&member::Options::force_vote),
      .help = "Let a member that has lost part of its WAL vote immediately, instead of after it "
              "has fetched the missing entries. Acknowledged writes may be lost."},
     {.name = "raise-cluster-version",
-     .value = Into(&server::Options::raise_cluster_version),
+     .value = Into(&member::Options::raise_cluster_version),
      .help = "Let this member, as leader, raise a cluster version of 3.5 or 3.6 once all members "
              "support a newer one. Members that run the older etcd can then no longer rejoin."},
     {.name = "unsafe-no-fsync",
-     .value = Into(&server::Options::unsafe_no_fsync),
+     .value = Into(&member::Options::unsafe_no_fsync),
      .help = "Acknowledge writes without syncing them to disk. Acknowledged writes can be lost if "
              "the machine crashes."},
 };
@@ -792,4 +792,4 @@ void AddSettings(const Config& config, LogLine& line) {
   }
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include "base/common/log.h"
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 // Describes how to parse and print the value of a flag.
 struct FlagValue {
@@ -65,4 +65,4 @@ struct Replacement {
 // value. Replacement::flag is empty if the flag has no replacement.
 Replacement ReplaceExperimental(std::string_view name, std::string_view value);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

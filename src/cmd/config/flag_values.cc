@@ -9,7 +9,7 @@
 #include "cmd/config/config.h"
 #include "cmd/config/flag_table.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 std::vector<std::string> SplitComma(std::string_view text) {
   std::vector<std::string> out = Split(text, ',');
@@ -101,4 +101,4 @@ bool Config::gate(const std::string& gate_name) const {
   return false;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

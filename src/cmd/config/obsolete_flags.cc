@@ -5,7 +5,7 @@
 
 #include "cmd/config/flag_table.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 
 bool IsIgnoredFlag(std::string_view name) {
   static constexpr std::array<std::string_view, 15> kIgnored = {"cluster-active-size",
@@ -69,4 +69,4 @@ Replacement ReplaceExperimental(std::string_view name, std::string_view value) {
   return {};
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

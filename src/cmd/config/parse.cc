@@ -12,7 +12,7 @@
 #include "cmd/config/flag_table.h"
 #include "member/state/version.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 // The output of --version. The first four lines have etcd's format, because tools parse them.
@@ -62,7 +62,7 @@ class Parser {
       return std::move(out_);
     }
     if (version_) {
-      out_.to_stdout = fmt::format(fmt::runtime(kVersionText), server::kServerVersion,
+      out_.to_stdout = fmt::format(fmt::runtime(kVersionText), member::kServerVersion,
                                    release::kCommit, kArch, release::kVersion);
       return End(0);
     }
@@ -356,4 +356,4 @@ ParseOutcome ParseCommandLine(const std::vector<std::string>& args,
   return Parser(args, environment).Run();
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -9,7 +9,7 @@
 #include "cmd/config/config.h"
 #include "cmd/config/flag_table.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 // Returns true if the operator has set `flag`. The configuration file does not record every key in
@@ -101,4 +101,4 @@ std::string ExpandShorthands(Config* config) {
   return config->member_address.empty() ? "" : ExpandMemberAddress(config);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "cmd/config/flag_table.h"
 #include "member/space/prefix_quota.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using Notes = std::vector<ParseOutcome::Note>;
@@ -208,7 +208,7 @@ std::string CheckTiming(const Config& c) {
   return {};
 }
 
-std::string CheckSpaceSettings(const server::Options& options) {
+std::string CheckSpaceSettings(const member::Options& options) {
   if (options.emergency_retention < std::chrono::seconds(1) ||
       options.emergency_retention > std::chrono::hours(1)) {
     return "--emergency-compaction-retention must be between 1s and 1h; use "
@@ -218,7 +218,7 @@ std::string CheckSpaceSettings(const server::Options& options) {
     return "--protected-prefixes contains an empty prefix, which would protect every key; remove "
            "the extra comma";
   }
-  if (!std::ranges::all_of(options.protected_prefixes, server::HasValidWildcards)) {
+  if (!std::ranges::all_of(options.protected_prefixes, member::HasValidWildcards)) {
     return "a * in --protected-prefixes must be a whole path component that ends with a slash, as "
            "in /tenants/*/locks/";
   }
@@ -249,10 +249,10 @@ std::string SetAutoCompaction(Config* c) {
            "such as 30m or 24h";
   }
   if (retention.value.count() > 0 && periodic) {
-    c->member.auto_compaction_mode = server::AutoCompactionMode::kPeriodic;
+    c->member.auto_compaction_mode = member::AutoCompactionMode::kPeriodic;
     c->member.auto_compaction_retention = retention.value;
   } else if (retention.value.count() > 0) {
-    c->member.auto_compaction_mode = server::AutoCompactionMode::kRevision;
+    c->member.auto_compaction_mode = member::AutoCompactionMode::kRevision;
     c->member.auto_compaction_revisions = retention.value.count();
   }
   return {};
@@ -356,10 +356,10 @@ void FillDefaults(Config* c, Notes* notes) {
     c->log_outputs = {"default"};
   }
   if (c->services.log.slow_request.count() == 0) {
-    c->services.log.slow_request = rpc::RequestLogOptions().slow_request;
+    c->services.log.slow_request = api::RequestLogOptions().slow_request;
   }
   if (c->member.compaction_batch_limit <= 0) {
-    c->member.compaction_batch_limit = server::Options().compaction_batch_limit;
+    c->member.compaction_batch_limit = member::Options().compaction_batch_limit;
   }
   // Cap the interval, so that adding it to the current time cannot overflow.
   c->member.compaction_sleep_interval =
@@ -398,16 +398,16 @@ void FillDefaults(Config* c, Notes* notes) {
 void WarnOfUselessRetention(const Config& c, Notes* notes) {
   const std::string& text = c.auto_compaction_retention;
   const bool is_number = GoParseInt(text, 10).ok();
-  const server::AutoCompactionMode mode = c.member.auto_compaction_mode;
+  const member::AutoCompactionMode mode = c.member.auto_compaction_mode;
   std::string advice;
   if (text.starts_with('-')) {
     advice = "a negative value turns compaction off; use a positive one";
-  } else if (mode == server::AutoCompactionMode::kRevision && !is_number) {
+  } else if (mode == member::AutoCompactionMode::kRevision && !is_number) {
     advice = fmt::format(
         "in revision mode it means {} revisions; give a number, or use "
         "--auto-compaction-mode=periodic",
         c.member.auto_compaction_revisions);
-  } else if (mode == server::AutoCompactionMode::kPeriodic && is_number &&
+  } else if (mode == member::AutoCompactionMode::kPeriodic && is_number &&
              c.member.auto_compaction_retention >= std::chrono::hours(1000)) {
     advice = "in periodic mode it means hours; add a unit, or use --auto-compaction-mode=revision";
   } else {
@@ -446,9 +446,9 @@ std::string CheckTracing(const Config& config) {
   if (config.tracing_sampling_rate < 0) {
     return fmt::format("{}: (tracing sampling rate must be positive)", kInvalid);
   }
-  if (config.tracing_sampling_rate > rpc::kSamplingRateMax) {
+  if (config.tracing_sampling_rate > api::kSamplingRateMax) {
     return fmt::format("{}: (tracing sampling rate must be less than {})", kInvalid,
-                       rpc::kSamplingRateMax);
+                       api::kSamplingRateMax);
   }
   return {};
 }
@@ -460,9 +460,9 @@ std::string CheckCallRecorders(const Config& config) {
     }
   }
   for (const std::string& user : config.audit_log_excluded_users) {
-    if (user.empty() || user.size() > rpc::kExcludedUserBytesMax) {
+    if (user.empty() || user.size() > api::kExcludedUserBytesMax) {
       return fmt::format("each name in --audit-log-exclude-users must have 1 to {} bytes",
-                         rpc::kExcludedUserBytesMax);
+                         api::kExcludedUserBytesMax);
     }
   }
   if (!config.audit_log_file.empty() &&
@@ -509,4 +509,4 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
   return {};
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

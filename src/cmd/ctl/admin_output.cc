@@ -8,7 +8,7 @@
 #include "base/common/status.h"
 #include "cmd/cli/table.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Returns `rows` with the widest columns shortened, so that RenderColumns() fits in `columns`.
@@ -143,4 +143,4 @@ int FailAdminCall(const absl::Status& status) {
   return Fail(kExitError, Message(status).starts_with("mainstay: ") ? Message(status) : text);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

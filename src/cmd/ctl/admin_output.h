@@ -10,7 +10,7 @@
 #include "cmd/session/session.h"
 #include "proto/mainstay/common.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The heading under which `mainstayctl --help` lists the commands that look inside a cluster.
 inline constexpr char kInspectionGroup[] = "Inspection commands";
@@ -60,4 +60,4 @@ int PrintAdminResponse(const Session& session,
 // Prints the error of a call to the Admin service, and returns the exit code.
 int FailAdminCall(const absl::Status& status);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -4,7 +4,7 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 Command GetCommand();
 Command PutCommand();
@@ -48,4 +48,4 @@ Command MakeMirrorCommand();
 // Returns the whole command tree of mainstayctl.
 Command MainstayctlRoot();
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -22,6 +22,6 @@ int main(int argc, char** argv) {
   std::string_view name = argc > 0 ? argv[0] : "mainstayctl";
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
-  return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
-      name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cli::MainstayctlRoot(), args));
+  return mainstay::cmd::ExplainFailure(mainstay::cmd::RunCommandLine(
+      name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cmd::MainstayctlRoot(), args));
 }

@@ -4,7 +4,7 @@
 #include "cmd/pod/pod_command.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 Command MainstayctlRoot() {
   Command root{.name = "mainstayctl",
@@ -48,4 +48,4 @@ Command MainstayctlRoot() {
   return root;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -10,7 +10,7 @@
 // NOLINTNEXTLINE(readability-identifier-naming)
 extern "C" __attribute__((weak)) int mallctl(const char*, void*, size_t*, void*, size_t);
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 Status RetainLittleMemory() {
   // Set the default for new arenas, and the arena of the main thread.
@@ -25,4 +25,4 @@ Status RetainLittleMemory() {
                                                               : ErrnoStatus("prctl", errno);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

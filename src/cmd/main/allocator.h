@@ -3,10 +3,10 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Turns off transparent huge pages, and makes jemalloc return freed pages to the kernel sooner.
 // Another allocator is left as it is. Call this before the member starts its threads.
 Status RetainLittleMemory();
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -17,7 +17,7 @@
 #include "cmd/main/component_options.h"
 #include "cmd/main/rotating_log.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Parses --distributed-tracing-address, which has one of the forms that gRPC for Go accepts.
@@ -61,8 +61,8 @@ std::map<std::string, std::string> TraceResource(const Config& config) {
 
 }  // namespace
 
-StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics) {
-  rpc::CallRecorders recorders;
+StatusOr<api::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics) {
+  api::CallRecorders recorders;
   if (!config.audit_log_file.empty()) {
     MS_ASSIGN_OR_RETURN(const Rotation rotation, ParseRotation(config.audit_log_rotation_json));
     auto file = std::make_unique<RotatingLog>(config.audit_log_file, rotation, SystemClock());
@@ -73,7 +73,7 @@ StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegis
           .Str("advice",
                "make --audit-log-file writable; until then, records wait in a limited buffer");
     }
-    recorders.push_back(rpc::NewAuditLog(
+    recorders.push_back(api::NewAuditLog(
         {.member_name = config.name,
          .excluded_users = config.audit_log_excluded_users,
          .queue_bytes_max = BudgetsOf(config).audit_queue_bytes},
@@ -85,7 +85,7 @@ StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegis
     MS_LOG(kError, "tracing is off, because --distributed-tracing-address is invalid")
         .Str("advice", "use HOST:PORT without a scheme, such as localhost:4317, or unix:///PATH");
   } else if (config.tracing_enabled) {
-    recorders.push_back(rpc::NewTracer({.collector = *std::move(collector),
+    recorders.push_back(api::NewTracer({.collector = *std::move(collector),
                                         .sampling_rate = config.tracing_sampling_rate,
                                         .resource = TraceResource(config),
                                         .version = std::string(release::kVersion)},
@@ -95,4 +95,4 @@ StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegis
   return recorders;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

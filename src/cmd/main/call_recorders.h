@@ -8,11 +8,11 @@
 #include "base/common/status.h"
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Starts the audit log and the tracer, each only if `config` enables it. Fails if the audit log's
 // file cannot be opened. `metrics` must outlive the result.
 // REQUIRES: `config` has been validated.
-StatusOr<rpc::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics);
+StatusOr<api::CallRecorders> OpenCallRecorders(const Config& config, MetricRegistry& metrics);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

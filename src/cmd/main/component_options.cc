@@ -8,7 +8,7 @@
 #include "base/common/url.h"
 #include "net/grpc/grpc.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 namespace {
 
@@ -42,8 +42,8 @@ Budgets BudgetsOf(const Config& config) {
   return out;
 }
 
-server::Options ServerOptions(const Config& config) {
-  server::Options out = config.member;
+member::Options ServerOptions(const Config& config) {
+  member::Options out = config.member;
   out.budgets = BudgetsOf(config);
   out.name = config.name;
   out.data_dir = config.data_dir;
@@ -59,8 +59,8 @@ server::Options ServerOptions(const Config& config) {
   return out;
 }
 
-rpc::ServicesOptions RpcOptions(const Config& config) {
-  rpc::ServicesOptions out = config.services;
+api::ServicesOptions RpcOptions(const Config& config) {
+  api::ServicesOptions out = config.services;
   out.request_bytes_max = config.member.max_request_bytes;
   out.abandoned_bytes_max = BudgetsOf(config).abandoned_bytes;
   out.log.slow_read = config.member.warning_apply_duration;
@@ -89,4 +89,4 @@ net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit&
   return out;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

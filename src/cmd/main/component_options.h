@@ -5,18 +5,18 @@
 
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Returns the budgets for the resources of this process. Flags take precedence.
 Budgets BudgetsOf(const Config& config);
 // Returns the options of the member, except for its bootstrap and authentication token settings.
-server::Options ServerOptions(const Config& config);
+member::Options ServerOptions(const Config& config);
 // Returns the options of the gRPC services.
-rpc::ServicesOptions RpcOptions(const Config& config);
+api::ServicesOptions RpcOptions(const Config& config);
 
 // Returns the options of the client listeners.
 net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections);
 // Returns the options of the listener for --listen-metrics-urls.
 net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -19,7 +19,7 @@
 #include "cmd/main/host_facts.h"
 #include "cmd/main/log_output.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // The following lists hold fnmatch() patterns for the names of flags.
@@ -71,8 +71,8 @@ int64_t WholeSeconds(std::chrono::nanoseconds span) {
   return span / std::chrono::seconds(1);
 }
 
-SyncLatency RecentSyncLatency(const server::Server& server, MonoTime now) {
-  const server::RecentSyncs::Summary recent = server.GetActivity().syncs;
+SyncLatency RecentSyncLatency(const member::Server& server, MonoTime now) {
+  const member::RecentSyncs::Summary recent = server.GetActivity().syncs;
   SyncLatency syncs;
   syncs.set_disabled(server.options().unsafe_no_fsync);
   syncs.set_count(static_cast<int64_t>(recent.count));
@@ -83,11 +83,11 @@ SyncLatency RecentSyncLatency(const server::Server& server, MonoTime now) {
   return syncs;
 }
 
-CompactionFacts Compactions(const server::Server& server, MonoTime started, MonoTime now) {
-  const server::MemberActivity activity = server.GetActivity();
+CompactionFacts Compactions(const member::Server& server, MonoTime started, MonoTime now) {
+  const member::MemberActivity activity = server.GetActivity();
   const mvcc::ReadView view = server.View();
   CompactionFacts facts;
-  facts.set_automatic(server.options().auto_compaction_mode != server::AutoCompactionMode::kOff);
+  facts.set_automatic(server.options().auto_compaction_mode != member::AutoCompactionMode::kOff);
   facts.set_revision(view.revision());
   facts.set_compact_revision(view.compact_revision());
   facts.set_idle_seconds(WholeSeconds(now - std::max(started, activity.last_compaction)));
@@ -162,7 +162,7 @@ void ProcessStatus::FillReport(MemberReport& out) const {
 
 void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
                                     MemberDiagnostics& out) const {
-  const server::Options& options = p_.server.options();
+  const member::Options& options = p_.server.options();
   out.set_id(p_.server.Header().member_id.value());
   out.set_version(release::kVersion);
   out.set_commit(release::kCommit);
@@ -175,7 +175,7 @@ void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
   *out.mutable_syncs() = RecentSyncLatency(p_.server, p_.clock.Now());
   for (const auto& [id, probe] : p_.probes.results()) {
     PeerMeasurement& peer = *out.add_peers();
-    peer.set_member(rpc::admin::DisplayName(*p_.server.Members(), id));
+    peer.set_member(api::admin::DisplayName(*p_.server.Members(), id));
     peer.set_round_trip_seconds(Seconds(probe.round_trip));
     peer.set_clock_ahead_seconds(Seconds(probe.clock_ahead));
     peer.set_clock_error_seconds(Seconds(probe.clock_error));
@@ -188,7 +188,7 @@ void ProcessStatus::FillDiagnostics(const DiagnosticsRequest& request,
     }
   }
   out.set_tls_reload_failed(p_.tls.ReloadFailed());
-  const server::Fill fill = p_.server.space().fill_within_quota();
+  const member::Fill fill = p_.server.space().fill_within_quota();
   out.set_store_used_ratio(static_cast<double>(fill.bytes) /
                            std::max(static_cast<double>(fill.limit), 1.0));
   *out.mutable_compaction() = Compactions(p_.server, started_, p_.clock.Now());
@@ -209,4 +209,4 @@ void ProcessStatus::FillBackups(const BackupPartRequest& request, MemberBackups&
   }
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

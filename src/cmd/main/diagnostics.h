@@ -20,14 +20,14 @@
 #include "net/tls/tls_monitor.h"
 #include "proto/mainstay/diagnostics.pb.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
-class ProcessStatus : public rpc::admin::StatusSource {
+class ProcessStatus : public api::admin::StatusSource {
  public:
   // The references must stay valid for as long as the methods are called.
   struct Params {
     const Config& config;
-    const server::Server& server;
+    const member::Server& server;
     const transport::ProbeTable& probes;
     const net::TlsMonitor& tls;
     const MetricRegistry& metrics;
@@ -53,4 +53,4 @@ std::vector<Setting> EffectiveSettings(const Config& config);
 // credentials in URLs, and the values of unknown environment variables.
 std::string HideSecretsInLog(const Config& config, std::string log);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -17,7 +17,7 @@
 
 #include "base/common/failpoint.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 enum DiskCall : unsigned { kDiskSync = 1, kDiskRename = 2 };
@@ -115,19 +115,19 @@ int SyncBetweenFailpoints(const char* function, int fd) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main
 
 // NOLINTBEGIN(readability-identifier-naming,readability-inconsistent-declaration-parameter-name)
 extern "C" int fsync(int fd) {
-  return mainstay::main::SyncBetweenFailpoints("fsync", fd);
+  return mainstay::cmd::main::SyncBetweenFailpoints("fsync", fd);
 }
 
 extern "C" int fdatasync(int fd) {
-  return mainstay::main::SyncBetweenFailpoints("fdatasync", fd);
+  return mainstay::cmd::main::SyncBetweenFailpoints("fdatasync", fd);
 }
 
 extern "C" int rename(const char* from, const char* to) noexcept {
-  return mainstay::main::CallBetweenFailpoints("rename", mainstay::main::kDiskRename, from, from,
-                                               to);
+  return mainstay::cmd::main::CallBetweenFailpoints("rename", mainstay::cmd::main::kDiskRename,
+                                                    from, from, to);
 }
 // NOLINTEND(readability-identifier-naming,readability-inconsistent-declaration-parameter-name)

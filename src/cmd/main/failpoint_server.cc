@@ -15,7 +15,7 @@
 #include "base/common/text.h"
 #include "net/server/server.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Enables each failpoint of a list of the form NAME=TERMS;NAME=TERMS. If `ignore_unknown` is set,
@@ -142,4 +142,4 @@ StatusOr<std::shared_ptr<net::Server>> StartFailpoints() {
   return server;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

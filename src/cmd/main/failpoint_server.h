@@ -10,11 +10,11 @@ namespace mainstay::net {
 class Server;
 }
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Enables the failpoints in GOFAIL_FAILPOINTS, and starts an HTTP server on the address in
 // GOFAIL_HTTP. Returns that server, or null if the variable is not set. Fails if a variable is
 // malformed or the address cannot be bound.
 StatusOr<std::shared_ptr<net::Server>> StartFailpoints();
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

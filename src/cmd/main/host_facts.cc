@@ -15,7 +15,7 @@
 #include "base/common/go_text.h"
 #include "base/common/utf8.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Returns the first line of a file, or an empty string if the file cannot be read.
@@ -77,4 +77,4 @@ HostFacts DescribeHost(const std::string& data_dir, const std::string& wal_dir) 
   return host;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -8,7 +8,7 @@
 #include "base/env/file_system.h"
 #include "net/http/url.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Creates one listener per address in `urls`. A TLS URL and a plaintext URL may share an address.
@@ -115,4 +115,4 @@ Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* se
   return ListenOn(config.listen_metrics_urls, net::Protocols::kHttpOnly, tls, server);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -9,7 +9,7 @@
 #include "cmd/config/config.h"
 #include "net/server/server.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // The names under which net::TlsMonitor tracks a member's three sets of TLS files: for serving
 // clients, for serving peers, and for connecting to peers.
@@ -40,4 +40,4 @@ Status ListenClients(const Config& config, net::TlsContext* tls, net::Server* se
 // metrics are served before the member is ready for clients.
 Status ListenMetrics(const Config& config, net::TlsContext* tls, net::Server* server);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -6,7 +6,7 @@
 #include <cerrno>
 #include <string_view>
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 Status LockMemory() {
   constexpr std::string_view kAdvice = "--memory-mlock needs CAP_IPC_LOCK or 'ulimit -l unlimited'";
@@ -34,4 +34,4 @@ Status LockMemory() {
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -3,11 +3,11 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Locks the process's memory in RAM, so that it is never swapped out. A page is locked only when it
 // is first used, so unused stack space takes no RAM. Fails if the process has a limit on locked
 // memory (RLIMIT_MEMLOCK) that it is not privileged to exceed.
 Status LockMemory();
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

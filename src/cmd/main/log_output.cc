@@ -20,7 +20,7 @@
 #include "base/env/systemd.h"
 #include "cmd/main/rotating_log.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 constexpr size_t kQueueLines = 8192;
@@ -250,4 +250,4 @@ std::string SetLogLevelByName(const std::string& name) {
       name);
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -13,7 +13,7 @@
 #include "base/common/status.h"
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Opens all destinations in --log-outputs, and returns a LogSink that writes each log line to all
 // of them. Fails if a file cannot be opened or --log-rotation-config-json is malformed.
@@ -28,4 +28,4 @@ std::string RecentLogLines();
 // string.
 std::string SetLogLevelByName(const std::string& name);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

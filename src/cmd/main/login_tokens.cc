@@ -10,7 +10,7 @@
 #include "base/common/log.h"
 #include "store/auth/jwt.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 constexpr uint64_t kKeyFileBytesMax = 1 << 20;
@@ -33,7 +33,7 @@ std::optional<Settings> ParseSettings(std::string_view text) {
   return out;
 }
 
-Status SetJwt(Settings settings, FileSystem& files, server::Options* out) {
+Status SetJwt(Settings settings, FileSystem& files, member::Options* out) {
   auth::JwtOptions options;
   options.method = std::move(settings["sign-method"]);
   if (const std::string& ttl = settings["ttl"]; !ttl.empty()) {
@@ -60,7 +60,7 @@ Status SetJwt(Settings settings, FileSystem& files, server::Options* out) {
 
 }  // namespace
 
-Status SetLoginTokens(const Config& config, FileSystem& files, server::Options* out) {
+Status SetLoginTokens(const Config& config, FileSystem& files, member::Options* out) {
   out->bcrypt_cost = static_cast<int>(config.bcrypt_cost);
   if (config.auth_token_ttl_s > 0) {
     out->simple_token_ttl = std::chrono::seconds(config.auth_token_ttl_s);
@@ -73,14 +73,14 @@ Status SetLoginTokens(const Config& config, FileSystem& files, server::Options* 
     return InvalidArgument("auth: invalid auth options");
   }
   if (kind == "jwt") {
-    out->tokens = server::TokenKind::kJwt;
+    out->tokens = member::TokenKind::kJwt;
     return SetJwt(*std::move(settings), files, out);
   }
   if (kind == "simple") {
     MS_LOG(kWarn, "simple token is not cryptographically signed");
   }
-  out->tokens = kind.empty() ? server::TokenKind::kNone : server::TokenKind::kSimple;
+  out->tokens = kind.empty() ? member::TokenKind::kNone : member::TokenKind::kSimple;
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

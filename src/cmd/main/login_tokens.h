@@ -8,11 +8,11 @@
 #include "cmd/config/config.h"
 #include "member/state/options.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Sets the auth token and password options in `out`, and reads the JWT key files if there are any.
 // Fails if a key file cannot be read. Returns InvalidArgument, with etcd's text, if an option is
 // invalid.
-Status SetLoginTokens(const Config& config, FileSystem& files, server::Options* out);
+Status SetLoginTokens(const Config& config, FileSystem& files, member::Options* out);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

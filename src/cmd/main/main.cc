@@ -21,7 +21,7 @@
 // NOLINTNEXTLINE(readability-identifier-naming)
 extern "C" __attribute__((weak)) int mallctl(const char*, void*, size_t*, void*, size_t);
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 void LogNotes(const ParseOutcome& outcome) {
@@ -123,7 +123,7 @@ int Main(int argc, char** argv) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main
 
 // Options for jemalloc, which reads this variable before main() runs. The environment variable
 // MALLOC_CONF overrides these options. The following settings reduce the resident memory:
@@ -146,5 +146,5 @@ const char* malloc_conf =
 int main(int argc, char** argv) {
   mainstay::ExitOnStopSignals();
   mainstay::IgnoreStraySignals();
-  return mainstay::main::Main(argc, argv);
+  return mainstay::cmd::main::Main(argc, argv);
 }

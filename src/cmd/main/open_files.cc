@@ -7,7 +7,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 StatusOr<OpenFileShares> ClaimOpenFiles(size_t connections_max) {
   // The minimum number of file descriptors that are kept for uses other than accepted connections.
@@ -34,4 +34,4 @@ StatusOr<OpenFileShares> ClaimOpenFiles(size_t connections_max) {
                         .store = static_cast<int>(reserved / 4)};
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -5,7 +5,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // How many file descriptors client and peer connections may use, and how many the store may use.
 // The remaining descriptors are reserved for the WAL, event loops, outgoing peer connections and
@@ -22,4 +22,4 @@ struct OpenFileShares {
 // text, if the limit is too low to leave any for connections. They get at most `connections_max`.
 StatusOr<OpenFileShares> ClaimOpenFiles(size_t connections_max);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -9,7 +9,7 @@
 #include "base/x509/names.h"
 #include "cmd/main/listen.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Returns the TLS options of the peer listeners. As in etcd, setting a CA file makes client
@@ -148,4 +148,4 @@ UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip) {
       };
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -11,7 +11,7 @@
 #include "member/transport/network.h"
 #include "net/tls/tls.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Returns the options of the peer transport. With --peer-auto-tls, creates a self-signed
 // certificate first. Fails, with etcd's text, if a TLS listen URL has no certificate.
@@ -27,4 +27,4 @@ net::ClientTlsOptions JoinTls(const Config& config);
 // It connects from `source_ip`, unless that is empty.
 UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip = {});
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

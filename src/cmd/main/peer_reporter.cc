@@ -7,7 +7,7 @@
 #include "base/common/text.h"
 #include "member/transport/identity.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 constexpr std::chrono::seconds kNamingPeriod(1);
@@ -17,24 +17,24 @@ constexpr std::chrono::seconds kProbeTimeout(1);
 }  // namespace
 
 PeerReporter::PeerReporter(const Clock& clock,
-                           const server::Server& server,
-                           server::UrlsByName flags,
+                           const member::Server& server,
+                           member::UrlsByName flags,
                            UrlCaller call_url)
     : clock_(clock), server_(server), flags_(std::move(flags)), call_url_(std::move(call_url)) {
   NamePeers();
 }
 
 std::vector<membership::Member> PeerReporter::NamePeers() const {
-  const server::Options& options = server_.options();
+  const member::Options& options = server_.options();
   std::map<MemberId, membership::Member> peers = server_.Members()->members;
   // A new member's store has no members until it has applied the first Raft entries. Until then,
   // use the member list from its bootstrap options.
   if (peers.empty() && options.join) {
-    for (const server::JoinedCluster::Peer& peer : options.join->members) {
+    for (const member::JoinedCluster::Peer& peer : options.join->members) {
       peers[peer.id] = {.id = peer.id, .peer_urls = peer.peer_urls};
     }
   } else if (peers.empty()) {
-    for (const server::InitialMember& peer : options.initial_cluster) {
+    for (const member::InitialMember& peer : options.initial_cluster) {
       const MemberId id =
           membership::ComputeMemberId(peer.peer_urls, options.initial_cluster_token);
       peers[id] = {.id = id, .peer_urls = peer.peer_urls, .name = peer.name};
@@ -109,4 +109,4 @@ bool PeerReporter::RunOnce() {
   return true;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -17,15 +17,15 @@
 #include "cmd/bootstrap/running_cluster.h"
 #include "member/server/server.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 class PeerReporter : public Task {
  public:
   // `flags` is the parsed --initial-cluster flag. It supplies the names of the peers that have not
   // yet published their names to the cluster.
   PeerReporter(const Clock& clock,
-               const server::Server& server,
-               server::UrlsByName flags,
+               const member::Server& server,
+               member::UrlsByName flags,
                UrlCaller call_url);
 
   bool RunOnce() override;
@@ -39,8 +39,8 @@ class PeerReporter : public Task {
   void Probe(const membership::Member& peer) const;
 
   const Clock& clock_;
-  const server::Server& server_;
-  const server::UrlsByName flags_;
+  const member::Server& server_;
+  const member::UrlsByName flags_;
   const UrlCaller call_url_;
   MonoTime next_round_{0};
   // When to probe the peers next. It is kNever while there is a leader.
@@ -48,4 +48,4 @@ class PeerReporter : public Task {
   std::vector<membership::Member> to_probe_;
 };
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

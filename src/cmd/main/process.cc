@@ -71,7 +71,7 @@
 #include "store/backend/rocks_environment.h"
 #include "store/membership/member.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Number of threads in the pool for client reads. Reads have their own pool so that they never
@@ -134,8 +134,8 @@ void OnSignal(int signal) {
 
 // Implements --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the defragmentation runs in
 // the background and does not delay startup.
-void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
-  const server::MemberStatus status = server.GetStatus();
+void DefragmentIfWorthIt(member::Server& server, uint64_t threshold_bytes) {
+  const member::MemberStatus status = server.GetStatus();
   if (std::cmp_less(status.db_size_bytes - status.db_size_in_use_bytes, threshold_bytes)) {
     MS_LOG(kInfo, "Skipping defragmentation")
         .Num("current-db-size-bytes", status.db_size_bytes)
@@ -144,7 +144,7 @@ void DefragmentIfWorthIt(server::Server& server, uint64_t threshold_bytes) {
         .Str("bootstrap-defrag-threshold", HumanBytes(threshold_bytes));
     return;
   }
-  server.Defragment(server::Responder::Calling([](const server::Reply& reply) {
+  server.Defragment(member::Responder::Calling([](const member::Reply& reply) {
     if (reply.error != Error::kOk) {
       MS_LOG(kWarn, "failed to defragment").Error(ErrorText(reply.error));
     }
@@ -182,13 +182,13 @@ class Process {
     snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, /*yields=*/true);
     executor_ = NewThreadExecutor(SystemClock());
     tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
-    server::Options options = ServerOptions(config_);
+    member::Options options = ServerOptions(config_);
     MS_RETURN_IF_ERROR(AwaitDataDir(options));
     step_ = kCheckDistribution;
     MS_RETURN_IF_ERROR(CheckDistribution(DataFileSystem(), options));
     MS_RETURN_IF_ERROR(LoadFiles(&options));
     step_ = kOpenAuditLog;
-    MS_ASSIGN_OR_RETURN(rpc::CallRecorders recorders, OpenCallRecorders(config_, *metrics_));
+    MS_ASSIGN_OR_RETURN(api::CallRecorders recorders, OpenCallRecorders(config_, *metrics_));
     MS_RETURN_IF_ERROR(BindPeerPort());
     MS_RETURN_IF_ERROR(BindClientPorts());
     MS_RETURN_IF_ERROR(CheckTakeover(options));
@@ -196,17 +196,17 @@ class Process {
     SetSystemdStatus("Loading the data directory");
     MS_ASSIGN_OR_RETURN(server_, OpenServer(options));
     MS_RETURN_IF_ERROR(OpenBackups());
-    services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
+    services_ = std::make_unique<api::Services>(api::Services::Params{
         RpcOptions(config_), *server_, SystemClock(), *read_pool_, *long_response_pool_,
-        *maintenance_pool_, *metrics_, server::OpenSnapshot});
-    rpc::RegisterEtcdServices(services_->methods());
+        *maintenance_pool_, *metrics_, member::OpenSnapshot});
+    api::RegisterEtcdServices(services_->methods());
     status_.emplace(ProcessStatus::Params{config_, *server_, peers_->probes(), *tls_monitor_,
                                           *metrics_, SystemClock(),
                                           backups_ != nullptr ? backups_->responder() : nullptr});
     admin_.emplace(*services_, &*status_);
     services_->clients().set_server(net_.get());
     services_->set_recorders(std::move(recorders));
-    grpc_front_ = std::make_unique<rpc::GrpcFront>(*services_);
+    grpc_front_ = std::make_unique<api::GrpcFront>(*services_);
     http::FrontOptions front = config_.front;
     front.mainstay_version = release::kVersion;
     front.commit = release::kCommit;
@@ -225,7 +225,7 @@ class Process {
     metrics_net_->SetHandlers(nullptr, metrics_front_.get());
     for (net::Server* server : {net_.get(), metrics_net_.get()}) {
       for (const std::unique_ptr<net::Loop>& loop : server->loops()) {
-        net_loops_.push_back(std::make_unique<rpc::NetLoop>(*services_, *loop));
+        net_loops_.push_back(std::make_unique<api::NetLoop>(*services_, *loop));
       }
       server->AddMetrics(*metrics_);
       MS_RETURN_IF_ERROR(server->Start());
@@ -371,14 +371,14 @@ class Process {
   // Checks that the data and WAL directories are accessible, and waits until no other process holds
   // the data directory's lock. Call this method before binding the ports. The lock holder is
   // usually this member's previous process, which still has the ports open too.
-  Status AwaitDataDir(const server::Options& options) {
+  Status AwaitDataDir(const member::Options& options) {
     step_ = kOpenDataDir;
     FileSystem& files = DataFileSystem();
     MS_RETURN_IF_ERROR(CheckDirectoryAccess("--data-dir", options.data_dir));
-    if (!options.wal_dir.empty() && !server::HasMember(files, options)) {
+    if (!options.wal_dir.empty() && !member::HasMember(files, options)) {
       MS_RETURN_IF_ERROR(CheckDirectoryAccess("--wal-dir", options.wal_dir));
     }
-    const std::string lock_file = options.data_dir + "/member" + server::kLockFile;
+    const std::string lock_file = options.data_dir + "/member" + member::kLockFile;
     return RetryWhileLocked([&]() -> StatusOr<std::unique_ptr<FileLock>> {
              return files.Exists(lock_file) ? files.Lock(lock_file) : nullptr;
            })
@@ -386,7 +386,7 @@ class Process {
   }
 
   // Loads the client TLS files and the auth token keys. BindPeerPort() loads the peer TLS files.
-  Status LoadFiles(server::Options* options) {
+  Status LoadFiles(member::Options* options) {
     step_ = kLoadTls;
     MS_ASSIGN_OR_RETURN(tls_, ClientTls(config_, *tls_monitor_));
     step_ = kLoadTokenKeys;
@@ -417,10 +417,10 @@ class Process {
   // If the member is about to convert an etcd data directory to Mainstay's format, checks for
   // problems that would keep it from serving clients, such as an expired certificate. Startup then
   // fails before the conversion, so the operator can simply start etcd again.
-  Status CheckTakeover(const server::Options& options) {
+  Status CheckTakeover(const member::Options& options) {
     step_ = kOpenDataDir;
-    MS_ASSIGN_OR_RETURN(const server::DataDir dir,
-                        server::SurveyDataDir(DataFileSystem(), options));
+    MS_ASSIGN_OR_RETURN(const member::DataDir dir,
+                        member::SurveyDataDir(DataFileSystem(), options));
     if (!dir.made_by_etcd || dir.in_takeover) {
       return absl::OkStatus();
     }
@@ -434,7 +434,7 @@ class Process {
   void StartObservers() {
     peer_reporter_ = std::make_unique<PeerReporter>(
         SystemClock(), *server_,
-        membership::ParseInitialCluster(config_.initial_cluster).value_or(server::UrlsByName()),
+        membership::ParseInitialCluster(config_.initial_cluster).value_or(member::UrlsByName()),
         call_peer_);
     observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
     if (!config_.join_urls.empty()) {
@@ -502,8 +502,8 @@ class Process {
 
   // Sets the initial cluster in `options`. For a new member, this may involve discovery or requests
   // to a running cluster.
-  Status SetBootstrapOptions(server::Options* options) {
-    if (!server::HasMember(DataFileSystem(), *options)) {
+  Status SetBootstrapOptions(member::Options* options) {
+    if (!member::HasMember(DataFileSystem(), *options)) {
       SetSystemdStatus("Looking for the other members");
       if (!config_.join_urls.empty()) {
         step_ = kJoin;
@@ -531,7 +531,7 @@ class Process {
     // value anyway, because the member needs the value if its very first start was interrupted.
     if (const auto cluster = membership::ParseInitialCluster(config_.initial_cluster);
         cluster.ok()) {
-      options->initial_cluster = server::InitialMembers(*cluster);
+      options->initial_cluster = member::InitialMembers(*cluster);
       options->initial_cluster_token = config_.initial_cluster_token;
     }
     return absl::OkStatus();
@@ -548,7 +548,7 @@ class Process {
     return absl::OkStatus();
   }
 
-  StatusOr<std::unique_ptr<server::Server>> TryOpenServer(const server::Options& options) {
+  StatusOr<std::unique_ptr<member::Server>> TryOpenServer(const member::Options& options) {
     FileSystem& files = DataFileSystem();
     backend::RocksOptions rocks;
     store_disk_.sync_seconds = &AddBackendCommitMetric(*metrics_);
@@ -556,7 +556,7 @@ class Process {
     rocks.memtable_bytes = budgets_.memtable_bytes;
     rocks.open_files_max = open_files_.store;
     rocks.synchronous_check_bytes_max = kCheckedAtStartBytesMax;
-    const server::BackendFactory open = [rocks](const std::string& dir) {
+    const member::BackendFactory open = [rocks](const std::string& dir) {
       return backend::OpenRocks(dir, rocks);
     };
     step_ = kTakeOver;
@@ -565,18 +565,18 @@ class Process {
         config_.skips_v2_check() ? takeover::V2Data::kLeaveBehind : takeover::V2Data::kRefuse));
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(
-        std::unique_ptr<server::Server> server,
-        server::Server::Open(
+        std::unique_ptr<member::Server> server,
+        member::Server::Open(
             options, {SystemClock(), files, SystemRandom(), *executor_, *read_pool_,
                       *maintenance_pool_, *metrics_, open, *peers_, PeerGetterOf(call_peer_)}));
-    if (const Status kept = server::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
+    if (const Status kept = member::KeepEtcdOut(files, options.data_dir + "/member"); !kept.ok()) {
       MS_LOG(kWarn, "failed to mark the data directory so that etcd refuses it")
           .Error(Message(kept));
     }
     return server;
   }
 
-  StatusOr<std::unique_ptr<server::Server>> OpenServer(const server::Options& options) {
+  StatusOr<std::unique_ptr<member::Server>> OpenServer(const member::Options& options) {
     return RetryWhileLocked([&] { return TryOpenServer(options); });
   }
 
@@ -619,16 +619,16 @@ class Process {
   }
 
   std::unique_ptr<transport::Network> peers_;
-  std::unique_ptr<server::Server> server_;
+  std::unique_ptr<member::Server> server_;
   std::unique_ptr<backup::Scheduler> backups_;
-  std::unique_ptr<rpc::Services> services_;
+  std::unique_ptr<api::Services> services_;
   std::optional<ProcessStatus> status_;
-  std::optional<rpc::admin::Service> admin_;
-  std::unique_ptr<rpc::GrpcFront> grpc_front_;
+  std::optional<api::admin::Service> admin_;
+  std::unique_ptr<api::GrpcFront> grpc_front_;
   std::unique_ptr<http::HttpFront> http_front_, metrics_front_;
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_, metrics_net_;
-  std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
+  std::vector<std::unique_ptr<api::NetLoop>> net_loops_;
   std::unique_ptr<PeerReporter> peer_reporter_;
   std::optional<Promoter> promoter_;
   std::vector<std::unique_ptr<TaskHandle>> observers_;
@@ -693,7 +693,7 @@ std::optional<int> RunMember(const Config& config,
   }
   if (process->failed()) {
     const Status status = process->fatal();
-    if (server::WasRemoved(status)) {
+    if (member::WasRemoved(status)) {
       const bool served = process->ready();
       process.reset();
       return LogRemoval(status, served);
@@ -751,4 +751,4 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   }
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -11,18 +11,18 @@
 #include "member/server/server.h"
 #include "member/state/version.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 void LogStart(const Config& config) {
   if (!LogEnabled(LogLevel::kInfo)) {
     return;
   }
   LogLine line(LogLevel::kInfo, __FILE__, __LINE__, "starting an etcd server");
-  line.Str("etcd-version", server::kServerVersion)
+  line.Str("etcd-version", member::kServerVersion)
       .Str("mainstay-version", release::kVersion)
       .Str("git-sha", release::kCommit);
   line.Unsigned("max-cpu-available", ProcessResources().processors)
-      .Bool("member-initialized", server::HasMember(PosixFileSystem(), ServerOptions(config)));
+      .Bool("member-initialized", member::HasMember(PosixFileSystem(), ServerOptions(config)));
   AddSettings(config, line);
 }
 
@@ -59,7 +59,7 @@ int LogRemoval(const Status& status, bool served) {
 }
 
 int LogStartFailure(const Config& config, const StartStep& step, const Status& status) {
-  if (server::WasRemoved(status)) {
+  if (member::WasRemoved(status)) {
     return LogRemoval(status, false);
   }
   if (CauseOf(status) == Cause::kDiscoveryFull) {
@@ -76,4 +76,4 @@ int LogStartFailure(const Config& config, const StartStep& step, const Status& s
   return 1;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

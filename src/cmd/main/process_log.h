@@ -7,7 +7,7 @@
 #include "cmd/config/config.h"
 #include "cmd/main/start_checks.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Logs the versions and the effective value of every flag.
 void LogStart(const Config& config);
@@ -25,4 +25,4 @@ int LogRemoval(const Status& status, bool served);
 // Logs that startup failed in `step`, with advice for the operator, and returns 1.
 int LogStartFailure(const Config& config, const StartStep& step, const Status& status);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

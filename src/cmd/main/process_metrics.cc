@@ -13,7 +13,7 @@
 #include "base/release/release.h"
 #include "member/state/version.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 struct Stat {
@@ -136,14 +136,14 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
   metrics
       .AddGauge("etcd_server_version",
                 "Which version is running. 1 for 'server_version' label with current version.",
-                {{"server_version", server::kServerVersion}})
+                {{"server_version", member::kServerVersion}})
       .Set(1);
   metrics
       .AddGauge("mainstay_build_info",
                 "Always 1. The labels give the Mainstay version, its commit, and the etcd version "
                 "that the server reports.",
                 {{"commit", release::kCommit},
-                 {"etcd_version", server::kServerVersion},
+                 {"etcd_version", member::kServerVersion},
                  {"version", release::kVersion}})
       .Set(1);
   metrics
@@ -172,4 +172,4 @@ Histogram& AddBackendCommitMetric(MetricRegistry& metrics) {
                               ExponentialBuckets(0.001, 2, 14));
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

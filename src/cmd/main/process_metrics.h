@@ -4,7 +4,7 @@
 #include "base/common/metrics.h"
 #include "cmd/config/config.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Registers the process_* and os_fd_* metrics, which are read from the kernel at each scrape.
 void AddProcessMetrics(MetricRegistry& metrics);
@@ -16,4 +16,4 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config);
 // Writes to memory are far more frequent, and would keep a slow disk out of every percentile.
 Histogram& AddBackendCommitMetric(MetricRegistry& metrics);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -19,7 +19,7 @@
 #include "base/common/time_text.h"
 #include "base/env/disk_errors.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 // Makes the file accessible only to its owner, because the server log may contain the names of keys
@@ -204,4 +204,4 @@ Status RotatingLog::CleanUp(WallTime now) const {
   return status;
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -20,7 +20,7 @@
 #include "base/common/status.h"
 #include "base/env/clock.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 struct Rotation {
   uint64_t bytes_max = 100 << 20;
@@ -56,4 +56,4 @@ class RotatingLog {
   std::future<void> cleaning_;  // Declared last, because the cleanup thread uses the fields above.
 };
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

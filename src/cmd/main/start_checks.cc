@@ -19,7 +19,7 @@
 #include "member/datadir/initial_cluster.h"
 #include "member/takeover/takeover.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 void WarnOfIgnoredFlag(const Config& config,
@@ -69,12 +69,12 @@ const Distribution* FindDistribution(FileSystem& files, const std::string& data_
 
 }  // namespace
 
-Status CheckDistribution(FileSystem& files, const server::Options& options) {
+Status CheckDistribution(FileSystem& files, const member::Options& options) {
   const Distribution* const owner = FindDistribution(files, options.data_dir);
   if (owner == nullptr) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(files, options));
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, member::SurveyDataDir(files, options));
   // An interrupted takeover must continue once its fence keeps etcd from starting.
   if (dir.is_new || (dir.made_by_etcd && !files.Exists(dir.wal + takeover::kLogFence))) {
     return FailedPrecondition(
@@ -141,7 +141,7 @@ void StartCleanup::RecordIfAbsent(const std::string& path) {
 
 void StartCleanup::Run() const {
   FileSystem& files = PosixFileSystem();
-  const std::string lock_file = member_dir_ + server::kLockFile;
+  const std::string lock_file = member_dir_ + member::kLockFile;
   StatusOr<std::unique_ptr<FileLock>> lock = std::unique_ptr<FileLock>();
   if (files.Exists(lock_file)) {
     lock = files.Lock(lock_file);
@@ -211,7 +211,7 @@ void WarnOfContradictingFlags(const Config& config,
                       "the other members dial the stored URLs; change them with `mainstayctl "
                       "member update`, or correct the flag");
   }
-  server::UrlsByName stored;
+  member::UrlsByName stored;
   std::set<std::string> stored_urls, given_urls;
   for (const auto& [id, member] : cluster.members) {
     std::vector<std::string>& urls = stored[member.name];
@@ -221,13 +221,13 @@ void WarnOfContradictingFlags(const Config& config,
   // Collect the peer URLs from --initial-cluster. A malformed value yields no URLs, and so triggers
   // the warning below.
   for (const auto& [name, urls] :
-       membership::ParseInitialCluster(config.initial_cluster).value_or(server::UrlsByName())) {
+       membership::ParseInitialCluster(config.initial_cluster).value_or(member::UrlsByName())) {
     given_urls.insert(urls.begin(), urls.end());
   }
   if (config.was_set("initial-cluster") && !config.initial_cluster.empty() &&
       given_urls != stored_urls) {
     WarnOfIgnoredFlag(config, "initial-cluster", config.initial_cluster,
-                      server::InitialClusterText(stored),
+                      member::InitialClusterText(stored),
                       "this is harmless if members were added or removed since the first start. If "
                       "this member should belong to the cluster that the flag names, stop it and "
                       "empty its data directory, which deletes its data");
@@ -246,4 +246,4 @@ void WarnOfContradictingFlags(const Config& config,
   }
 }
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -15,7 +15,7 @@
 #include "member/state/options.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 
 // Returns FailedPrecondition unless this process can write to or create the directory `path`. The
 // error names `flag` and the directory's owner. Does not create anything.
@@ -25,7 +25,7 @@ Status CheckDirectoryAccess(std::string_view flag, const std::string& path);
 // RKE2 or k3s keeps its own etcd. These distributions need etcd's database file when they restart.
 // Only logs a warning if etcd can no longer use the directory, because a refusal would then stop a
 // working member. Does not change anything. See decision D177.
-Status CheckDistribution(FileSystem& files, const server::Options& options);
+Status CheckDistribution(FileSystem& files, const member::Options& options);
 
 // Removes the leftovers of a startup that failed before it created a member on disk. These are the
 // new empty directories, the lock file, and the certificates of --auto-tls and --peer-auto-tls. A
@@ -63,4 +63,4 @@ StartStep ExplainFailure(StartStep step, const Status& error);
 // that is stored in the data directory. `self` is this member's ID.
 void WarnOfContradictingFlags(const Config& config, const membership::View& cluster, MemberId self);
 
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -7,7 +7,7 @@
 #include <cerrno>
 #include <csignal>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 Status ChildProcess::Start(std::vector<std::string> command, std::string_view hidden_prefix) {
   std::vector<char*> arguments, variables;
@@ -74,4 +74,4 @@ void ChildProcess::Reap(int options) {
   }
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

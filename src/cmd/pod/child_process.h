@@ -12,7 +12,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class ChildProcess {
  public:
@@ -39,4 +39,4 @@ class ChildProcess {
   int exit_code_ = 0;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

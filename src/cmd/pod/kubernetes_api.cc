@@ -8,7 +8,7 @@
 #include "base/env/file_system.h"
 #include "base/fetch/http_client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 StatusOr<Json> KubernetesApi::Call(const std::string& api,
                                    const std::string& object,
@@ -90,4 +90,4 @@ Status KubernetesApi::ClearForcedPod() const {
       .status();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -15,7 +15,7 @@
 #include "base/common/json.h"
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 struct ClusterRecord {
   uint64_t cluster_id = 0;   // 0 if there is no record.
@@ -47,4 +47,4 @@ struct KubernetesApi {
                       const std::string& patch = "") const;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -26,7 +26,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/split_marks.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using Words = std::vector<std::string>;
@@ -47,9 +47,9 @@ Words Concat(Words first, const Words& second) {
 }
 
 // Returns the member ID and the cluster ID in `data_dir`.
-StatusOr<server::LogIdentity> IdentityIn(const std::string& data_dir) {
+StatusOr<member::LogIdentity> IdentityIn(const std::string& data_dir) {
   MS_ASSIGN_OR_RETURN(const auto ids,
-                      server::ReadMemberId(PosixFileSystem(), data_dir + "/member"));
+                      member::ReadMemberId(PosixFileSystem(), data_dir + "/member"));
   if (!ids) {
     return Unavailable("the member has no ID yet");
   }
@@ -162,7 +162,7 @@ class Pod {
 
   // Returns the member list as this pod's own member reports it.
   StatusOr<MemberList> ListOwnCluster() {
-    MS_ASSIGN_OR_RETURN(const server::LogIdentity ids, IdentityIn(data_dir_));
+    MS_ASSIGN_OR_RETURN(const member::LogIdentity ids, IdentityIn(data_dir_));
     const std::string url = Url("client-url", ordinal_);
     MS_ASSIGN_OR_RETURN(MemberList list, ListMembers(OptionsFor({url}), own_client_));
     if (list.header().member_id() != ids.member.value()) {
@@ -208,9 +208,9 @@ class Pod {
   // Returns the flags with which the server starts. First creates the cluster if there is none.
   StatusOr<Words> ChooseFlags() {
     const StatusOr<ClusterRecord> record = api_.ReadRecord();
-    server::Options member;
+    member::Options member;
     member.data_dir = data_dir_;
-    if (server::HasMember(PosixFileSystem(), member)) {
+    if (member::HasMember(PosixFileSystem(), member)) {
       MS_RETURN_IF_ERROR(CheckNoRestoreIsPending(record));
       Warn("starting without the cluster record", record.status());
       return FlagsWithData(record.value_or(ClusterRecord()));
@@ -264,7 +264,7 @@ class Pod {
     if (record.forced_pod == name_) {
       // The annotation is never left over, so the server must obey even if its last start was forced.
       MS_RETURN_IF_ERROR(
-          PosixFileSystem().RemoveTree(data_dir_ + "/member" + server::kForceUsedFile));
+          PosixFileSystem().RemoveTree(data_dir_ + "/member" + member::kForceUsedFile));
       MS_RETURN_IF_ERROR(api_.ClearForcedPod());
       return Words{"--force-new-cluster"};
     }
@@ -543,4 +543,4 @@ Command RunPodCommand() {
       .run = RunPod};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

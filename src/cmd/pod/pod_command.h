@@ -15,9 +15,9 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the command `run-pod`.
 Command RunPodCommand();
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

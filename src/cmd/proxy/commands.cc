@@ -25,12 +25,12 @@
 namespace mainstay::proxy {
 namespace {
 
-constexpr cli::FlagSpec kCommonFlags[] = {
+constexpr cmd::FlagSpec kCommonFlags[] = {
     {.name = "listen-addr",
      .default_value = "127.0.0.1:23790",
      .usage = "address (host:port) on which to accept client connections"},
     {.name = "endpoints",
-     .type = cli::FlagType::kStrings,
+     .type = cmd::FlagType::kStrings,
      .default_value = "127.0.0.1:2379",
      .usage = "comma-separated client endpoints of the cluster's members; ignored if "
               "--discovery-srv finds a usable member"},
@@ -40,42 +40,42 @@ constexpr cli::FlagSpec kCommonFlags[] = {
      .usage = "suffix of the SRV service name, to select one of several clusters in the "
               "--discovery-srv domain"},
     {.name = "insecure-discovery",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "use members from SRV records even if they have no valid TLS certificate for the "
               "--discovery-srv domain"},
 };
 
-constexpr cli::FlagSpec kGatewayFlags[] = {
+constexpr cmd::FlagSpec kGatewayFlags[] = {
     {.name = "trusted-ca-file",
      .usage = "CA file for verifying the members that --discovery-srv finds; client traffic "
               "passes through the gateway without being decrypted"},
     {.name = "retry-delay",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "1m0s",
      .usage = "how long to avoid a member after a connection to it has failed; the member is "
               "still tried if no other member is reachable"},
 };
 
-constexpr cli::FlagSpec kGrpcProxyFlags[] = {
+constexpr cmd::FlagSpec kGrpcProxyFlags[] = {
     {.name = "metrics-addr",
      .usage = "additional URL on which to serve only the metrics and health endpoints"},
     {.name = "endpoints-auto-sync-interval",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "0s",
      .usage = "how often to replace the endpoints with the client URLs of the cluster's voting "
               "members; 0 disables this"},
     {.name = "dial-keepalive-time",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "0s",
      .usage = "how long a connection to a member may be idle before the proxy pings it; 0 "
               "disables pings; values below 10s are raised to 10s"},
     {.name = "dial-keepalive-timeout",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "20s",
      .usage = "how long to wait for a member's response to a ping before closing the connection"},
     {.name = "permit-without-stream",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "ping members even on connections that have no open calls"},
     {.name = "advertise-client-url",
@@ -86,39 +86,39 @@ constexpr cli::FlagSpec kGrpcProxyFlags[] = {
      .usage = "key prefix under which this proxy registers itself; member lists then show all "
               "proxies with the same prefix; requires --resolver-ttl"},
     {.name = "resolver-ttl",
-     .type = cli::FlagType::kInt,
+     .type = cmd::FlagType::kInt,
      .default_value = "0",
      .usage = "TTL in seconds of the lease on this proxy's registration; requires "
               "--resolver-prefix"},
     {.name = "namespace",
      .usage = "prefix to add to the keys in KV and Watch requests and to remove from responses"},
     {.name = "enable-pprof",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "accepted for compatibility with etcd, but has no effect"},
     {.name = "data-dir",
      .default_value = "default.proxy",
      .usage = "directory in which --auto-tls stores its certificate and key"},
     {.name = "max-send-bytes",
-     .type = cli::FlagType::kInt,
+     .type = cmd::FlagType::kInt,
      .default_value = "2097152",
      .usage = "maximum size in bytes of a request that the proxy sends to a member"},
     {.name = "max-recv-bytes",
-     .type = cli::FlagType::kInt,
+     .type = cmd::FlagType::kInt,
      .default_value = "2147483647",
      .usage = "maximum size in bytes of a response that the proxy accepts from a member"},
     {.name = "grpc-keepalive-min-time",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "5s",
      .usage = "minimum interval between a client's pings; a client that pings more often is "
               "disconnected"},
     {.name = "grpc-keepalive-interval",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "2h0m0s",
      .usage = "how long a client connection may be idle before the proxy pings it; 0 disables "
               "pings"},
     {.name = "grpc-keepalive-timeout",
-     .type = cli::FlagType::kDuration,
+     .type = cmd::FlagType::kDuration,
      .default_value = "20s",
      .usage = "how long to wait for a client's response to a ping before closing the connection"},
     {.name = "cert",
@@ -127,7 +127,7 @@ constexpr cli::FlagSpec kGrpcProxyFlags[] = {
     {.name = "key", .usage = "private key file for --cert"},
     {.name = "cacert", .usage = "CA file for verifying the members' certificates"},
     {.name = "insecure-skip-tls-verify",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "connect to members over TLS without verifying their certificates; insecure"},
     {.name = "cert-file", .usage = "server certificate file that the proxy presents to clients"},
@@ -135,17 +135,17 @@ constexpr cli::FlagSpec kGrpcProxyFlags[] = {
     {.name = "trusted-ca-file",
      .usage = "CA file for verifying client certificates; if set, every client must present one"},
     {.name = "listen-cipher-suites",
-     .type = cli::FlagType::kStrings,
+     .type = cmd::FlagType::kStrings,
      .usage = "comma-separated TLS 1.2 cipher suites to allow for clients, by their Go names"},
     {.name = "auto-tls",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "serve clients over TLS with a generated, self-signed certificate; ignored if "
               "--cert-file is set"},
     {.name = "client-crl-file",
      .usage = "certificate revocation list for client certificates; requires --trusted-ca-file"},
     {.name = "self-signed-cert-validity",
-     .type = cli::FlagType::kUint,
+     .type = cmd::FlagType::kUint,
      .default_value = "1",
      .usage = "validity period in years of the certificate that --auto-tls generates"},
     {.name = "tls-min-version",
@@ -154,26 +154,26 @@ constexpr cli::FlagSpec kGrpcProxyFlags[] = {
     {.name = "tls-max-version",
      .usage = "highest TLS version to accept from clients: TLS1.2 or TLS1.3; empty means TLS1.3"},
     {.name = "experimental-serializable-ordering",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "never serve a serializable read at a lower revision than an earlier response; a "
               "stale read is repeated as a linearizable read"},
     {.name = "experimental-leasing-prefix",
      .usage = "not supported; the proxy fails to start if this flag is set"},
     {.name = "experimental-enable-grpc-logging",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "log the method, client address, status code and duration of every call"},
     {.name = "debug",
-     .type = cli::FlagType::kBool,
+     .type = cmd::FlagType::kBool,
      .default_value = "false",
      .usage = "enable debug logging"},
     {.name = "memory-limit-bytes",
-     .type = cli::FlagType::kUint,
+     .type = cmd::FlagType::kUint,
      .default_value = "0",
      .usage = "memory from which budgets are derived (0 means the limit of the cgroup or host)"},
     {.name = "max-concurrent-streams",
-     .type = cli::FlagType::kUint,
+     .type = cmd::FlagType::kUint,
      .default_value = "4294967295",
      .usage = "maximum number of concurrent gRPC calls on each client connection"},
 };
@@ -228,12 +228,12 @@ Status ValidateDiscovered(const std::string& endpoint,
   return HandshakeProbe().Run(url, *tls);
 }
 
-StatusOr<std::vector<std::string>> FindEndpoints(const cli::FlagSet& flags) {
+StatusOr<std::vector<std::string>> FindEndpoints(const cmd::FlagSet& flags) {
   std::vector<std::string> endpoints;
   if (const std::string& domain = flags.String("discovery-srv"); !domain.empty()) {
     MS_ASSIGN_OR_RETURN(
         endpoints,
-        cli::DiscoverEndpoints(SystemNames(), domain, flags.String("discovery-srv-name"), true));
+        cmd::DiscoverEndpoints(SystemNames(), domain, flags.String("discovery-srv-name"), true));
     MS_LOG(kInfo, "discovered cluster from SRV")
         .Str("srv-server", domain)
         .Str("endpoints", Join(endpoints, ","));
@@ -268,7 +268,7 @@ void ServeUntilSignal() {
 
 using ProxyMain = Status (*)(const ProxySetup&);
 
-Status StartProxy(ProxyMain run, const cli::FlagSet& flags) {
+Status StartProxy(ProxyMain run, const cmd::FlagSet& flags) {
   // Exit on SIGTERM and SIGINT. This needs explicit handlers, because the proxy may run as PID 1 in
   // a container, and PID 1 ignores signals that have no handler.
   for (const int number : {SIGTERM, SIGINT}) {
@@ -286,21 +286,21 @@ Status StartProxy(ProxyMain run, const cli::FlagSet& flags) {
   return run({flags, std::move(endpoints), files.rlim_cur - files.rlim_cur / 8, ServeUntilSignal});
 }
 
-cli::Command ProxyCommand(const char* name,
+cmd::Command ProxyCommand(const char* name,
                           const char* summary,
-                          std::span<const cli::FlagSpec> own,
+                          std::span<const cmd::FlagSpec> own,
                           ProxyMain run) {
-  cli::Command start{.name = "start", .summary = summary, .flags = {own.begin(), own.end()}};
+  cmd::Command start{.name = "start", .summary = summary, .flags = {own.begin(), own.end()}};
   start.flags.insert(start.flags.end(), std::begin(kCommonFlags), std::end(kCommonFlags));
-  start.run = [run](cli::Invocation& in) {
-    return cli::Fail(cli::kExitError, Message(StartProxy(run, in.flags)));
+  start.run = [run](cmd::Invocation& in) {
+    return cmd::Fail(cmd::kExitError, Message(StartProxy(run, in.flags)));
   };
   return {.name = name, .arguments = "<subcommand>", .summary = summary, .subcommands = {start}};
 }
 
 }  // namespace
 
-cli::Command ProxyRoot() {
+cmd::Command ProxyRoot() {
   return {.name = "mainstay",
           .summary = "Proxies in front of a Mainstay or etcd cluster",
           .subcommands = {

@@ -14,11 +14,11 @@
 namespace mainstay::proxy {
 
 // Returns the root command of mainstay-proxy, with both subcommands and their flags.
-cli::Command ProxyRoot();
+cmd::Command ProxyRoot();
 
 // The startup parameters of the TCP gateway and the gRPC proxy.
 struct ProxySetup {
-  const cli::FlagSet& flags;
+  const cmd::FlagSet& flags;
   // The members' endpoints, from DNS SRV records or --endpoints. Never empty.
   std::vector<std::string> endpoints;
   size_t descriptors_max;  // File descriptors available for connections.

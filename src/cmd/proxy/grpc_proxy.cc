@@ -84,7 +84,7 @@ class ProxyRouter : public net::GrpcRouter {
   const std::unique_ptr<ProxyService> relay_, watch_, keep_alive_;
 };
 
-Status CheckProxyFlags(const cli::FlagSet& flags) {
+Status CheckProxyFlags(const cmd::FlagSet& flags) {
   const bool registers = !flags.String("resolver-prefix").empty();
   if (registers != (flags.Int("resolver-ttl") > 0)) {
     return InvalidArgument(registers
@@ -140,7 +140,7 @@ Status CheckNoCommonName(const std::string& path) {
                    fmt::format("cert has non empty Common Name ({}): {}", names.common_name, path));
 }
 
-client::Options MemberOptions(const cli::FlagSet& flags) {
+client::Options MemberOptions(const cmd::FlagSet& flags) {
   client::Options out;
   out.tls.ca_file = flags.String("cacert");
   out.tls.cert_file = flags.String("cert");
@@ -163,7 +163,7 @@ client::Options MemberOptions(const cli::FlagSet& flags) {
 }
 
 // Returns the TLS context for client connections, or null if they use plaintext.
-StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cli::FlagSet& flags,
+StatusOr<std::unique_ptr<net::TlsContext>> ListenerTls(const cmd::FlagSet& flags,
                                                        net::TlsMonitor& monitor) {
   net::TlsOptions tls{.cert_file = flags.String("cert-file"),
                       .key_file = flags.String("key-file"),
@@ -221,7 +221,7 @@ Status SetFirstEndpoints(net::Loop& loop,
   return result.get();
 }
 
-Status ListenAll(const cli::FlagSet& flags, net::ListenerOptions listener, net::Server& server) {
+Status ListenAll(const cmd::FlagSet& flags, net::ListenerOptions listener, net::Server& server) {
   MS_RETURN_IF_ERROR(server.Listen(listener));
   MS_LOG(kInfo, "listening for gRPC proxy client requests").Str("address", listener.address);
   if (flags.String("metrics-addr").empty()) {
@@ -242,7 +242,7 @@ Status ListenAll(const cli::FlagSet& flags, net::ListenerOptions listener, net::
 }
 
 // Returns the budgets for the resources of this process, and logs them.
-Budgets ProxyBudgets(const cli::FlagSet& flags) {
+Budgets ProxyBudgets(const cmd::FlagSet& flags) {
   const Resources resources = ProcessResources(flags.Uint("memory-limit-bytes"));
   Budgets budgets = BudgetsFor(resources);
   budgets.event_loops = 1;
@@ -251,7 +251,7 @@ Budgets ProxyBudgets(const cli::FlagSet& flags) {
   return budgets;
 }
 
-net::ServerOptions FrontOptions(const cli::FlagSet& flags,
+net::ServerOptions FrontOptions(const cmd::FlagSet& flags,
                                 const Budgets& budgets,
                                 net::ConnectionLimit& connections) {
   net::ServerOptions out;
@@ -280,7 +280,7 @@ net::ServerOptions FrontOptions(const cli::FlagSet& flags,
 }  // namespace
 
 Status RunGrpcProxy(const ProxySetup& setup) {
-  const cli::FlagSet& flags = setup.flags;
+  const cmd::FlagSet& flags = setup.flags;
   SetLogLevel(flags.Bool("debug") ? LogLevel::kDebug : LogLevel::kInfo);
   MS_RETURN_IF_ERROR(CheckProxyFlags(flags));
   MS_RETURN_IF_ERROR(CheckNoCommonName(flags.String("cert")));

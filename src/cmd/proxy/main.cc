@@ -5,6 +5,6 @@
 int main(int argc, char** argv) {
   mainstay::ExitOnStopSignals();
   mainstay::IgnoreStraySignals();
-  return mainstay::cli::RunCommandLine("mainstay", mainstay::proxy::ProxyRoot(),
+  return mainstay::cmd::RunCommandLine("mainstay", mainstay::proxy::ProxyRoot(),
                                        {argv + (argc > 0 ? 1 : 0), argv + argc});
 }

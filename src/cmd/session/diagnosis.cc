@@ -24,7 +24,7 @@
 #include "member/transport/network.h"
 #include "net/http/url.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::chrono::seconds kProbeTimeout(2);
@@ -403,4 +403,4 @@ int ExplainFailure(int exit_code) {
   return exit_code;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

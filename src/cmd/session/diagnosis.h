@@ -12,7 +12,7 @@
 #include "base/common/status.h"
 #include "mainstay/client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Records that `endpoint` did not respond, so that ExplainFailure() probes it later. This is the
 // callback for client::Options::on_no_response.
@@ -32,4 +32,4 @@ void NoteShownError(const Status& status);
 // last. Returns `exit_code` unchanged.
 int ExplainFailure(int exit_code);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 #include "cmd/session/diagnosis.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Returns true if etcd's Go client recognizes `text` (see etcd's api/v3rpc/rpctypes). It prints such
@@ -57,4 +57,4 @@ std::string ErrorText(const absl::Status& status) {
   return RpcErrorText(status) + DetailOf(status);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -6,7 +6,7 @@
 
 #include <grpc/support/log.h>
 
-void mainstay::cli::RedirectGrpcLog(GrpcLogReceiver receiver) {
+void mainstay::cmd::RedirectGrpcLog(GrpcLogReceiver receiver) {
   static const GrpcLogReceiver kReceiver = receiver;
   gpr_set_log_function([](gpr_log_func_args* args) { kReceiver(args->message); });
 }
@@ -20,7 +20,7 @@ void mainstay::cli::RedirectGrpcLog(GrpcLogReceiver receiver) {
 
 #include "base/common/status.h"
 
-void mainstay::cli::RedirectGrpcLog(GrpcLogReceiver receiver) {
+void mainstay::cmd::RedirectGrpcLog(GrpcLogReceiver receiver) {
   class Sink final : public absl::LogSink {
    public:
     explicit Sink(GrpcLogReceiver to) : to_(to) {

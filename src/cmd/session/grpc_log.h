@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 using GrpcLogReceiver = void (*)(std::string_view message);
 
@@ -11,4 +11,4 @@ using GrpcLogReceiver = void (*)(std::string_view message);
 // thread. Only the first call has an effect, and it must precede the first connection.
 void RedirectGrpcLog(GrpcLogReceiver receiver);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -5,7 +5,7 @@
 #include "base/common/coding.h"
 #include "base/common/json_writer.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using google::protobuf::FieldDescriptor;
@@ -85,4 +85,4 @@ std::string ToJsonWithHexIds(const google::protobuf::Message& message) {
   return WriteGoObject(message, true, out).Finish();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

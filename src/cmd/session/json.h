@@ -9,7 +9,7 @@
 
 #include <string>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns `message` as a JSON object.
 std::string ToJson(const google::protobuf::Message& message);
@@ -17,4 +17,4 @@ std::string ToJson(const google::protobuf::Message& message);
 // form with --hex.
 std::string ToJsonWithHexIds(const google::protobuf::Message& message);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

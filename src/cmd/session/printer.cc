@@ -10,7 +10,7 @@
 #include "cmd/session/json.h"
 #include "mainstay/client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kFormatNames[] = {"simple", "fields", "json", "protobuf", "table"};
@@ -408,4 +408,4 @@ Printed Printer::RoleList(const pb::AuthRoleListResponse& response) const {
   return Render(response, simple, fields);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "mainstay/watch.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 namespace pb = ::etcdserverpb;
 
@@ -127,4 +127,4 @@ class Printer {
   bool values_only_;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

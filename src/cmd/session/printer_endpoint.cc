@@ -7,7 +7,7 @@
 #include "cmd/session/json.h"
 #include "cmd/session/printer.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 std::vector<std::string> StatusRow(const EndpointStatus& endpoint) {
@@ -114,4 +114,4 @@ Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
   return Render(responses);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

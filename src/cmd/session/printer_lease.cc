@@ -11,7 +11,7 @@
 #include "cmd/session/json.h"
 #include "cmd/session/printer.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 uint64_t AsUnsigned(int64_t id) {
@@ -130,4 +130,4 @@ Printed Printer::LeaseList(const pb::LeaseLeasesResponse& response) const {
   return Render(response.header(), simple, fields);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -22,7 +22,7 @@
 
 extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kPrefix = "ETCDCTL_";
@@ -401,4 +401,4 @@ std::string PromptForPassword(std::string_view prompt) {
   return line;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

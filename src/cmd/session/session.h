@@ -18,7 +18,7 @@
 #include "cmd/session/printer.h"
 #include "mainstay/client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the flags that every mainstayctl command accepts.
 const std::vector<FlagSpec>& GlobalFlags();
@@ -94,4 +94,4 @@ struct ConnectedSession {
 // not echoed. Returns an empty string at the end of input.
 std::string PromptForPassword(std::string_view prompt);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

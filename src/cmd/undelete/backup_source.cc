@@ -15,9 +15,9 @@ namespace {
 
 constexpr char kHostAdvice[] = "run the command on a member's host as root or as the member's user";
 
-StatusOr<cli::OpenedBackups> OpenAsMember(backup::MemberProcess& member,
-                                          const cli::FlagSet& flags) {
-  cli::OpenedBackups out;
+StatusOr<cmd::OpenedBackups> OpenAsMember(backup::MemberProcess& member,
+                                          const cmd::FlagSet& flags) {
+  cmd::OpenedBackups out;
   MS_ASSIGN_OR_RETURN(out.codec, flags.Changed("backup-key-file")
                                      ? backup::FrameCodec::Load(flags.String("backup-key-file"))
                                      : member.LoadCodec());
@@ -26,8 +26,8 @@ StatusOr<cli::OpenedBackups> OpenAsMember(backup::MemberProcess& member,
   return out;
 }
 
-StatusOr<cli::OpenedBackups> OpenReported(const BackupResponse& response,
-                                          const cli::FlagSet& flags,
+StatusOr<cmd::OpenedBackups> OpenReported(const BackupResponse& response,
+                                          const cmd::FlagSet& flags,
                                           std::string_view url_flag,
                                           Purpose purpose) {
   const auto member = std::ranges::find_if(
@@ -45,19 +45,19 @@ StatusOr<cli::OpenedBackups> OpenReported(const BackupResponse& response,
         fmt::format("the members report an unusable backup target; give --{} URL", url_flag));
   }
   const bool lacks_key =
-      member->encrypted() && cli::FlagOrServerVariable(flags, "backup-key-file").empty();
+      member->encrypted() && cmd::FlagOrServerVariable(flags, "backup-key-file").empty();
   const bool chooses_host = !where->endpoint.empty() || !where->ca_file.empty() ||
                             where->region.find('.') != std::string::npos;
   if (chooses_host || purpose == Purpose::kWriteBack) {
     return FailedPrecondition(fmt::format(
         "to read the backups, {}, or confirm their location with --{}={}{}", kHostAdvice, url_flag,
-        cli::ShellWord(url), lacks_key ? " and give --backup-key-file" : ""));
+        cmd::ShellWord(url), lacks_key ? " and give --backup-key-file" : ""));
   }
   if (lacks_key) {
     return FailedPrecondition(fmt::format(
         "the backups in {} are encrypted; {}, or give --backup-key-file", url, kHostAdvice));
   }
-  StatusOr<cli::OpenedBackups> opened = cli::OpenBackups(flags, url);
+  StatusOr<cmd::OpenedBackups> opened = cmd::OpenBackups(flags, url);
   if (!opened.ok()) {
     return Annotate(absl::StatusCode::kFailedPrecondition, opened.status(),
                     fmt::format("cannot read the backups in {}: ", url),
@@ -69,11 +69,11 @@ StatusOr<cli::OpenedBackups> OpenReported(const BackupResponse& response,
 }  // namespace
 
 StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
-                                        const cli::FlagSet& flags,
+                                        const cmd::FlagSet& flags,
                                         Purpose purpose) {
   const char* const url_flag = flags.Has("backup-url") ? "backup-url" : "from";
   const std::string named = flags.Changed(url_flag) ? flags.String(url_flag)
-                                                    : cli::FlagOrServerVariable(flags, "backup-to");
+                                                    : cmd::FlagOrServerVariable(flags, "backup-to");
   if (flags.Changed(url_flag) && named.empty()) {
     return InvalidArgument(fmt::format("--{} must be the URL of a backup target", url_flag));
   }
@@ -103,7 +103,7 @@ StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
   }
   MS_ASSIGN_OR_RETURN(source.opened, source.member != nullptr ? OpenAsMember(*source.member, flags)
                                      : !named.empty()
-                                         ? cli::OpenBackups(flags, named)
+                                         ? cmd::OpenBackups(flags, named)
                                          : OpenReported(response, flags, url_flag, purpose));
   return source;
 }

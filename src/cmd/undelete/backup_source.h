@@ -23,14 +23,14 @@ namespace mainstay::undelete {
 
 struct BackupSource {
   std::unique_ptr<backup::MemberProcess> member{};  // Null unless `opened` uses its settings.
-  cli::OpenedBackups opened{};
+  cmd::OpenedBackups opened{};
   std::map<uint64_t, std::string> member_names{};  // By member ID.
 };
 
 // Opens the backups of `cluster`. The command has the flags of WithBackupFlags(), --env-file, and
 // either --backup-url or --from for the target. Returns NotFound if the cluster makes no backups.
 StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
-                                        const cli::FlagSet& flags,
+                                        const cmd::FlagSet& flags,
                                         Purpose purpose);
 
 }  // namespace mainstay::undelete

@@ -40,7 +40,7 @@ class ProgressLines {
   void Run() {
     while (!done_.WaitForNotificationWithTimeout(kProgressLinePeriod)) {
       MutexLock lock(mu_);
-      cli::Err(fmt::format("  ... {}\n", step_));
+      cmd::Err(fmt::format("  ... {}\n", step_));
     }
   }
 
@@ -205,13 +205,13 @@ Backups::Backups(BackupSource source, backup::StoredLineage stored, const std::s
       archive_(source_.opened.archive(lineage_)),
       scratch_(scratch) {}
 
-StatusOr<std::unique_ptr<Backups>> Backups::Open(const cli::FlagSet& flags,
+StatusOr<std::unique_ptr<Backups>> Backups::Open(const cmd::FlagSet& flags,
                                                  const Cluster& cluster,
                                                  Purpose purpose,
                                                  bool any_lineage,
                                                  const StatusOr<std::string>& scratch) {
   ProgressLines progress;
-  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cli::ReadLineageFilter(flags));
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cmd::ReadLineageFilter(flags));
   MS_ASSIGN_OR_RETURN(BackupSource source, OpenBackupSource(cluster, flags, purpose));
   MS_RETURN_IF_ERROR(scratch.status());
   // Read the cluster's revision after the catalog. Backups with a higher revision then cannot have
@@ -278,7 +278,7 @@ Status Backups::Inspect(const backup::Moment& moment, backup::Inspector inspecto
     return CheckScratchSpace(scratch_, 0);
   };
   inspector.on_backup = [this](const backup::Manifest& manifest) {
-    cli::Err(fmt::format("Reading the backup of {}.\n", TimeText(manifest.label.time)));
+    cmd::Err(fmt::format("Reading the backup of {}.\n", TimeText(manifest.label.time)));
     return CheckScratchSpace(scratch_, 2 * manifest.size);  // The snapshot file and the store.
   };
   const std::string path = scratch_ + "/backup";
@@ -373,16 +373,16 @@ Status Backups::ReadAt(backup::Moment moment,
   return Inspect(moment, {.on_end = on_end});
 }
 
-StatusOr<State> ReadSnapshotState(const cli::FlagSet& flags,
+StatusOr<State> ReadSnapshotState(const cmd::FlagSet& flags,
                                   const std::string& source,
                                   int64_t revision,
                                   const Selection& selection,
                                   ValueFile& values,
                                   const std::string& scratch) {
   std::string path = source;
-  if (cli::NeedsConversion(source)) {
+  if (cmd::NeedsConversion(source)) {
     path = scratch + "/snapshot";
-    MS_RETURN_IF_ERROR(cli::ConvertToSnapshot(source, flags.String("source-wal-dir"), path));
+    MS_RETURN_IF_ERROR(cmd::ConvertToSnapshot(source, flags.String("source-wal-dir"), path));
   }
   MS_ASSIGN_OR_RETURN(
       const std::unique_ptr<backup::Replay> store,

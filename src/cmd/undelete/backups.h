@@ -56,7 +56,7 @@ class Backups {
   // Opens the target as OpenBackupSource() does, and finds the backups of `cluster`.
   // Returns FailedPrecondition if it cannot tell which those are. `any_lineage` lets --lineage name
   // the backups of another lineage. `scratch` is an existing private directory.
-  static StatusOr<std::unique_ptr<Backups>> Open(const cli::FlagSet& flags,
+  static StatusOr<std::unique_ptr<Backups>> Open(const cmd::FlagSet& flags,
                                                  const Cluster& cluster,
                                                  Purpose purpose,
                                                  bool any_lineage,
@@ -105,7 +105,7 @@ class Backups {
 // Returns the selected keys in `source`, which is a snapshot file or the data directory of a
 // stopped member. A `revision` of 0 selects its newest state. `flags` and `scratch` are as in
 // Backups::Open().
-StatusOr<State> ReadSnapshotState(const cli::FlagSet& flags,
+StatusOr<State> ReadSnapshotState(const cmd::FlagSet& flags,
                                   const std::string& source,
                                   int64_t revision,
                                   const Selection& selection,

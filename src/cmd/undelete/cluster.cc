@@ -21,7 +21,7 @@ constexpr size_t kWatchResponsesMax = 64;
 Status WithClientErrorText(const Status& status) {
   return status.ok() || Message(status).starts_with("mainstay: ")
              ? status
-             : Status(status.code(), cli::ErrorText(status));
+             : Status(status.code(), cmd::ErrorText(status));
 }
 
 template <class T>
@@ -128,7 +128,7 @@ Status RemoteCluster::ReadEvents(const Selection& selection,
     if (result->canceled) {
       return result->compact_revision != 0
                  ? absl::OutOfRangeError("the history was compacted while it was read; try again")
-                 : Unavailable("cannot read the history: " + cli::ErrorText(result->status));
+                 : Unavailable("cannot read the history: " + cmd::ErrorText(result->status));
     }
     for (const mvccpb::Event& event : result->events) {
       if (!event.has_prev_kv() && event.kv().version() != 1) {

@@ -78,7 +78,7 @@ class Cluster {
 class RemoteCluster final : public Cluster {
  public:
   // `to` must be open and outlive this object.
-  explicit RemoteCluster(const cli::ConnectedSession& to, bool without_quorum = false)
+  explicit RemoteCluster(const cmd::ConnectedSession& to, bool without_quorum = false)
       : to_(to), serializable_(without_quorum) {}
 
   StatusOr<pb::RangeResponse> Range(const pb::RangeRequest& request) const override;
@@ -95,7 +95,7 @@ class RemoteCluster final : public Cluster {
   void Sleep(std::chrono::nanoseconds span) const override;
 
  private:
-  const cli::ConnectedSession& to_;
+  const cmd::ConnectedSession& to_;
   const bool serializable_;
   std::map<int64_t, bool> leases_{{0, true}};
 };

@@ -14,23 +14,23 @@ std::optional<When> ParseWhen(const std::string& text) {
   if (const int64_t revision = ToInteger<int64_t>(text).value_or(0); revision > 0) {
     return When{.revision = revision};
   }
-  const std::optional<int64_t> time_ms = cli::ParseTimeOrAge(text);
+  const std::optional<int64_t> time_ms = cmd::ParseTimeOrAge(text);
   return time_ms ? std::optional(When{.time_ms = time_ms}) : std::nullopt;
 }
 
-cli::Command WithPastFlags(cli::Command command) {
-  command.flags.push_back({"backup-url", 0, cli::FlagType::kString, "",
+cmd::Command WithPastFlags(cmd::Command command) {
+  command.flags.push_back({"backup-url", 0, cmd::FlagType::kString, "",
                            "backup target for compacted revisions (default: that of the members)"});
-  command.flags = cli::WithBackupFlags(std::move(command.flags));
-  return cli::WithEnvFile(std::move(command));
+  command.flags = cmd::WithBackupFlags(std::move(command.flags));
+  return cmd::WithEnvFile(std::move(command));
 }
 
-StatusOr<std::unique_ptr<cli::ScratchDir>> PrepareToReadPast(const cli::FlagSet& flags) {
+StatusOr<std::unique_ptr<cmd::ScratchDir>> PrepareToReadPast(const cmd::FlagSet& flags) {
   SetLogLevel(LogLevel::kWarn);  // The replay of a backup would log as a member does.
-  return cli::ScratchDir::Make(flags.String("scratch-dir"));
+  return cmd::ScratchDir::Make(flags.String("scratch-dir"));
 }
 
-StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cli::ScratchDir>>& scratch) {
+StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cmd::ScratchDir>>& scratch) {
   if (!scratch.ok()) {
     return Annotate(absl::StatusCode::kFailedPrecondition, scratch.status(), "cannot ",
                     "; choose another place with --scratch-dir");
@@ -39,7 +39,7 @@ StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cli::ScratchDir>>& s
 }
 
 PastReader::PastReader(const Cluster& cluster,
-                       const cli::FlagSet& flags,
+                       const cmd::FlagSet& flags,
                        StatusOr<std::string> scratch,
                        Purpose purpose)
     : cluster_(cluster), flags_(flags), scratch_(std::move(scratch)), purpose_(purpose) {}
@@ -47,7 +47,7 @@ PastReader::PastReader(const Cluster& cluster,
 PastReader::~PastReader() = default;
 
 StatusOr<bool> PastReader::ReadsOtherLineage(const KeyHistoryResponse& now) const {
-  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cli::ReadLineageFilter(flags_));
+  MS_ASSIGN_OR_RETURN(const backup::LineageFilter filter, cmd::ReadLineageFilter(flags_));
   return filter.lineage && *filter.lineage != now.history_id();
 }
 

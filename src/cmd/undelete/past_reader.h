@@ -45,11 +45,11 @@ std::optional<When> ParseWhen(const std::string& text);
 
 // Returns `command` with the flags that a PastReader needs: --backup-url, --env-file, and those of
 // WithBackupFlags().
-cli::Command WithPastFlags(cli::Command command);
+cmd::Command WithPastFlags(cmd::Command command);
 // Creates the scratch directory, and silences the log of a replay. Call it before any thread starts.
-StatusOr<std::unique_ptr<cli::ScratchDir>> PrepareToReadPast(const cli::FlagSet& flags);
+StatusOr<std::unique_ptr<cmd::ScratchDir>> PrepareToReadPast(const cmd::FlagSet& flags);
 // Returns the path of `scratch`, or its error.
-StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cli::ScratchDir>>& scratch);
+StatusOr<std::string> PathOf(const StatusOr<std::unique_ptr<cmd::ScratchDir>>& scratch);
 
 // The result of PastReader::Range().
 struct PastRange {
@@ -66,7 +66,7 @@ class PastReader {
   // `cluster` and `flags` must outlive the reader. `scratch` is a private directory. If it is an
   // error, only reads from the backups fail.
   PastReader(const Cluster& cluster,
-             const cli::FlagSet& flags,
+             const cmd::FlagSet& flags,
              StatusOr<std::string> scratch,
              Purpose purpose = Purpose::kWriteBack);
   ~PastReader();
@@ -90,7 +90,7 @@ class PastReader {
                                      int64_t awaited_revision);
 
   const Cluster& cluster_;
-  const cli::FlagSet& flags_;
+  const cmd::FlagSet& flags_;
   const StatusOr<std::string> scratch_;
   const Purpose purpose_;
   std::unique_ptr<Backups> backups_;

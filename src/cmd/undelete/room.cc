@@ -43,12 +43,12 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
   if (!list.unsupported_members().empty()) {
     return std::string();  // No quota is enforced.
   }
-  server::PrefixQuotas quotas;
+  member::PrefixQuotas quotas;
   for (const QuotaListResponse::Entry& entry : list.quotas()) {
     const QuotaSpec& spec = entry.quota();
     quotas.push_back({spec.pattern(), spec.bytes(), spec.keys(), spec.warn_only()});
   }
-  for (const server::PrefixQuota& quota : quotas) {
+  for (const member::PrefixQuota& quota : quotas) {
     std::map<std::string_view, mvcc::Usage> added;
     for (const Item& item : plan.items) {
       if (const auto prefix = quota.Match(item.key); prefix && !quota.warn_only) {
@@ -59,7 +59,7 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
       if (replaced) {
         usage += {-1, -UsageOf(*replaced, revision).live_bytes};
       }
-      if (usage.live_bytes <= 0 || server::IsOverridden(quotas, quota, prefix)) {
+      if (usage.live_bytes <= 0 || member::IsOverridden(quotas, quota, prefix)) {
         continue;
       }
       SpaceStatusRequest request;
@@ -72,7 +72,7 @@ StatusOr<std::string> CheckPrefixQuotas(const Cluster& cluster,
         return fmt::format(
             "the prefix {} would hold {} keys and {}, which exceeds the quota {}; raise it with "
             "`mainstayctl quota set`",
-            server::PrintablePrefix(prefix), usage.keys, SizeText(usage.live_bytes), quota.pattern);
+            member::PrintablePrefix(prefix), usage.keys, SizeText(usage.live_bytes), quota.pattern);
       }
     }
   }
@@ -94,12 +94,12 @@ StatusOr<Room> PredictRoom(const Cluster& cluster,
   }
   MS_ASSIGN_OR_RETURN(const auto space, cluster.Ask<SpaceStatusResponse>(SpaceStatusRequest()));
   const int64_t history = space.total().history_bytes();
-  const server::Fill fill{space.used_bytes(), space.limit_bytes()};
+  const member::Fill fill{space.used_bytes(), space.limit_bytes()};
   const bool compacts = space.emergency_objection().empty();
   if (compacts) {
     room.emergency_retention = std::chrono::seconds(space.emergency_retention_seconds());
   }
-  const server::Fill after{fill.bytes + needed, fill.limit};
+  const member::Fill after{fill.bytes + needed, fill.limit};
   if (after.bytes - history >= after.limit) {
     room.shortage = fmt::format(
         "the keys need {}, but the store has room for only {} even without its history; delete "

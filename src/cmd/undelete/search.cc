@@ -80,7 +80,7 @@ class Search {
   Search(Cluster& cluster,
          const Selection& selection,
          const SearchOptions& options,
-         const cli::FlagSet& flags,
+         const cmd::FlagSet& flags,
          ValueFile& values)
       : cluster_(cluster),
         selection_(selection),
@@ -125,7 +125,7 @@ class Search {
   }
 
   bool HasSnapshotSource() const {
-    return !options_.source.empty() && !cli::HoldsBackups(options_.source);
+    return !options_.source.empty() && !cmd::HoldsBackups(options_.source);
   }
 
   std::string SourceOf(int64_t revision) const {
@@ -570,7 +570,7 @@ class Search {
   Cluster& cluster_;
   const Selection& selection_;
   const SearchOptions& options_;
-  const cli::FlagSet& flags_;
+  const cmd::FlagSet& flags_;
   ChangeLog log_;
   std::unique_ptr<Backups> backups_;  // Null until the backups are needed.
   std::string no_backups_;            // Why the cluster's backups could not be opened, or empty.
@@ -587,7 +587,7 @@ class Search {
 StatusOr<Plan> FindDeletion(Cluster& cluster,
                             const Selection& selection,
                             const SearchOptions& options,
-                            const cli::FlagSet& flags,
+                            const cmd::FlagSet& flags,
                             ValueFile& values) {
   for (int retries = 0;; ++retries) {
     Search search(cluster, selection, options, flags, values);

@@ -71,7 +71,7 @@ struct Plan {
 StatusOr<Plan> FindDeletion(Cluster& cluster,
                             const Selection& selection,
                             const SearchOptions& options,
-                            const cli::FlagSet& flags,
+                            const cmd::FlagSet& flags,
                             ValueFile& values);
 
 }  // namespace mainstay::undelete

@@ -354,11 +354,11 @@ class WriteSearch {
     }
     row.set_cause(mvcc::WriteCauseName(origin->cause));
     row.set_time_ms(origin->time_ms);
-    row.set_user(server::PrintablePrefix(origin->user));
+    row.set_user(member::PrintablePrefix(origin->user));
     row.set_user_from_certificate(origin->user_from_certificate);
-    row.set_client_address(server::PrintablePrefix(origin->client_address));
+    row.set_client_address(member::PrintablePrefix(origin->client_address));
     if (origin->proposer != 0) {
-      row.set_member(server::PrintablePrefix(backups_->MemberName(origin->proposer)));
+      row.set_member(member::PrintablePrefix(backups_->MemberName(origin->proposer)));
     } else {
       row.set_unknown_reason(mvcc::kProposedByEtcdReason);
     }

@@ -26,7 +26,7 @@
 #include "store/backend/backend.h"
 #include "store/snapshot/snapshot_status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // What a run of the command has found and done.
@@ -38,7 +38,7 @@ struct RestoreResult {
   int64_t last_revision = 0;
   WallTime last_seen{0};
   std::string successor;   // The ID of a lineage that has replaced the restored one, if any.
-  server::Options member;  // The member that this machine runs. Its name may be unknown in a plan.
+  member::Options member;  // The member that this machine runs. Its name may be unknown in a plan.
   bool written = false;
   std::string owner;  // The user who owns the written directories.
 
@@ -192,13 +192,13 @@ Status RestoreOwnMember(const FlagSet& flags,
   MS_ASSIGN_OR_RETURN(const auto file, PosixFileSystem().Open(snapshot, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(const uint64_t bytes, file->Size());
   directories.WarnIfShortOfSpace(bytes);
-  if (const server::UrlsByName& members = result->cluster.members;
+  if (const member::UrlsByName& members = result->cluster.members;
       members.size() > 1 && !flags.Changed("plan") && FlagOrServerVariable(flags, "name").empty()) {
     // The printed commands supply the names.
-    return server::CheckJoinedCluster(members.begin()->first, members);
+    return member::CheckJoinedCluster(members.begin()->first, members);
   }
   MS_RETURN_IF_ERROR(IdentifyNewMember(flags, result->cluster, &result->member));
-  server::RestoreOptions options;
+  member::RestoreOptions options;
   options.snapshot = snapshot;
   options.member = result->member;
   options.parent_lineage = result->state.lineage;
@@ -217,7 +217,7 @@ Status RestoreOwnMember(const FlagSet& flags,
     // A cluster has begun at this revision. Only a restored store tells whether it has this data.
     options.member.data_dir = snapshot + ".trial";
     options.member.wal_dir.clear();
-    return server::RestoreMember(
+    return member::RestoreMember(
         PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
         options);
   }
@@ -246,7 +246,7 @@ bool HasWord(const std::string& text, const std::string& word) {
 // with or without an extension, as in /var/lib/mainstay/m1.etcd, it is replaced. Returns nullopt if
 // the path has another member's name anywhere else, because the right path is then unknown.
 std::optional<std::string> PathForMember(std::string path,
-                                         const server::UrlsByName& members,
+                                         const member::UrlsByName& members,
                                          const std::string& to) {
   const size_t file = path.rfind('/', path.find_last_not_of('/')) + 1;
   std::string from;  // The names are sorted, so the longest match is the last.
@@ -493,4 +493,4 @@ Command UtilityRestoreCommand() {
       .run = [](Invocation& in) { return ExitWith(RestoreFromBackups(in)); }};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -18,7 +18,7 @@
 #include "base/x509/names.h"
 #include "cmd/utl/commands.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kAuthorityDays = 3650;
@@ -401,4 +401,4 @@ Command UtilityCertCommand() {
           .subcommands = {member, client, server, renew, authority}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -4,7 +4,7 @@
 
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Each of these functions returns the `snapshot` subcommand that it is named after.
 Command SnapshotStatusCommand();
@@ -25,4 +25,4 @@ Command UtilityExportCommand();
 // Returns the whole command tree of mainstayutl.
 Command MainstayutlRoot();
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "base/env/file_system.h"
 #include "store/snapshot/bolt_format.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kGzipMagic = "\x1f\x8b";
@@ -276,4 +276,4 @@ Status UnpackSnapshot(const std::string& path, const std::string& output) {
   return WriteUnpacked(next, declared_bytes, output);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -11,7 +11,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns true if the file has the magic number of a well-known compression or archive format.
 bool IsCompressedSnapshot(const std::string& path);
@@ -25,4 +25,4 @@ bool IsCompressedSnapshot(const std::string& path);
 // error, the caller must remove `output`.
 Status UnpackSnapshot(const std::string& path, const std::string& output);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

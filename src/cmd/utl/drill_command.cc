@@ -30,7 +30,7 @@
 #include "member/datadir/restore.h"
 #include "store/backend/backend.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // A placeholder peer URL for the restored member. A restore requires a peer URL, but the test
@@ -167,7 +167,7 @@ class Drill {
   Status Run() {
     MS_ASSIGN_OR_RETURN(const std::string program, FindServer(flags_.String("server")));
     MS_RETURN_IF_ERROR(PosixFileSystem().MakeDirs(dir_));
-    server::RestoreOptions restore;
+    member::RestoreOptions restore;
     restore.snapshot = dir_ + "/snapshot.db";
     restore.member.data_dir = dir_ + "/data";
     restore.member.initial_cluster = {{restore.member.name, {kDrillPeerUrl}}};
@@ -188,7 +188,7 @@ class Drill {
     if (!rebuilt.doubt.empty()) {
       AddRow("later log", "saved", rebuilt.doubt, false);
     }
-    MS_RETURN_IF_ERROR(server::RestoreMember(
+    MS_RETURN_IF_ERROR(member::RestoreMember(
         PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
         restore));
     DrillServer server(dir_);
@@ -263,4 +263,4 @@ Command UtilityDrillCommand() {
       .run = [](Invocation& in) { return ExitWith(RunDrills(in)); }};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -15,7 +15,7 @@
 #include "base/env/file_system.h"
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr uint64_t kEnvFileBytesMax = 1 << 20;
@@ -155,4 +155,4 @@ Status LoadEnvFile(const std::string& path) {
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -9,11 +9,11 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Sets the environment variables that the file `path` assigns. If one of them selects credentials,
 // first unsets all inherited variables of that kind, so that two identities are never mixed. Prints
 // a warning for each line that systemd would ignore. Fails if a quote is not closed.
 Status LoadEnvFile(const std::string& path);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

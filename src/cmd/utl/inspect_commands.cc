@@ -27,7 +27,7 @@
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using TableRows = std::vector<std::vector<std::string>>;
@@ -275,7 +275,7 @@ int RunSnapshotGet(Invocation& in) {
   if (in.flags.Bool("print-value-only")) {
     session.set_values_only();
   }
-  return session.ExitCode(cli::Print(session.printer().Get(*keys)), keys->count() == 0);
+  return session.ExitCode(cmd::Print(session.printer().Get(*keys)), keys->count() == 0);
 }
 
 // ---- snapshot diff
@@ -434,4 +434,4 @@ Command SnapshotUnpackCommand() {
       .run = WithDefaultSource(1, [](Invocation& in) { return ExitWith(RunUnpack(in)); })};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

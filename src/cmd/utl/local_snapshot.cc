@@ -9,7 +9,7 @@
 #include "cmd/utl/compressed_snapshot.h"
 #include "cmd/utl/stopped_member.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 bool NeedsConversion(const std::string& source) {
   const std::optional<MemberDirectory> member = FindMemberDirectory(source);
@@ -46,4 +46,4 @@ StatusOr<LocalSnapshot> OpenLocalSnapshot(const FlagSet& flags, const std::strin
   return LocalSnapshot{path, std::move(scratch)};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

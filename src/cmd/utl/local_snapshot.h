@@ -13,7 +13,7 @@
 #include "cmd/cli/flags.h"
 #include "cmd/utl/scratch_dir.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The flags that OpenLocalSnapshot() reads. A command that calls it must declare both.
 inline constexpr FlagSpec kSourceWalDirFlag = {
@@ -46,4 +46,4 @@ struct LocalSnapshot {
 // thread, because ScratchDir::Make() calls fork().
 StatusOr<LocalSnapshot> OpenLocalSnapshot(const FlagSet& flags, const std::string& source);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -15,6 +15,6 @@ int main(int argc, char** argv) {
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
   mainstay::SetLogFormat(mainstay::LogFormat::kConsole);
-  return mainstay::cli::ExplainFailure(mainstay::cli::RunCommandLine(
-      name == "etcdutl" ? "etcdutl" : "mainstayutl", mainstay::cli::MainstayutlRoot(), args));
+  return mainstay::cmd::ExplainFailure(mainstay::cmd::RunCommandLine(
+      name == "etcdutl" ? "etcdutl" : "mainstayutl", mainstay::cmd::MainstayutlRoot(), args));
 }

@@ -31,7 +31,7 @@
 #include "store/mvcc/store.h"
 #include "store/snapshot/bolt_reader.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
@@ -40,10 +40,10 @@ StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir) {
   return store;
 }
 
-StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
-  server::RestoreOptions options;
+StatusOr<member::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
+  member::RestoreOptions options;
   options.bump_revision = in.flags.Uint("bump-revision");
-  server::Options& member = options.member;
+  member::Options& member = options.member;
   member.name = in.flags.String("name");
   member.data_dir = in.flags.String("data-dir");
   if (member.data_dir.empty()) {
@@ -54,10 +54,10 @@ StatusOr<server::RestoreOptions> ReadRestoreFlags(const Invocation& in) {
   MS_ASSIGN_OR_RETURN(
       const std::vector<std::string> advertised,
       membership::ParseUrls(Split(in.flags.String("initial-advertise-peer-urls"), ',')));
-  MS_ASSIGN_OR_RETURN(const server::UrlsByName cluster,
+  MS_ASSIGN_OR_RETURN(const member::UrlsByName cluster,
                       membership::ParseInitialCluster(in.flags.String("initial-cluster")));
-  MS_RETURN_IF_ERROR(server::CheckNewCluster(member.name, advertised, cluster, SystemNames()));
-  member.initial_cluster = server::InitialMembers(cluster);
+  MS_RETURN_IF_ERROR(member::CheckNewCluster(member.name, advertised, cluster, SystemNames()));
+  member.initial_cluster = member::InitialMembers(cluster);
   return options;
 }
 
@@ -116,7 +116,7 @@ Status Restore(const Invocation& in) {
         .Str("flag", "initial-memory-map-size")
         .Str("reason", "the store is not bbolt");
   }
-  MS_ASSIGN_OR_RETURN(server::RestoreOptions options, ReadRestoreFlags(in));
+  MS_ASSIGN_OR_RETURN(member::RestoreOptions options, ReadRestoreFlags(in));
   options.snapshot = in.args[0];
   options.skip_hash_check = in.flags.Bool("skip-hash-check");
   std::unique_ptr<ScratchDir> scratch;
@@ -129,14 +129,14 @@ Status Restore(const Invocation& in) {
   }
   if (const std::optional<MemberDirectory> source = FindMemberDirectory(in.args[0])) {
     // The parent lineage lets the source's former peers recognize the restored cluster.
-    const auto stored = server::ReadLineage(PosixFileSystem(), source->path);
+    const auto stored = member::ReadLineage(PosixFileSystem(), source->path);
     if (!stored.ok()) {
       MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(stored.status()));
     }
     options.parent_lineage =
-        stored.value_or(std::nullopt).value_or(server::StoredLineage()).lineage.id;
+        stored.value_or(std::nullopt).value_or(member::StoredLineage()).lineage.id;
   }
-  MS_RETURN_IF_ERROR(server::RestoreMember(PosixFileSystem(), OpenStore, options));
+  MS_RETURN_IF_ERROR(member::RestoreMember(PosixFileSystem(), OpenStore, options));
   if (options.bump_revision == 0) {
     WarnIfKubernetesNeedsBump(options.snapshot);
   }
@@ -162,7 +162,7 @@ Status CheckOwner(const std::string& member_dir) {
   // Refuse to run as root on another user's data. Opening the store would create root-owned files
   // that the server could not read.
   struct stat info{};
-  if (::geteuid() == 0 && ::stat((member_dir + server::kLockFile).c_str(), &info) == 0 &&
+  if (::geteuid() == 0 && ::stat((member_dir + member::kLockFile).c_str(), &info) == 0 &&
       info.st_uid != 0) {
     return FailedPrecondition(
         fmt::format("run this as user {}, who owns the data directory", info.st_uid));
@@ -172,20 +172,20 @@ Status CheckOwner(const std::string& member_dir) {
 
 // Opens and locks the data directory of a stopped member. Fails if the member is running, or if its
 // store is missing or marked as faulty.
-StatusOr<server::DataDir> OpenStopped(const server::Options& options) {
+StatusOr<member::DataDir> OpenStopped(const member::Options& options) {
   FileSystem& files = PosixFileSystem();
   if (!files.Exists(options.data_dir + "/member/store") &&
       !files.Exists(options.data_dir + "/member/store.current")) {
     return NotFound("the directory contains no Mainstay store; check --data-dir");
   }
   MS_RETURN_IF_ERROR(CheckOwner(options.data_dir + "/member"));
-  MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, options));
+  MS_ASSIGN_OR_RETURN(member::DataDir dir, member::OpenDataDir(files, options));
   MS_RETURN_IF_ERROR(dir.fault);
   return dir;
 }
 
 // Prints where the WAL is damaged, and which entries a repair keeps and loses.
-void PrintSalvage(const server::LogSalvage& plan) {
+void PrintSalvage(const member::LogSalvage& plan) {
   const uint64_t kept = plan.last_kept.value();
   fmt::print("Damage: {}\nKept:   entries up to {} ({} in the store, {} in the WAL)\n", plan.damage,
              kept, plan.kept.snapshot.index.value(), plan.kept.entries.size());
@@ -201,15 +201,15 @@ void PrintSalvage(const server::LogSalvage& plan) {
   }
 }
 
-Status RepairLog(const server::Options& options, bool dry_run) {
+Status RepairLog(const member::Options& options, bool dry_run) {
   FileSystem& files = DataFileSystem();
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
-  MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *store));
+  MS_ASSIGN_OR_RETURN(member::LogSalvage plan, member::PlanLogSalvage(files, dir, *store));
   // If the WAL looks damaged, read it a second time before repairing it. The first result may come
   // from a transient read error, and a repair would then discard intact entries.
   if (!plan.damage.empty()) {
-    MS_ASSIGN_OR_RETURN(plan, server::PlanLogSalvage(files, dir, *store));
+    MS_ASSIGN_OR_RETURN(plan, member::PlanLogSalvage(files, dir, *store));
   }
   if (plan.damage.empty()) {
     fmt::print("The WAL in {} is intact; there is nothing to repair.\n", dir.wal);
@@ -223,7 +223,7 @@ Status RepairLog(const server::Options& options, bool dry_run) {
     fmt::print("The WAL was not changed (--dry-run).\n");
     return absl::OkStatus();
   }
-  MS_RETURN_IF_ERROR(server::RebuildLog(files, options, plan));
+  MS_RETURN_IF_ERROR(member::RebuildLog(files, options, plan));
   if (dir.has_log) {
     fmt::print("Copy:   {}/*.damaged\n", dir.wal);
   }
@@ -235,7 +235,7 @@ Status RepairLog(const server::Options& options, bool dry_run) {
 }
 
 int RunLogRepair(Invocation& in) {
-  server::Options options;
+  member::Options options;
   options.data_dir = in.flags.String("data-dir");
   options.wal_dir = in.flags.String("wal-dir");
   if (options.data_dir.empty()) {
@@ -248,9 +248,9 @@ int RunLogRepair(Invocation& in) {
 }
 
 Status Defragment(const std::string& data_dir) {
-  server::Options options;
+  member::Options options;
   options.data_dir = data_dir;
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(options));
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, OpenStopped(options));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
   const uint64_t before = store->FilesBytes();
   MS_RETURN_IF_ERROR(mvcc::CollectGarbage(*store, /*everything=*/true));
@@ -275,13 +275,13 @@ int RunOfflineDefrag(Invocation& in) {
 // Converts the data directory of a stopped member into an etcd data directory. An in-place export
 // that was interrupted can be run again: if etcd's files have already been written, this function
 // only calls FinishExport().
-Status ExportMember(const server::Options& member, const takeover::ExportOptions& options) {
+Status ExportMember(const member::Options& member, const takeover::ExportOptions& options) {
   FileSystem& files = PosixFileSystem();
   const std::string member_dir = member.data_dir + "/member";
   MS_RETURN_IF_ERROR(CheckOwner(member_dir));
   const bool in_place = options.output_dir.empty();
-  if (!in_place || !files.Exists(member_dir + server::kExportedDir)) {
-    MS_ASSIGN_OR_RETURN(const server::DataDir dir, OpenStopped(member));
+  if (!in_place || !files.Exists(member_dir + member::kExportedDir)) {
+    MS_ASSIGN_OR_RETURN(const member::DataDir dir, OpenStopped(member));
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, OpenStore(dir.store));
     MS_RETURN_IF_ERROR(takeover::ExportEtcdDir(files, dir, *store, options));
   }
@@ -297,11 +297,11 @@ int RunExport(Invocation& in) {
   if (in.flags.Bool("in-place") != in.flags.String("output-dir").empty()) {
     return Fail(kExitBadArguments, "give either --in-place or --output-dir");
   }
-  const auto version = server::ParseDowngradeTarget(in.flags.String("storage-version"));
-  if (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion)) {
+  const auto version = member::ParseDowngradeTarget(in.flags.String("storage-version"));
+  if (version < member::kEtcd35 || version > ParseServerVersion(member::kServerVersion)) {
     return Fail(kExitBadArguments, "--storage-version must be 3.5, 3.6 or 3.7");
   }
-  server::Options member;
+  member::Options member;
   member.data_dir = in.flags.String("data-dir");
   member.wal_dir = in.flags.String("wal-dir");
   const takeover::ExportOptions options{.output_dir = in.flags.String("output-dir"),
@@ -417,4 +417,4 @@ Command UtilityDefragCommand() {
           .run = RunOfflineDefrag};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -8,7 +8,7 @@
 #include "base/common/sha256.h"
 #include "base/common/text.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kDigestDigits = 8;
@@ -48,8 +48,8 @@ std::string StateDigest(const backup::Rebuilt& rebuilt, int64_t start_revision) 
                      kDigestDigits);
 }
 
-std::string MembersDigest(const server::UrlsByName& members, std::string_view cluster_token) {
-  return ShortDigest(fmt::format("{} {}", server::InitialClusterText(members), cluster_token),
+std::string MembersDigest(const member::UrlsByName& members, std::string_view cluster_token) {
+  return ShortDigest(fmt::format("{} {}", member::InitialClusterText(members), cluster_token),
                      kMembersDigestDigits);
 }
 
@@ -70,4 +70,4 @@ StatusOr<PlannedPoint> FindPlannedPoint(const backup::Catalog& catalog, const Re
       "new plan for all members if the backup has expired");
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -14,7 +14,7 @@
 #include "base/common/status.h"
 #include "member/datadir/initial_cluster.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 struct RestorePlan {
   // BackupDigest() of the full backup from which the replay starts. It also identifies the lineage.
@@ -34,7 +34,7 @@ struct RestorePlan {
 // mistakes. They are too short to resist an attacker.
 std::string BackupDigest(const backup::LineageDir& dir, const backup::Label& backup);
 std::string StateDigest(const backup::Rebuilt& rebuilt, int64_t start_revision);
-std::string MembersDigest(const server::UrlsByName& members, std::string_view cluster_token);
+std::string MembersDigest(const member::UrlsByName& members, std::string_view cluster_token);
 
 // The lineage and the point in it that a plan names.
 struct PlannedPoint {
@@ -44,4 +44,4 @@ struct PlannedPoint {
 // Looks up the backup of `plan` in `catalog`. Returns NotFound if the target does not have it.
 StatusOr<PlannedPoint> FindPlannedPoint(const backup::Catalog& catalog, const RestorePlan& plan);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "member/datadir/data_dir.h"
 #include "store/backend/backend.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 namespace fs = std::filesystem;
@@ -36,7 +36,7 @@ fs::path NormalPath(const std::string& dir) {
   return (fs::absolute(dir, unused) / "").lexically_normal().parent_path();
 }
 
-StatusOr<server::Options> ChooseDirectories(const FlagSet& flags) {
+StatusOr<member::Options> ChooseDirectories(const FlagSet& flags) {
   if (!flags.Changed("data-dir")) {
     if (!FlagOrServerVariable(flags, "config-file").empty()) {
       return FailedPrecondition(
@@ -59,7 +59,7 @@ StatusOr<server::Options> ChooseDirectories(const FlagSet& flags) {
           flag));
     }
   }
-  server::Options out;
+  member::Options out;
   out.data_dir = FlagOrServerVariable(flags, "data-dir");
   out.wal_dir = FlagOrServerVariable(flags, "wal-dir");
   if (out.data_dir.empty()) {
@@ -177,7 +177,7 @@ Status RestoredDirectories::CheckAndMark(bool dry_run) {
           OwnerName(), dir));
     }
   }
-  Status free = server::CheckRestoreDirectories(PosixFileSystem(), member_);
+  Status free = member::CheckRestoreDirectories(PosixFileSystem(), member_);
   if (dry_run && !absl::IsFailedPrecondition(free)) {
     return free;
   }
@@ -198,7 +198,7 @@ Status RestoredDirectories::CheckAndMark(bool dry_run) {
                     "; move the old directory aside, and keep it until the restored cluster works");
   }
   MS_RETURN_IF_ERROR(free);
-  const std::string marker = member_.data_dir + server::kRestoringDir;
+  const std::string marker = member_.data_dir + member::kRestoringDir;
   created_ = MissingDirectories(marker);
   return PosixFileSystem().MakeDirs(marker);
 }
@@ -216,7 +216,7 @@ void RestoredDirectories::WarnIfShortOfSpace(uint64_t bytes) const {
   }
 }
 
-Status RestoredDirectories::Write(server::RestoreOptions options) {
+Status RestoredDirectories::Write(member::RestoreOptions options) {
   // The owner cannot enter root's scratch directory, so it reaches the file through a descriptor.
   // The directory still hides the file from all other processes.
   const int snapshot = ::open(options.snapshot.c_str(), O_RDONLY | O_CLOEXEC);
@@ -228,7 +228,7 @@ Status RestoredDirectories::Write(server::RestoreOptions options) {
   }
   if (status.ok()) {
     status = AsOwner([&options] {
-      return server::RestoreMember(
+      return member::RestoreMember(
           PosixFileSystem(), [](const std::string& dir) { return backend::OpenRocks(dir, {}); },
           options);
     });
@@ -272,4 +272,4 @@ void WarnIfServerLooksElsewhere(const FlagSet& flags) {
   }
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

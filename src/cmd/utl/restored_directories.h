@@ -21,7 +21,7 @@
 #include "cmd/cli/flags.h"
 #include "member/datadir/restore.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class RestoredDirectories {
  public:
@@ -36,19 +36,19 @@ class RestoredDirectories {
   ~RestoredDirectories();
 
   // Returns options in which only data_dir and wal_dir are set.
-  const server::Options& member() const { return member_; }
+  const member::Options& member() const { return member_; }
   // Returns the name of the user who owns the written files.
   std::string OwnerName() const;
   // Prints a warning if the data directory's disk has fewer than `bytes` free.
   void WarnIfShortOfSpace(uint64_t bytes) const;
-  // Calls server::RestoreMember() as the owner. The snapshot file must be in a ScratchDir.
-  Status Write(server::RestoreOptions options);
+  // Calls member::RestoreMember() as the owner. The snapshot file must be in a ScratchDir.
+  Status Write(member::RestoreOptions options);
 
  private:
   Status CheckAndMark(bool dry_run);
   Status AsOwner(const std::function<Status()>& work) const;
 
-  server::Options member_;
+  member::Options member_;
   uid_t user_ = 0;
   gid_t group_ = 0;
   std::vector<std::string> created_;  // Deepest first.
@@ -57,4 +57,4 @@ class RestoredDirectories {
 // Prints a warning if --data-dir or --wal-dir is not the directory in the server's variable.
 void WarnIfServerLooksElsewhere(const FlagSet& flags);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -17,7 +17,7 @@
 #include "store/membership/member.h"
 #include "store/snapshot/bolt_reader.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 StatusOr<std::vector<membership::Member>> ReadSnapshotMembers(const std::string& path) {
@@ -98,7 +98,7 @@ StatusOr<NewCluster> ClusterOfBackup(const FlagSet& flags,
       fmt::format("it is unclear which members the restored cluster should have:\n"
                   "  the backup has:           {}{}\n"
                   "List all members that will run in --initial-cluster NAME=URL,...",
-                  server::InitialClusterText(out.members), other));
+                  member::InitialClusterText(out.members), other));
 }
 
 std::string ChooseClusterToken(const FlagSet& flags) {
@@ -158,13 +158,13 @@ StatusOr<NewCluster> FindPlannedCluster(const FlagSet& flags,
     return FailedPrecondition(fmt::format(
         "the plan was made for other members or another token than {} with token {}; give "
         "--initial-cluster and --initial-cluster-token as the first run printed them",
-        server::InitialClusterText(out.members), out.token));
+        member::InitialClusterText(out.members), out.token));
   }
   return out;
 }
 
-Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server::Options* member) {
-  const std::string listed = server::InitialClusterText(cluster.members);
+Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, member::Options* member) {
+  const std::string listed = member::InitialClusterText(cluster.members);
   member->name = FlagOrServerVariable(flags, "name");
   if (member->name.empty() && cluster.members.size() > 1) {
     return InvalidArgument(fmt::format("give --name, to say which of {} this is", listed));
@@ -178,19 +178,19 @@ Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server
     status = InvalidArgument(fmt::format("{} is not among the members {}", member->name, listed));
   } else if (given.empty()) {
     status = CheckMemberAddress(flags, member->name, own->second);
-    status.Update(server::CheckJoinedCluster(member->name, cluster.members));
+    status.Update(member::CheckJoinedCluster(member->name, cluster.members));
   } else {
     MS_ASSIGN_OR_RETURN(const auto advertised, membership::ParseUrls(Split(given, ',')));
-    status = server::CheckNewCluster(member->name, advertised, cluster.members, SystemNames());
+    status = member::CheckNewCluster(member->name, advertised, cluster.members, SystemNames());
   }
   if (!status.ok()) {
     return Annotate(absl::StatusCode::kInvalidArgument, status, "",
                     "; check --name and --initial-advertise-peer-urls, or list the new members in "
                     "--initial-cluster");
   }
-  member->initial_cluster = server::InitialMembers(cluster.members);
+  member->initial_cluster = member::InitialMembers(cluster.members);
   member->initial_cluster_token = cluster.token;
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

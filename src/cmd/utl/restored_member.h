@@ -16,14 +16,14 @@
 #include "member/datadir/initial_cluster.h"
 #include "member/datadir/restore.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The server's default for --initial-cluster-token.
 inline constexpr char kDefaultClusterToken[] = "etcd-cluster";
 
 // The members of the restored cluster.
 struct NewCluster {
-  server::UrlsByName members;
+  member::UrlsByName members;
   std::string token;
   // The peer URLs of the backup's learners and of its members that never started. They are not
   // restored, because a restored member would be a voter. Empty if --initial-cluster was given.
@@ -44,6 +44,6 @@ StatusOr<NewCluster> FindPlannedCluster(const FlagSet& flags,
 
 // Sets the name, the initial cluster and the token in `member`. Fails if this machine's name or
 // address does not match a member of `cluster`.
-Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, server::Options* member);
+Status IdentifyNewMember(const FlagSet& flags, const NewCluster& cluster, member::Options* member);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -14,7 +14,7 @@
 #include "base/env/file_system.h"
 #include "cmd/cli/command.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // The body of the cleaner process. It creates a directory from the mkdtemp() pattern `path`, and
@@ -76,4 +76,4 @@ ScratchDir::~ScratchDir() {
   }
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -15,7 +15,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class ScratchDir {
  public:
@@ -41,4 +41,4 @@ class ScratchDir {
   const int socket_;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

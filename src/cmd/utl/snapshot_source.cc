@@ -26,7 +26,7 @@
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/stopped_member.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Converts the value of --at to a time. A relative time counts from now, by this machine's clock.
@@ -342,4 +342,4 @@ Status PrintRows(const FlagSet& flags,
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

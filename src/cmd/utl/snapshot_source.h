@@ -15,7 +15,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/utl/scratch_dir.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The flag with which a command takes the backup target. FindBackupUrl() reads it.
 inline constexpr FlagSpec kBackupUrlFlag{"from", 0, FlagType::kString, "",
@@ -151,4 +151,4 @@ Status PrintRows(const FlagSet& flags,
                  const std::vector<std::string>& head,
                  const std::vector<std::vector<std::string>>& rows);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -31,7 +31,7 @@
 #include "store/mvcc/store.h"
 #include "store/snapshot/import.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kCopyChunkBytes = 1 << 20;
@@ -43,7 +43,7 @@ struct StoreAndLog {
 };
 
 std::string EtcdDatabaseIn(const std::string& member_dir) {
-  return member_dir + server::kSnapDir + takeover::kEtcdDatabase;
+  return member_dir + member::kSnapDir + takeover::kEtcdDatabase;
 }
 
 Status CopyMemberFile(const std::string& from, const std::string& to) {
@@ -91,9 +91,9 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
                                          const std::string& work_dir) {
   FileSystem& files = PosixFileSystem();
   MS_RETURN_IF_ERROR(CopyMemberFiles(member_dir, work_dir + "/member", /*with_stores=*/true));
-  server::Options copy;
+  member::Options copy;
   copy.data_dir = work_dir;
-  MS_ASSIGN_OR_RETURN(server::DataDir dir, server::OpenDataDir(files, copy));
+  MS_ASSIGN_OR_RETURN(member::DataDir dir, member::OpenDataDir(files, copy));
   if (!dir.fault.ok()) {
     return Annotate(dir.fault, "", "; use the directory of another member, or a backup");
   }
@@ -103,9 +103,9 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
   // The WAL was not copied, so read it from the member's own directory. This is safe, because
   // PlanLogSalvage() does not modify the WAL.
   dir.wal = wal_dir;
-  MS_ASSIGN_OR_RETURN(server::LogSalvage plan, server::PlanLogSalvage(files, dir, *out.store));
-  if (!plan.damage.empty() && server::MayBeLiveCopy(files, member_dir, plan)) {
-    server::WarnOfLiveCopy(plan);
+  MS_ASSIGN_OR_RETURN(member::LogSalvage plan, member::PlanLogSalvage(files, dir, *out.store));
+  if (!plan.damage.empty() && member::MayBeLiveCopy(files, member_dir, plan)) {
+    member::WarnOfLiveCopy(plan);
   } else if (!plan.damage.empty()) {
     return DataLoss(plan.damage +
                     "; use the directory of another member, or run `mainstayutl log repair` to "
@@ -123,10 +123,10 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
                                      const std::string& wal_dir,
                                      const std::string& work_dir) {
   FileSystem& files = PosixFileSystem();
-  server::DataDir dir;
+  member::DataDir dir;
   dir.member = member_dir;
   dir.wal = wal_dir;
-  server::Options options;
+  member::Options options;
   // ReadEtcdDir() normally checks that the WAL belongs to the member called options.name. We do not
   // know the member's name, so pass a name that no member has, which skips the check.
   options.name = "(any member)";
@@ -136,13 +136,13 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
   snapshot::ImportOptions import;
   import.position = {at.index, at.term};
   import.digest = snapshot::DigestCheck::kSkip;
-  import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
-                     server::ConfStateToJson(at.conf_state)}};
+  import.entries = {{std::string(member::kMetaBucket), std::string(member::kConfStateKey),
+                     member::ConfStateToJson(at.conf_state)}};
   StoreAndLog out;
   MS_ASSIGN_OR_RETURN(out.store, backend::OpenRocks(work_dir + "/store", {}));
   MS_RETURN_IF_ERROR(
       snapshot::ImportSnapshotFile(files, etcd.database, *out.store, import).status());
-  MS_RETURN_IF_ERROR(server::ReplaceMembers(*out.store, etcd.cluster));
+  MS_RETURN_IF_ERROR(member::ReplaceMembers(*out.store, etcd.cluster));
   out.log = std::move(etcd.log);
   return out;
 }
@@ -164,7 +164,7 @@ Status ReplayAndExport(StoreAndLog member, const std::string& output) {
 }
 
 std::string LockPathOf(const MemberDirectory& member) {
-  return member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + server::kLockFile;
+  return member.of_etcd ? EtcdDatabaseIn(member.path) : member.path + member::kLockFile;
 }
 
 }  // namespace
@@ -183,7 +183,7 @@ std::optional<MemberDirectory> FindMemberDirectory(const std::string& path) {
     }
   }
   for (const std::string& dir : {path + "/member", base}) {
-    if (files.Exists(dir + server::kMemberIdFile) && files.Exists(dir + server::kLockFile)) {
+    if (files.Exists(dir + member::kMemberIdFile) && files.Exists(dir + member::kLockFile)) {
       return MemberDirectory{dir, /*of_etcd=*/false};
     }
     if (files.Exists(EtcdDatabaseIn(dir))) {
@@ -287,9 +287,9 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
     return absl::OkStatus();
   };
   MS_RETURN_IF_ERROR(WithStoppedMember(member, wal_dir, work_dir, inspect));
-  MS_ASSIGN_OR_RETURN(const auto stored, server::ReadLineage(PosixFileSystem(), member.path));
+  MS_ASSIGN_OR_RETURN(const auto stored, member::ReadLineage(PosixFileSystem(), member.path));
   state.lineage = stored ? stored->lineage.id : 0;
   return state;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -17,7 +17,7 @@
 #include "base/common/status.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The `member` directory inside a data directory.
 struct MemberDirectory {
@@ -56,4 +56,4 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
                                                   const std::string& wal_dir,
                                                   const std::string& work_dir);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -16,7 +16,7 @@
 #include "cmd/utl/snapshot_source.h"
 #include "store/snapshot/snapshot_status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 const std::vector<FlagSpec>& UtilityFlags() {
@@ -199,4 +199,4 @@ Command MainstayutlRoot() {
                       MigrateCommand(), CompletionCommand(), VersionCommand()}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

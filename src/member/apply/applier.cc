@@ -15,7 +15,7 @@
 #include "member/datadir/etcd_v2.h"
 #include "member/request/request_kinds.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The pause after each compaction step, as a multiple of the step's duration. With a factor of 3,
@@ -548,4 +548,4 @@ void Applier::FailWaiting(Error error) {
   replies_.Flush();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -45,7 +45,7 @@
 #include "member/state/shared_state.h"
 #include "store/watch/hub.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // What the applier reports to the rest of the member. All methods run on the apply thread.
 class ApplyEvents {
@@ -213,4 +213,4 @@ class Applier : public Task {
   std::map<uint64_t, std::shared_ptr<const raft::ConfState>> conf_history_ ABSL_GUARDED_BY(pin_mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -10,7 +10,7 @@
 #include "raft/codec.h"
 #include "raft/conf_change.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 void Applier::BeginConf(ApplyItem&& item) {
   StatusOr<raft::ConfChangeV2> effect = raft::DecodeChangeOf(item.entry);
@@ -111,4 +111,4 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
   backend::PutBucketEntry(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

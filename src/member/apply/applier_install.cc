@@ -12,7 +12,7 @@
 #include "member/replication/snapshot_file.h"
 #include "member/space/quota_table.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Runs instead of the normal apply loop while a damaged or diverged store waits to be replaced.
 // Committed entries are saved in `parked_`, and are applied to the new store later. Clients that
@@ -187,4 +187,4 @@ void Applier::Install(PreparedStore& prepared) {
   LogAppliedSnapshot(last_, p_.state.store.revision());
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

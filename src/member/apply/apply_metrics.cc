@@ -5,7 +5,7 @@
 
 #include "base/common/coding.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 size_t ApplyMetrics::KindSlot(uint32_t kind) {
   const RequestKindInfo* const info = FindRequestKind(kind);
@@ -111,4 +111,4 @@ void ApplyMetrics::ShowCluster(std::shared_ptr<const membership::View> view, Mem
   shown_cluster_ = std::move(view);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -14,7 +14,7 @@
 #include "store/membership/cluster.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class ApplyMetrics {
  public:
@@ -74,4 +74,4 @@ class ApplyMetrics {
   Slots request_{};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

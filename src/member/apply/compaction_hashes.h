@@ -17,7 +17,7 @@
 #include "base/common/mutex.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class CompactionHashes {
  public:
@@ -80,4 +80,4 @@ struct CompactionBegun {
   mvcc::ReadView after;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

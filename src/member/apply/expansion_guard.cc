@@ -9,7 +9,7 @@
 #include "member/datadir/ballast.h"
 #include "member/space/tombstone_size.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns by how much the applier's current batch has enlarged the store.
@@ -109,4 +109,4 @@ void ExpansionGuard::StopWaiting() {
   disk_.apply_wanted.store(0);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "store/lease/lessor.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class ExpansionGuard {
  public:
@@ -58,4 +58,4 @@ class ExpansionGuard {
   LogLimit warnings_{std::chrono::seconds(30)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

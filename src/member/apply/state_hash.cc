@@ -8,7 +8,7 @@
 #include "store/membership/buckets.h"
 #include "store/mvcc/entries.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The first byte of each RocksDB key that describes one revision of a user key (see
@@ -331,4 +331,4 @@ std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
   return std::nullopt;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

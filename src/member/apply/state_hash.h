@@ -35,7 +35,7 @@
 #include "store/backend/backend.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // One sample of the state hash: the value of the running checksum right after the Raft entry at
 // `index` was applied.
@@ -138,4 +138,4 @@ std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
                                             std::span<const HashReport> others,
                                             size_t quorum);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -17,7 +17,7 @@
 #include "member/space/quota_table.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 bool AtLeast36(std::string_view version) {
@@ -404,4 +404,4 @@ Reply SkipMalformed(const DecodedEntry& entry, Index index) {
   return {.error = Error::kInternal};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

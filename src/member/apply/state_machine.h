@@ -23,7 +23,7 @@
 #include "store/membership/cluster.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class ExpansionGuard;
 
@@ -71,4 +71,4 @@ struct StateMachine {
 // error instead would stop all members, again after every restart.
 Reply SkipMalformed(const DecodedEntry& entry, Index index);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -3,7 +3,7 @@
 #include "member/request/request_kinds.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 std::optional<mvcc::WriteCause> CauseOfWrite(const DecodedEntry& entry) {
@@ -51,4 +51,4 @@ std::optional<mvcc::WriteOrigin> OriginOfWrite(const DecodedEntry& entry) {
   return origin;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

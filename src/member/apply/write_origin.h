@@ -9,11 +9,11 @@
 #include "member/request/entry_codec.h"
 #include "store/mvcc/write_journal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns when and by whom the request in `entry` was made. The result points into the entry.
 // Returns nullopt for a type of request that writes no keys.
 // REQUIRES: applying the entry has advanced the store's revision.
 std::optional<mvcc::WriteOrigin> OriginOfWrite(const DecodedEntry& entry);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

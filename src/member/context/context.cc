@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Pending<MemberResponses> Context::Ask(const std::vector<MemberId>& members,
                                       const transport::Call& call,
@@ -21,4 +21,4 @@ Pending<Status> Context::RunOnPool(absl::AnyInvocable<Status()> job) const {
   return result;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

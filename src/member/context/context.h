@@ -21,7 +21,7 @@
 #include "member/state/shared_state.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct Context {
   // Returns the IDs of all other members, including learners, in ascending order.
@@ -50,4 +50,4 @@ struct Context {
   std::string member_dir;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

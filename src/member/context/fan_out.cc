@@ -6,7 +6,7 @@
 
 #include "base/common/mutex.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 struct Gather {
@@ -52,4 +52,4 @@ void FanOut(transport::Peers& peers,
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

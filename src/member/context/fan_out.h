@@ -8,7 +8,7 @@
 
 #include "member/transport/peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Whether a member supports a feature or a route. The values are in ascending order.
 enum class Support : uint8_t { kNo, kUnknown, kYes };
@@ -40,4 +40,4 @@ void FanOut(transport::Peers& peers,
             std::chrono::nanoseconds timeout,
             absl::AnyInvocable<void(MemberResponses)> then);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

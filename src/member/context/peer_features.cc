@@ -8,7 +8,7 @@
 #include "base/common/json_writer.h"
 #include "base/common/text.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kFeaturePollInterval{5};
@@ -100,4 +100,4 @@ std::vector<MemberId> PeerFeatures::Lacking(Feature feature) const {
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

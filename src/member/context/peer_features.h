@@ -20,7 +20,7 @@
 #include "base/common/mutex.h"
 #include "member/context/context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // peer_features.cc lists the names under which the members announce these features.
 enum class Feature : uint8_t {
@@ -64,4 +64,4 @@ class PeerFeatures {
   Round poll_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

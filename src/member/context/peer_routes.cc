@@ -7,7 +7,7 @@
 #include "base/common/check.h"
 #include "base/common/error_table.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 transport::CallResponse TextResponse(int status, std::string_view text) {
   return {status, "text/plain; charset=utf-8", std::string(text) + "\n"};
@@ -40,4 +40,4 @@ void PeerRoutes::Serve(PeerCall call) const {
   entry->handler(std::move(call));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

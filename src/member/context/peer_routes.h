@@ -15,7 +15,7 @@
 
 #include "member/transport/peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns a plain-text response in the format of Go's http.Error.
 transport::CallResponse TextResponse(int status, std::string_view text);
@@ -55,4 +55,4 @@ class PeerRoutes {
   std::vector<Entry> entries_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -34,7 +34,7 @@
 #include "base/common/queue.h"
 #include "member/state/shared_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Carries work from other threads to the timer thread.
 class Mailbox {
@@ -145,4 +145,4 @@ class [[nodiscard]] Round {
   std::coroutine_handle<> coroutine_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -23,7 +23,7 @@
 #include "member/request/reply.h"
 #include "member/state/shared_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The return type of a coroutine that starts immediately and that nobody waits for.
 struct Sequence {
@@ -75,4 +75,4 @@ inline Reply CurrentReply(const SharedState& shared, ReplyBody body = {}) {
   return {Error::kOk, shared.revision.load(), shared.applied_term.load(), std::move(body)};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

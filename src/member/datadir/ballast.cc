@@ -10,7 +10,7 @@
 #include "base/env/random.h"
 #include "member/state/disk_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 int64_t FreeBytesOf(FileSystem& files, const std::string& dir) {
   return static_cast<int64_t>(
@@ -67,4 +67,4 @@ Status ShrinkBallast(FileSystem& files,
   return file->DataSync();  // Some file systems free the blocks only after a sync.
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

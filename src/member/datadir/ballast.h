@@ -10,7 +10,7 @@
 #include "base/env/file_system.h"
 #include "member/state/options.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr char kBallastName[] = "ballast";
 // The full size of the ballast, in multiples of Options::disk_unit().
@@ -27,4 +27,4 @@ Status ShrinkBallast(FileSystem& files,
                      const std::string& dir,
                      bool at_startup);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

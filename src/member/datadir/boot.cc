@@ -18,7 +18,7 @@
 #include "member/state/removal.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns the initial members of the new cluster that this member must bootstrap, or an empty list
@@ -610,4 +610,4 @@ StatusOr<BootResult> Boot(const Options& options,
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

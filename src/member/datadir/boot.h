@@ -22,7 +22,7 @@
 #include "store/membership/cluster.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Everything that Boot() loaded, from which the Server is assembled.
 struct BootResult {
@@ -74,4 +74,4 @@ StatusOr<BootResult> Boot(const Options& options,
                           const LogOpener& open_log,
                           const ForceCheck& may_force);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 #include "base/common/json_writer.h"
 #include "base/common/text.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The lists of a ConfState, in the order in which etcd writes them.
@@ -51,4 +51,4 @@ StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

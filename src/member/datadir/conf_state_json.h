@@ -8,7 +8,7 @@
 #include "base/common/status.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr std::string_view kMetaBucket = "meta";
 inline constexpr std::string_view kConfStateKey = "confState";
@@ -21,4 +21,4 @@ std::string ConfStateToJson(const raft::ConfState& state);
 // more voters.
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

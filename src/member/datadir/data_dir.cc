@@ -18,7 +18,7 @@
 #include "store/mvcc/store.h"
 #include "store/wal/wal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The file that says which store is in use. Its single line holds the store's directory name, and
@@ -656,4 +656,4 @@ Status SetCurrentStore(FileSystem& files,
                              fmt::format("{} {} {}\n", name, at.index.value(), at.term.value()));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -42,7 +42,7 @@
 #include "raft/types.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The file inside a store's directory that holds the index checkpoint, a saved copy of the
 // in-memory key index.
@@ -186,4 +186,4 @@ Status SetCurrentStore(FileSystem& files,
                        const std::string& store_dir,
                        raft::EntryId at);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "member/state/tracked_pool.h"
 #include "store/wal/wal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 class WalLog : public DurableLog {
@@ -213,4 +213,4 @@ std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog
   return std::make_unique<LazyLog>(std::move(open));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "member/state/options.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class DurableLog {
  public:
@@ -87,4 +87,4 @@ Status ShrinkWal(FileSystem& files, const Options& options, const std::string& d
 // Startup uses this to postpone replacing a damaged WAL until a leader can resend the entries.
 std::unique_ptr<DurableLog> OpenAtFirstWrite(std::function<StatusOr<RecoveredLog>()> open);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -2,7 +2,7 @@
 
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kSnapDir;
@@ -18,4 +18,4 @@ Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
                              "To return to etcd, see `mainstayutl export --help`.\n");
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "base/common/status.h"
 #include "base/env/file_system.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The subdirectory of member/ that holds the output of `mainstayutl export --in-place` until the
 // files are moved to their final places. While this directory exists, the export is unfinished and
@@ -25,4 +25,4 @@ inline constexpr char kExportedDir[] = "/export.ready";
 // from it.
 Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

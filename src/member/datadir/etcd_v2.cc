@@ -18,7 +18,7 @@
 #include "member/state/version.h"
 #include "proto/membershippb/membership.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr char kV2Members[] = "/0/members";
@@ -298,4 +298,4 @@ bool DecodeAnyEntry(std::string_view data, DecodedEntry* out) {
   return decoded;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -18,7 +18,7 @@
 #include "member/state/version.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr Version kEtcd35{3, 5};  // The last version that writes v2 requests.
 // The last version that reads v2 requests and the v2 store.
@@ -58,4 +58,4 @@ V2Request ReadV2Request(std::string_view data);
 // Returns false for a key write by a v2 client, which has no v3 equivalent.
 bool DecodeAnyEntry(std::string_view data, DecodedEntry* out);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "raft/codec.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The peer URL that --force-new-cluster uses for this member if neither the membership nor the
@@ -212,4 +212,4 @@ std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& e
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

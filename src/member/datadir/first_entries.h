@@ -16,7 +16,7 @@
 #include "raft/types.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The identity of a member that has no WAL yet.
 struct NewMember {
@@ -48,4 +48,4 @@ std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index c
 // Returns the members that `entries` add or give new peer URLs, in the order of the entries.
 std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& entries);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

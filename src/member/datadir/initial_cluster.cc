@@ -10,7 +10,7 @@
 
 #include "base/common/url.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // How long to retry a DNS lookup. A member may start before its name is registered.
@@ -171,4 +171,4 @@ Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameS
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -15,7 +15,7 @@
 #include "base/env/name_service.h"
 #include "member/state/options.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The peer URLs of each member by name, as membership::ParseInitialCluster() returns them.
 using UrlsByName = std::map<std::string, std::vector<std::string>>;
@@ -39,4 +39,4 @@ Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 // list. Otherwise returns an error that describes the difference.
 Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameService& names);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

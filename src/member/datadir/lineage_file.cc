@@ -12,7 +12,7 @@
 #include "base/common/text.h"
 #include "member/datadir/member_id.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr uint64_t kLineageFileBytesMax = 4096;
@@ -109,4 +109,4 @@ Status WriteLineage(FileSystem& files, const std::string& member_dir, const Stor
   return WriteFileAtomically(files, member_dir + kLineageFile, LineWithChecksum(json.Finish()));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -17,7 +17,7 @@
 #include "base/common/types.h"
 #include "base/env/file_system.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The name of the file and its JSON key "history" are fixed by the on-disk format.
 inline constexpr char kLineageFile[] = "/history";
@@ -62,4 +62,4 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
 // Atomically replaces the lineage file. The file is durable when this returns OK.
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

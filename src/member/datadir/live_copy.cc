@@ -5,7 +5,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns whether the member last ran in `member_dir` itself, or nullopt if that is unknown.
@@ -74,4 +74,4 @@ void WarnOfLiveCopy(const LogSalvage& plan) {
            "cache or watch, because they may have seen later revisions");
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

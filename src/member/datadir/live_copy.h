@@ -14,7 +14,7 @@
 
 #include "member/datadir/log_salvage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr char kFingerprintFile[] = "/fingerprint";
 
@@ -32,4 +32,4 @@ bool IsLiveCopy(FileSystem& files, const LogSalvage& plan);
 // Logs which entries the live copy lacks.
 void WarnOfLiveCopy(const LogSalvage& plan);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "base/common/log.h"
 #include "member/datadir/non_key_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Status CheckLogFitsStore(raft::EntryId before,
                          const std::vector<raft::Entry>& entries,
@@ -129,4 +129,4 @@ Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& p
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

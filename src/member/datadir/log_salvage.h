@@ -20,7 +20,7 @@
 #include "store/membership/cluster.h"
 #include "store/wal/wal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // A plan for rebuilding a damaged WAL.
 struct LogSalvage {
@@ -67,4 +67,4 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
 // Replaces the WAL with the contents in `plan`.
 Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& plan);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

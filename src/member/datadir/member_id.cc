@@ -7,7 +7,7 @@
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr uint64_t kMemberIdBytesMax = 4096;
@@ -81,4 +81,4 @@ std::string LineWithChecksum(std::string_view text) {
   return fmt::format("{} crc {:08x}\n", text, Crc32c(text));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -17,7 +17,7 @@
 #include "base/env/file_system.h"
 #include "store/wal/sync_mark.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
 // The version number of the data directory's format that this version writes.
@@ -37,4 +37,4 @@ Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentit
 // Returns `text` followed by " crc ", its CRC-32C in hex and a newline.
 std::string LineWithChecksum(std::string_view text);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

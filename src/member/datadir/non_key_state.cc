@@ -8,7 +8,7 @@
 #include "store/auth/store.h"
 #include "store/membership/buckets.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::string_view kLeaseBucket = "lease";
@@ -135,4 +135,4 @@ Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster
   return backend.Flush();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -20,7 +20,7 @@
 #include "store/mvcc/store.h"
 #include "store/snapshot/export.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Loads the membership from the backend snapshot `at`, or from the current state if `at` is null.
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
@@ -48,4 +48,4 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
 // overwrites the cluster version if `cluster` has one. The store must not be in use yet.
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "store/membership/cluster.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct PinnedState {
   mvcc::ReadView view;
@@ -26,4 +26,4 @@ struct PinnedState {
   std::shared_ptr<const backend::Snapshot> backend_snapshot;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 
 #include "base/common/metrics.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kSyncPeriodMin{30};
@@ -32,4 +32,4 @@ RecentSyncs::Summary RecentSyncs::Summarize() const {
   return {both.Summarize(), previous_.syncs.count() > 0 ? previous_.began : current_.began};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class RecentSyncs {
  public:
@@ -37,4 +37,4 @@ class RecentSyncs {
   Period previous_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -22,7 +22,7 @@
 #include "store/snapshot/import.h"
 #include "store/wal/wal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr Term kFirstTerm{1};
@@ -295,4 +295,4 @@ Status RestoreMember(FileSystem& files,
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -21,7 +21,7 @@
 #include "base/env/file_system.h"
 #include "member/state/options.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct RestoreOptions {
   std::string snapshot;
@@ -63,4 +63,4 @@ Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

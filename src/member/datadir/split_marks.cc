@@ -8,7 +8,7 @@
 #include "base/common/text.h"
 #include "base/env/disk_errors.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr uint64_t kSplitMarkBytesMax = 128 << 10;
@@ -145,4 +145,4 @@ StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,
                       text->ends_with(kOverrideLine)};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr char kSplitFile[] = "/split";
 inline constexpr char kForceUsedFile[] = "/force.used";
@@ -60,4 +60,4 @@ StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,
                                         const std::string& member_dir,
                                         const Options& flags);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "base/common/log.h"
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns true if nothing outside the registry refers to this store, which is waiting to be
@@ -90,4 +90,4 @@ void StoreRegistry::Reap(WorkPool& pool) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -21,7 +21,7 @@
 #include "store/lease/lessor.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class StoreRegistry {
  public:
@@ -68,4 +68,4 @@ class StoreRegistry {
   std::vector<OpenStore> retired_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -15,7 +15,7 @@
 #include "member/context/fan_out.h"
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) {
@@ -385,4 +385,4 @@ bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
   return true;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

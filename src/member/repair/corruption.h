@@ -41,7 +41,7 @@
 #include "member/repair/phase.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // A member's response to a request for its hash at a revision.
 struct PeerHashResponse {
@@ -130,4 +130,4 @@ class CorruptionMonitor {
   MonoTime next_compaction_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "member/apply/state_hash.h"
 #include "member/request/reply.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class RepairHost {
  public:
@@ -39,4 +39,4 @@ class RepairHost {
   virtual void OnDiverged(const std::string& reason) = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "base/common/json_writer.h"
 #include "member/datadir/lineage_file.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kClaimBytesMax = 2048;
@@ -103,4 +103,4 @@ std::string DescribeLineage(const Lineage& lineage) {
                      lineage.origin.empty() ? "a snapshot" : lineage.origin);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

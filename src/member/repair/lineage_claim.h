@@ -16,7 +16,7 @@
 
 #include "base/common/lineage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Whether a member has ever served clients in this cluster. Every member publishes its client URLs
 // through Raft before it serves, so those URLs are the evidence. A member that has served, but not
@@ -67,4 +67,4 @@ std::string_view LineageConflict(const LineageClaim& a, const LineageClaim& b);
 // "lineage 00c0ffee00c0ffee, restored from a snapshot of revision 102 with checksum 5f3a9c01".
 std::string DescribeLineage(const Lineage& lineage);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "base/common/log.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kLineageRound{1};
@@ -647,4 +647,4 @@ Status LineageGuard::AdmitSnapshot(MemberId sender, Index index, int64_t revisio
   return peer.verdict;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -35,7 +35,7 @@
 #include "member/datadir/lineage_file.h"
 #include "member/repair/lineage_claim.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LineageGuard {
  public:
@@ -188,4 +188,4 @@ class LineageGuard {
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "member/datadir/data_dir.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kMembersTimeout{2};
@@ -153,4 +153,4 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
                   : "Do not restart it with this directory: " + std::string(Message(marked))));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -23,7 +23,7 @@
 #include "raft/core.h"
 #include "raft/output.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LogRepair {
  public:
@@ -81,4 +81,4 @@ class LogRepair {
   Gauge& incomplete_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 
 #include "base/common/check.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 template <class Enum>
 class Phase {
@@ -27,4 +27,4 @@ class Phase {
   Enum now_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

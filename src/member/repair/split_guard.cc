@@ -6,7 +6,7 @@
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kSurveyInterval{1};
@@ -225,4 +225,4 @@ void SplitGuard::OnStopped() {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

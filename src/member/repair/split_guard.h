@@ -28,7 +28,7 @@
 #include "member/repair/log_repair.h"
 #include "member/repair/survey.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SplitGuard : public Task {
  public:
@@ -85,4 +85,4 @@ class SplitGuard : public Task {
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

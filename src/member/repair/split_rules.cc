@@ -6,7 +6,7 @@
 
 #include "member/repair/lineage_claim.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 bool IsRecovery(const Lineage& lineage) {
@@ -192,4 +192,4 @@ std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival)
   return "";
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

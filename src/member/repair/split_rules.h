@@ -19,7 +19,7 @@
 #include "base/common/lineage.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The state in which a member meets a rival.
 enum class Position : uint8_t {
@@ -85,4 +85,4 @@ const membership::Member* PlaceOf(const membership::Member& self,
 // REQUIRES: `ruling` is the result of RuleOn(own, rival).
 std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

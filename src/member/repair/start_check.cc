@@ -11,7 +11,7 @@
 #include "member/repair/survey.h"
 #include "member/transport/routes.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 Status RefuseStart(Ruling ruling, const OwnSide& own, const Rival& rival) {
@@ -173,4 +173,4 @@ StatusOr<BootResult> BootWithoutSplit(Options& options,
   return boot;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

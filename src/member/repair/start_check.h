@@ -7,7 +7,7 @@
 
 #include "member/datadir/boot.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Calls Boot(), unless that could create a second cluster. May first change `options`: it sets
 // `join` if the member has lost its data and rejoins, and it clears a `force_new_cluster` that is
@@ -19,4 +19,4 @@ StatusOr<BootResult> BootWithoutSplit(Options& options,
                                       const Environment& env,
                                       const LogOpener& open_log);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

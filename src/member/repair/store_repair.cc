@@ -11,7 +11,7 @@
 #include "member/datadir/data_dir.h"
 #include "proto/mainstay/peer.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::hours;
@@ -384,4 +384,4 @@ Round StoreRepair::RequestStore(MonoTime now) {
                          : std::string(Message(result.status())));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -48,7 +48,7 @@
 #include "member/repair/host.h"
 #include "member/repair/phase.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class StoreRepair {
  public:
@@ -139,4 +139,4 @@ class StoreRepair {
   Counter& differences_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "base/common/url.h"
 #include "member/transport/peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kMemberListBytesMax = 64 << 10;
@@ -100,4 +100,4 @@ Survey::Decision Survey::Decide(const OwnSide& own) const {
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "member/repair/split_rules.h"
 #include "member/state/options.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr size_t kSurveyUrlsMax = 32;
 
@@ -58,4 +58,4 @@ class Survey {
   std::vector<Rival> rivals_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

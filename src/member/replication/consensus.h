@@ -14,7 +14,7 @@
 #include "member/request/responder.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Consensus {
  public:
@@ -51,4 +51,4 @@ class Consensus {
                                   Responder responder) = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kHeldTakenMax = 2048;
@@ -190,4 +190,4 @@ void DiskGuard::TrackFollowers(MonoTime now) {
   disk_.followers_index.store(slowest);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

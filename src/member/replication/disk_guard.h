@@ -17,7 +17,7 @@
 #include "base/common/log_limit.h"
 #include "member/replication/driver_context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class DiskGuard {
  public:
@@ -77,4 +77,4 @@ class DiskGuard {
   LogLimit warnings_{std::chrono::seconds(30)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

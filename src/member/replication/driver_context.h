@@ -16,7 +16,7 @@
 #include "raft/core.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The state that RaftDriver shares with its helper classes. The fields that are references or const
 // may be used from any thread. All other fields may be used only on the raft thread.
@@ -76,4 +76,4 @@ class Inbox : public BoundedQueue<T> {
   Waker& waker_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 
 #include "absl/container/flat_hash_map.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 template <class T>
 class FairQueue {
@@ -93,4 +93,4 @@ class FairQueue {
   uint64_t clock_ = 0;  // The virtual finish time of the last item that Pop() returned.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The flags of a report, from the lowest bit up.
@@ -132,4 +132,4 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 
 #include "member/replication/driver_context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct Fitness {
   // Reads and writes the fields of a heartbeat response that Raft does not use.
@@ -65,4 +65,4 @@ class FitnessMeter {
   bool unsteady_ = false;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

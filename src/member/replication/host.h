@@ -9,7 +9,7 @@
 #include "member/datadir/pinned_state.h"
 #include "raft/output.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // How far replication has come at a Raft tick.
 struct ReplicationProgress {
@@ -49,4 +49,4 @@ class ReplicationHost {
   virtual Status AdmitSnapshot(MemberId from, Index index, int64_t revision) = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 std::string_view Describe(LeaderChangeCause cause) {
   switch (cause) {
@@ -72,4 +72,4 @@ std::vector<LeaderLog::Change> LeaderLog::changes() const {
   return changes_;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -15,7 +15,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Why a leadership ended. A later value is a more direct observation than an earlier one.
 // Members send these numbers to each other.
@@ -68,4 +68,4 @@ class LeaderLog {
   std::vector<Change> changes_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

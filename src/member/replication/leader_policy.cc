@@ -7,7 +7,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // A stall is the leader's own problem if it has lasted this many times a follower's delay.
@@ -389,4 +389,4 @@ bool LeaderPolicy::OthersHaveQuorum() const {
   return false;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

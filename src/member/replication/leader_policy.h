@@ -21,7 +21,7 @@
 #include "member/replication/fitness.h"
 #include "member/replication/slow_disk.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LeaderPolicy {
  public:
@@ -129,4 +129,4 @@ class LeaderPolicy {
   raft::Message abdication_;  // The kTimeoutNow with which this member stepped down.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

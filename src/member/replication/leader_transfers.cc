@@ -4,7 +4,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder) {
   Transfer transfer{to, std::move(responder), c_.clock.Now() + timeout};
@@ -111,4 +111,4 @@ void LeaderTransfers::FailAll(Error error) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -19,7 +19,7 @@
 #include "member/replication/driver_context.h"
 #include "member/replication/leader_policy.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LeaderTransfers {
  public:
@@ -64,4 +64,4 @@ class LeaderTransfers {
   std::optional<Handover> handover_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

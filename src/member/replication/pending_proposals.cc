@@ -8,7 +8,7 @@
 #include "member/request/entry_codec.h"
 #include "raft/codec.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Maximum number of proposals in one call to the Raft core. It is large enough that many proposals
@@ -329,4 +329,4 @@ void PendingProposals::FailAll(Error error) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

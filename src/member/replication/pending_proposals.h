@@ -29,7 +29,7 @@
 #include "member/replication/proposal_stamps.h"
 #include "member/replication/write_scheduler.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class PendingProposals {
  public:
@@ -124,4 +124,4 @@ class PendingProposals {
   std::optional<MonoTime> unsettled_leader_since_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -3,7 +3,7 @@
 #include <memory>
 #include <utility>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 PendingReads::PendingReads(DriverContext& context, MetricRegistry& metrics)
     : c_(context),
@@ -96,4 +96,4 @@ void PendingReads::FailAll(Error error) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -17,7 +17,7 @@
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class PendingReads {
  public:
@@ -61,4 +61,4 @@ class PendingReads {
   std::map<uint64_t, Group> groups_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr int kHeartbeatsBeforeProbe = 2;
@@ -270,4 +270,4 @@ void StampReceiver::Annotate(std::vector<raft::Message>& messages) const {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -24,7 +24,7 @@
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class StampSender {
  public:
@@ -118,4 +118,4 @@ class StampReceiver {
   size_t early_count_ = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -19,7 +19,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "raft/codec.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
@@ -231,4 +231,4 @@ void Proposer::TransferLeadership(MemberId to,
   driver_.transfers().Submit(to, timeout, std::move(responder));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

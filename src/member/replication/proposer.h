@@ -22,7 +22,7 @@
 #include "member/request/request_ids.h"
 #include "member/space/write_examiner.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Proposer final : public Consensus {
  public:
@@ -81,4 +81,4 @@ class Proposer final : public Consensus {
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

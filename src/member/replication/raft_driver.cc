@@ -9,7 +9,7 @@
 #include "base/env/disk_errors.h"
 #include "member/request/entry_codec.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // If the driver falls behind by more than this many ticks, it skips the missed ticks. This happens
@@ -606,4 +606,4 @@ void RaftDriver::FailAll(Error error) {
   c_.replies.Flush();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

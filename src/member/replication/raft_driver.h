@@ -37,7 +37,7 @@
 #include "member/replication/read_pacer.h"
 #include "member/replication/snapshot_traffic.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // An event that the transport reports about a peer.
 struct PeerReport {
@@ -183,4 +183,4 @@ class RaftDriver : public Task {
   std::vector<raft::LogRequest> log_reads_refused_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "base/env/clock.h"
 #include "raft/core.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class ReadPacer {
  public:
@@ -51,4 +51,4 @@ class ReadPacer {
   bool slow_ = false;     // The latest ReadIndex round took longer than `spacing_`.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

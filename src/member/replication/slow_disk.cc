@@ -1,6 +1,6 @@
 #include "member/replication/slow_disk.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // A write is slow if its sync takes at least kSlowSyncMin, and kSlowerBy times as long as the commit.
@@ -52,4 +52,4 @@ void SlowDiskDetector::Reset() {
   slow_writes_ = 0;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

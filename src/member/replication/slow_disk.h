@@ -16,7 +16,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SlowDiskDetector {
  public:
@@ -48,4 +48,4 @@ class SlowDiskDetector {
   MonoTime slow_since_{0};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "store/snapshot/export.h"
 #include "store/snapshot/import.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 Status LoadImported(const PrepareParams& params,
@@ -183,4 +183,4 @@ StatusOr<std::unique_ptr<PreparedStore>> ArrivingStore::Finish() {
   return std::move(made_);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -33,7 +33,7 @@
 #include "store/mvcc/store.h"
 #include "store/snapshot/import.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns a stream that produces a snapshot file of `state`. The bytes are generated as the stream
 // is read. The stream reports its total size up front, so this call first scans the store to
@@ -105,4 +105,4 @@ class ArrivingStore {
   std::optional<uint64_t> spooled_bytes_;  // The size of the temporary file, if there is one.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

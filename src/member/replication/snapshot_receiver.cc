@@ -6,7 +6,7 @@
 #include "base/common/log.h"
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr uint64_t kSpaceCheckBytes = 4 << 20;
@@ -228,4 +228,4 @@ void SnapshotReceiver::Discard(uint64_t number) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

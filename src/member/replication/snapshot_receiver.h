@@ -30,7 +30,7 @@
 #include "member/replication/snapshot_file.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SnapshotReceiver {
  public:
@@ -103,4 +103,4 @@ class SnapshotReceiver {
   std::optional<ArrivingStore> store_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

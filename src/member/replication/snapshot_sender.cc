@@ -6,7 +6,7 @@
 #include "base/common/log.h"
 #include "member/replication/snapshot_file.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns true if `peer` is part of the Raft configuration `conf`. As in etcd, a follower ignores a
@@ -177,4 +177,4 @@ std::optional<Index> SnapshotSender::HoldFrom() {
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -33,7 +33,7 @@
 #include "member/datadir/pinned_state.h"
 #include "member/replication/raft_driver.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SnapshotSender {
  public:
@@ -114,4 +114,4 @@ class SnapshotSender {
   std::map<MemberId, Backoff> retries_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

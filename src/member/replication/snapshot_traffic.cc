@@ -7,7 +7,7 @@
 #include "base/common/log.h"
 #include "member/replication/snapshot_file.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns the replication status of `peer`, or null if `peer` was removed or this member is no
@@ -197,4 +197,4 @@ void SnapshotTraffic::PassToApply(std::shared_ptr<PreparedStore> prepared) {
   ++installs_sent_;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

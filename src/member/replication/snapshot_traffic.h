@@ -25,7 +25,7 @@
 
 #include "member/replication/driver_context.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The progress of a follower that catches up from a snapshot. SnapshotSender uses it to decide how
 // much of the WAL to retain. Any thread may access the fields.
@@ -132,4 +132,4 @@ class SnapshotTraffic {
   uint64_t installs_sent_ = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 #include "base/env/this_thread.h"
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Status WalTask::Write(const WalItem& item, bool* must_sync) {
   MS_RETURN_IF_ERROR(log_.SaveSpace(c_.shared.disk.short_of_space()));
@@ -103,4 +103,4 @@ bool WalTask::RunOnce() {
   return true;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

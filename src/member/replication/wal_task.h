@@ -21,7 +21,7 @@
 #include "member/datadir/store_registry.h"
 #include "member/state/queues.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class WalTask : public Task {
  public:
@@ -41,4 +41,4 @@ class WalTask : public Task {
   uint64_t unreported_bytes_ = 0;  // Bytes written since SharedState::wal_grew was last set.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "member/request/reply.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using GateAction = SpaceGate::Verdict::Action;
@@ -272,4 +272,4 @@ void WriteScheduler::Fail(PendingProposal& write, Reply reply) {
   c_.replies.Add(write.waiter.responder, std::move(reply));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -25,7 +25,7 @@
 #include "member/replication/write_window.h"
 #include "member/space/space_gate.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class WriteScheduler {
  public:
@@ -99,4 +99,4 @@ class WriteScheduler {
   LogLimit warnings_{std::chrono::seconds(10)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 
 #include "base/common/metrics.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::milliseconds kMarginForThroughput{20};
@@ -130,4 +130,4 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -22,7 +22,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Recognizes the connection of a quiet client, which depends on latency and not on throughput.
 class QuietDetector {
@@ -109,4 +109,4 @@ class WriteWindow {
   MonoTime calibrate_at_ = MonoTime::min();
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

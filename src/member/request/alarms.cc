@@ -9,7 +9,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 std::string EncodeAlarm(AlarmMember alarm) {
@@ -158,4 +158,4 @@ bool Alarms::Has(AlarmMember alarm) const {
   return alarms_.contains(alarm);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -29,7 +29,7 @@ namespace mainstay::backend {
 class WriteBatch;
 }
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr std::string_view kAlarmBucket = "alarm";
 inline constexpr AlarmType kPrivateAlarm{1001};
@@ -86,4 +86,4 @@ std::string AlarmName(AlarmType type);
 // Encodes the etcdserverpb.AlarmRequest that raises the alarm, or clears it if `active` is false.
 Buffer EncodeAlarmRequest(AlarmMember alarm, bool active);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

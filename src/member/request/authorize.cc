@@ -6,7 +6,7 @@
 
 #include "store/lease/lessor.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Error Authorizer::CheckOne(const auth::View& view,
                            const Identity& who,
@@ -115,4 +115,4 @@ void Flatten(const mvcc::TxnRequest& request, std::vector<Operation>* out) {
   FlattenOps(request.failure, out);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

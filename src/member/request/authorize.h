@@ -21,7 +21,7 @@ namespace mainstay::lease {
 class Lessor;
 }
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The permission that an operation requires.
 enum class Access : uint8_t {
@@ -77,4 +77,4 @@ void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::TxnRequest& request, std::vector<Operation>* out);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -10,7 +10,7 @@
 #include "proto/etcdserverpb/raft_internal.pb.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 static_assert(wire::kDepthMax == 2 + 2 * mvcc::kTxnDepthMax + 2);
@@ -215,4 +215,4 @@ uint64_t PeekRequestId(std::string_view data) {
   return 0;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "base/common/types.h"
 #include "base/wire/schema.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The metadata that a Raft entry carries in addition to the request.
 struct EntryHeader {
@@ -65,4 +65,4 @@ uint64_t PeekRequestId(std::string_view data);
 // Returns the lease that an entry revokes, or nullopt if the entry holds another request.
 std::optional<LeaseId> PeekRevokedLease(std::string_view data);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -3,7 +3,7 @@
 #include "base/wire/parse.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 template <class Request>
@@ -26,4 +26,4 @@ Error CheckEtcdLimits(RequestKind kind, std::string_view request) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "base/common/error.h"
 #include "member/request/request_kinds.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The maximum length of a user or role name. etcd uses the name as a bbolt key, and this is bbolt's
 // limit on the size of a key.
@@ -23,4 +23,4 @@ inline constexpr size_t kAuthNameBytesMax = 32768;
 // otherwise kOk.
 Error CheckEtcdLimits(RequestKind kind, std::string_view request);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

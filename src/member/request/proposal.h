@@ -9,7 +9,7 @@
 #include "member/request/request_kinds.h"
 #include "member/request/responder.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Identifies the client that sent a request. It is stored in the Raft entry, so that every member
 // can check permissions when it applies the entry.
@@ -37,4 +37,4 @@ struct Proposal {
   int64_t growth_bytes_max = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -5,7 +5,7 @@
 #include "member/request/request_kinds.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr uint64_t kPutOverhead = 256;
@@ -64,4 +64,4 @@ bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_vi
   return OverQuota(quota, used, RequestCost(kind, request));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include <cstdint>
 #include <string_view>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns the quota cost of a request in bytes. A Put costs 256 plus the size of its key and value,
 // and a LeaseGrant costs 64. A Txn costs the sum of the puts in its more expensive branch,
@@ -28,4 +28,4 @@ inline bool OverQuota(int64_t quota, int64_t used, uint64_t cost) {
 // the store is close to the quota.
 bool RequestOverQuota(int64_t quota, int64_t used, uint32_t kind, std::string_view request);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

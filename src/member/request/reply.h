@@ -20,7 +20,7 @@ namespace mainstay::membership {
 struct View;
 }
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // ---- Reply bodies, one for each type of request
 struct LeaseGrantResult {
@@ -118,4 +118,4 @@ struct Reply {
   WriteTimes times = {};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class RequestIds {
  public:
@@ -46,4 +46,4 @@ class RequestIds {
   std::atomic<uint64_t> suffix_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 #include <cstdint>
 #include <string_view>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Field numbers of etcdserverpb.InternalRaftRequest.
 enum class RequestKind : uint32_t {
@@ -108,4 +108,4 @@ constexpr std::string_view RequestTypeName(uint32_t number) {
   return info != nullptr ? info->name : "Unknown";
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "base/common/check.h"
 #include "member/request/reply.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using ReplyCallback = absl::AnyInvocable<void(Reply&&)>;
@@ -64,4 +64,4 @@ void ReplyBatch::Flush() {
   sinks_.clear();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -18,7 +18,7 @@
 
 #include "base/common/error.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct Reply;  // Defined in reply.h.
 
@@ -104,4 +104,4 @@ class ReplyBatch {
   std::vector<ReplySink*> sinks_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

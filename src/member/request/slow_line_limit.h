@@ -17,7 +17,7 @@
 #include "base/common/mutex.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SlowLineLimit {
  public:
@@ -52,4 +52,4 @@ class SlowLineLimit {
   uint64_t suppressed_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string_view>
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The kinds of writes that keep working in a full store. Each has its own part of the reserve.
 enum class VitalKind : uint8_t {
@@ -34,4 +34,4 @@ struct SpaceClaim {
   bool goes_first = false;  // True if the write may overtake others under overload.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -5,7 +5,7 @@
 
 #include "base/common/check.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 void WaitTable::Add(Waiter waiter) {
   const Due due{waiter.deadline, waiter.id};
@@ -80,4 +80,4 @@ void WaitTable::TakeProposedBefore(MonoTime time, std::vector<Waiter>* out) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

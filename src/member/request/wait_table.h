@@ -18,7 +18,7 @@
 #include "base/env/clock.h"
 #include "member/request/responder.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // A proposed request whose client is waiting for the result.
 struct Waiter {
@@ -81,4 +81,4 @@ class WaitTable {
   std::priority_queue<Due, std::vector<Due>, std::greater<>> out_of_order_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

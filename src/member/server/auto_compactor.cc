@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::nanoseconds;
@@ -94,4 +94,4 @@ void AutoCompactor::Done(int64_t revision, bool success, MonoTime now) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

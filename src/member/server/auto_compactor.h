@@ -1,4 +1,4 @@
-// server::AutoCompactor decides when an automatic compaction is due and which revision it targets.
+// member::AutoCompactor decides when an automatic compaction is due and which revision it targets.
 // It implements --auto-compaction-mode and --auto-compaction-retention with etcd's behavior. It
 // does no I/O: the caller polls Tick(), proposes the compaction, and reports the result with
 // Done().
@@ -13,7 +13,7 @@
 #include "base/env/clock.h"
 #include "member/state/options.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class AutoCompactor {
  public:
@@ -51,4 +51,4 @@ class AutoCompactor {
   std::deque<int64_t> samples_;  // The store's revision at each tick, oldest first.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "member/server/peer_calls.h"
 #include "member/transport/router.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // If a member could not read its store or WAL at startup, it needs a copy of the data from the
@@ -318,4 +318,4 @@ HealthInfo Components::Health() const {
   return health;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

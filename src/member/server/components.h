@@ -46,7 +46,7 @@
 #include "member/state/tracked_pool.h"
 #include "store/watch/store_history.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Components final : public watch::HeaderSource,
                          public ReplicationHost,
@@ -187,4 +187,4 @@ class Components final : public watch::HeaderSource,
   bool was_short_of_space_ = false;  // Used only on the timer thread.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

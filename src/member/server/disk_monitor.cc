@@ -11,7 +11,7 @@
 #include "member/datadir/ballast.h"
 #include "member/datadir/data_dir.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // These sizes are multiples of Options::disk_unit().
@@ -321,4 +321,4 @@ void DiskMonitor::LimitWal(const Reading& reading, int64_t spare) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -19,7 +19,7 @@
 #include "member/replication/snapshot_receiver.h"
 #include "member/space/space_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class DiskMonitor : public Task {
  public:
@@ -118,4 +118,4 @@ class DiskMonitor : public Task {
   LogLimit warnings_{std::chrono::minutes(1)}, shortage_warnings_{std::chrono::minutes(5)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "member/state/version.h"
 #include "proto/membershippb/membership.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns kOk if `target` is exactly one minor version below the cluster version and no downgrade
@@ -60,4 +60,4 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
   responder.Send(Reply{.body = DowngradeResult{current->Short()}});
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "member/server/server.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Performs `action` and responds with a DowngradeResult that holds the current cluster version.
 // `version` is the target version. It is ignored when `action` is kCancel.
@@ -21,4 +21,4 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
                       std::string version,
                       Responder responder);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

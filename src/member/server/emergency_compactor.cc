@@ -17,7 +17,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/mainstay/peer.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kSpacePollInterval{5};
@@ -306,4 +306,4 @@ void EmergencyCompactor::ReportResult(Error error, int64_t revision, const Fill&
       .Num("limit-bytes", before.limit);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

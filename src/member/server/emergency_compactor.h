@@ -18,7 +18,7 @@
 #include "member/replication/consensus.h"
 #include "member/space/space_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns the body with which this member responds on kSpaceRoute. Thread-safe.
 std::string OwnSpaceReport(const Context& context);
@@ -82,4 +82,4 @@ class EmergencyCompactor {
   Round round_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

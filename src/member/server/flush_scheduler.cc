@@ -4,7 +4,7 @@
 #include <memory>
 #include <utility>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The store is flushed when it has kUnflushedBytesMax unflushed bytes, or when it has had unflushed
@@ -176,4 +176,4 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   c_.shared.wal.Wake();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

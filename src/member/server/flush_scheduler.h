@@ -1,4 +1,4 @@
-// server::FlushScheduler decides when to flush the store to disk, and when to release old WAL
+// member::FlushScheduler decides when to flush the store to disk, and when to release old WAL
 // entries. Releasing entries allows the WAL to delete them. The store has no write-ahead log of its
 // own, so a restart replays every WAL entry after the last flush. An entry can therefore be
 // released only after a flush has covered it.
@@ -19,7 +19,7 @@
 #include "member/context/context.h"
 #include "member/datadir/store_registry.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class FlushScheduler {
  public:
@@ -82,4 +82,4 @@ class FlushScheduler {
   std::deque<LogPosition> samples_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

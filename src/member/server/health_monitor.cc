@@ -6,7 +6,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr const char* kStageNames[] = {"wal", "replication", "applier", "reads"};
@@ -178,4 +178,4 @@ std::string HealthMonitor::stall() const {
   return {};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

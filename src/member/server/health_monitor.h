@@ -19,7 +19,7 @@
 #include "member/context/context.h"
 #include "member/replication/host.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class HealthMonitor : private WorkPool {
  public:
@@ -78,4 +78,4 @@ class HealthMonitor : private WorkPool {
   bool was_serving_ = true;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

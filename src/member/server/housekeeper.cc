@@ -11,7 +11,7 @@
 #include "member/state/removal.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -319,4 +319,4 @@ void Housekeeper::Compact(MonoTime now) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -1,4 +1,4 @@
-// server::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
+// member::Housekeeper runs a member's periodic tasks on the timer thread. Most of them propose Raft
 // entries: publishing the member's name and client URLs, setting the cluster version, revoking
 // expired leases, checkpointing leases, and auto compaction. It also drains the Mailbox, and
 // drives the timers of other components.
@@ -27,7 +27,7 @@
 #include "member/server/version_monitor.h"
 #include "store/lease/lessor.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Housekeeper : public Task {
  public:
@@ -124,4 +124,4 @@ class Housekeeper : public Task {
   Counter& leases_expired_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

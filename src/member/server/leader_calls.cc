@@ -5,7 +5,7 @@
 
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The pause before a failed call is retried. etcd uses the same value.
@@ -148,4 +148,4 @@ void LeaderCalls::FailAll(Error error) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

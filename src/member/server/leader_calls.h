@@ -1,4 +1,4 @@
-// server::LeaderCalls forwards requests that only the leader can serve, namely lease keep-alives
+// member::LeaderCalls forwards requests that only the leader can serve, namely lease keep-alives
 // and time-to-live queries, from a follower to the leader over the peer transport.
 //
 // Role        A request is sent to the current leader immediately. It is sent again when the leader
@@ -25,7 +25,7 @@
 #include "member/context/context.h"
 #include "member/request/reply.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LeaderCalls {
  public:
@@ -73,4 +73,4 @@ class LeaderCalls {
   std::map<uint64_t, Open> open_ ABSL_GUARDED_BY(mu_);
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kDeadlinesPerCall = 4000;
@@ -76,4 +76,4 @@ Sequence LeaseHandover::Receive(std::string body,
   done({kHttpOk});
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

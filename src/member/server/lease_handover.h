@@ -19,7 +19,7 @@
 #include "member/replication/consensus.h"
 #include "store/lease/lessor.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LeaseHandover {
  public:
@@ -42,4 +42,4 @@ class LeaseHandover {
   std::atomic<bool> stopping_{false};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "base/wire/parse.h"
 #include "proto/leasepb/lease.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Builds the HTTP request with which a follower forwards a lease keep-alive to the leader. An etcd
@@ -194,4 +194,4 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
   responder.Send(std::move(reply));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -1,4 +1,4 @@
-// server::LeaseRouter serves lease keep-alives and time-to-live queries, which do not go through
+// member::LeaseRouter serves lease keep-alives and time-to-live queries, which do not go through
 // the Raft log. Only the leader's lessor knows when leases expire, so a follower forwards these
 // requests to the leader.
 //
@@ -17,7 +17,7 @@
 #include "member/server/leader_calls.h"
 #include "store/lease/lessor.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LeaseRouter {
  public:
@@ -46,4 +46,4 @@ class LeaseRouter {
   LeaderCalls& leader_calls_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

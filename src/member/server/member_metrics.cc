@@ -5,7 +5,7 @@
 #include "base/common/coding.h"
 #include "member/server/components.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 template <class Read>
 void MemberMetrics::AddCallbackGauge(const char* name, const char* help, Read read) {
@@ -134,4 +134,4 @@ void MemberMetrics::UpdateFailureTolerance(const Context& c) {
   full_tolerance_.Set(static_cast<double>(std::ssize(voters) - quorum));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

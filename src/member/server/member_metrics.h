@@ -1,4 +1,4 @@
-// server::MemberMetrics registers the metrics that describe a member as a whole: its ID, its quota,
+// member::MemberMetrics registers the metrics that describe a member as a whole: its ID, its quota,
 // and gauges that are read from its state at each scrape, such as the database size.
 #pragma once
 
@@ -7,7 +7,7 @@
 
 #include "base/common/metrics.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Components;
 struct Context;
@@ -33,4 +33,4 @@ class MemberMetrics {
   std::vector<std::string> callback_gauge_names_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "member/server/peer_calls.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using Kind = MemberChange::Kind;
@@ -461,4 +461,4 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
   done(handed_over);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -1,4 +1,4 @@
-// server::MembershipChanges serves requests to add, remove, update and promote members and to
+// member::MembershipChanges serves requests to add, remove, update and promote members and to
 // transfer leadership. It checks that a change is safe before proposing it to Raft.
 //
 // Role        An open connection does not prove that a member works. Before the set of voters
@@ -23,7 +23,7 @@
 #include "member/replication/consensus.h"
 #include "member/server/server.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class MembershipChanges {
  public:
@@ -77,4 +77,4 @@ class MembershipChanges {
   uint64_t next_removal_ ABSL_GUARDED_BY(mu_) = 0;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

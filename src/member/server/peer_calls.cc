@@ -19,7 +19,7 @@
 #include "proto/mainstay/peer.pb.h"
 #include "store/membership/member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using transport::CallResponse;
@@ -314,4 +314,4 @@ std::string_view PromoteErrorText(Error error) {
   return error == Error::kOk ? "" : ErrorText(Error::kTimeout);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

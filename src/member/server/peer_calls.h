@@ -9,7 +9,7 @@
 
 #include "base/common/error.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Components;
 
@@ -19,4 +19,4 @@ void AddPeerCalls(Components& member);
 // Returns etcd's error text for a learner promotion that failed with `error`, or "" for kOk.
 std::string_view PromoteErrorText(Error error);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -5,7 +5,7 @@
 #include "base/common/log.h"
 #include "member/server/peer_messages.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 bool PeerHost::Accept(const Status& checked, MemberId from) {
   if (checked.ok()) {
@@ -96,4 +96,4 @@ void PeerHost::OnRemoved(MemberId by) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

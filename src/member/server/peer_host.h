@@ -1,4 +1,4 @@
-// server::PeerHost receives everything that arrives from other members. It implements the callbacks
+// member::PeerHost receives everything that arrives from other members. It implements the callbacks
 // of the peer transport (member/transport/peers.h). It validates Raft messages and passes them to
 // RaftDriver, passes snapshots to SnapshotReceiver, and passes other HTTP requests to PeerRoutes.
 //
@@ -21,7 +21,7 @@
 #include "member/transport/peers.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class PeerHost : public transport::Host {
  public:
@@ -76,4 +76,4 @@ class PeerHost : public transport::Host {
   std::set<MemberId> removed_by_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -17,7 +17,7 @@
 #include "store/membership/member.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Returns true if `text` is a cluster version that this member supports. A version above this
@@ -156,4 +156,4 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   return absl::OkStatus();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "raft/types.h"
 #include "store/membership/cluster.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Upper bound on terms and indexes in peer messages. No real cluster reaches it, and it is far
 // enough below 2^64 that later increments cannot overflow.
@@ -30,4 +30,4 @@ Status CheckPeerMessage(const raft::Message& message);
 // InvalidArgument, with the reason, if the entry must not be appended to the Raft log.
 Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

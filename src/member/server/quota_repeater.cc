@@ -7,7 +7,7 @@
 #include "base/common/log.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
   Readers readers{{c_.self, MonoTime(0)}};
@@ -58,4 +58,4 @@ void QuotaRepeater::Repeat(const QuotaTable& table, const Readers& readers) {
                        std::move(responder));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

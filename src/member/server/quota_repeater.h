@@ -16,7 +16,7 @@
 #include "member/replication/proposer.h"
 #include "member/space/space_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class QuotaRepeater {
  public:
@@ -47,4 +47,4 @@ class QuotaRepeater {
   LogLimit failures_{std::chrono::minutes(1)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

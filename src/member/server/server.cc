@@ -8,7 +8,7 @@
 #include "member/server/downgrade.h"
 #include "member/state/version.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Maximum number of passes that Stop() makes over the Raft, WAL and apply tasks to finish in-flight
@@ -340,4 +340,4 @@ void Server::Downgrade(DowngradeAction action, std::string_view version, Respond
                std::move(responder));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

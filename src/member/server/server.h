@@ -1,4 +1,4 @@
-// server::Server is one cluster member. A member combines the Raft core, the WAL, the store, leases,
+// member::Server is one cluster member. A member combines the Raft core, the WAL, the store, leases,
 // membership and watches. The gRPC and HTTP layers (src/api) reach all of these through this class.
 // components.h shows how the parts are connected.
 //
@@ -61,7 +61,7 @@
 #include "store/mvcc/store.h"
 #include "store/watch/hub.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Alarms;
 struct BootResult;
@@ -351,4 +351,4 @@ class Server {
   bool stopped_ = false;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "member/request/reply.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::chrono::seconds kQuotaExportInterval{5};
@@ -140,4 +140,4 @@ void SpaceMonitor::ExportQuotas() {
   exporting_.store(false);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

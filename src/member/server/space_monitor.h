@@ -15,7 +15,7 @@
 #include "member/request/alarms.h"
 #include "member/space/space_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SpaceMonitor {
  public:
@@ -54,4 +54,4 @@ class SpaceMonitor {
   LogLimit warnings_{std::chrono::minutes(5)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "base/common/log.h"
 #include "member/context/sequence.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The in-memory key index is saved to disk (checkpointed) once its number of unsaved changes
@@ -321,4 +321,4 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
   });
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

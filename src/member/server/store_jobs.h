@@ -1,4 +1,4 @@
-// server::StoreJobs runs operations whose duration grows with the size of the store. Clients
+// member::StoreJobs runs operations whose duration grows with the size of the store. Clients
 // request defragmentation and hashes. Two other jobs start automatically: saving the in-memory key
 // index to disk, and garbage collecting the value log.
 //
@@ -26,7 +26,7 @@
 #include "member/request/reply.h"
 #include "member/state/tracked_pool.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class StoreJobs {
  public:
@@ -99,4 +99,4 @@ class StoreJobs {
   TrackedPool pool_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

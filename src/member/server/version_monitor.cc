@@ -8,7 +8,7 @@
 #include "base/common/log.h"
 #include "member/datadir/etcd_v2.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The time between two polls of the members' versions. kPeriod is etcd's value. The shorter
@@ -91,4 +91,4 @@ std::optional<std::string> VersionMonitor::Next(const membership::View& cluster,
   return next ? std::optional(next->Full()) : std::nullopt;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -1,4 +1,4 @@
-// server::VersionMonitor decides which cluster version the leader should set. It polls every
+// member::VersionMonitor decides which cluster version the leader should set. It polls every
 // member's /version endpoint in rounds. Housekeeper calls it and proposes the result.
 //
 // Threads     Everything runs on the timer thread.
@@ -12,7 +12,7 @@
 #include "member/context/context.h"
 #include "member/state/version.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class VersionMonitor {
  public:
@@ -47,4 +47,4 @@ class VersionMonitor {
   Round poll_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

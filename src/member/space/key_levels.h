@@ -10,7 +10,7 @@
 
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns the key's first three directories, its last directory and the key itself, without
 // repetitions. For "/a/b/c", these are "/a/", "/a/b/" and "/a/b/c". They point into `key`.
@@ -28,4 +28,4 @@ inline absl::InlinedVector<std::string_view, 5> LevelsOf(std::string_view key) {
   return levels;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 
 #include "base/common/utf8.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kPatternBytesMax = 1024;
@@ -69,4 +69,4 @@ bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string
          });
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "base/common/status.h"
 #include "store/mvcc/usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr size_t kQuotasMax = 256;
 
@@ -45,4 +45,4 @@ Status CheckQuota(const PrefixQuota& quota);
 // matches exactly the same prefix with fewer wildcards, as "/registry/pods/" does for "/registry/*/".
 bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 
 #include "base/common/keys.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr size_t kPrintableBytesMax = 256;
@@ -149,4 +149,4 @@ std::vector<QuotaUsage> MeasureQuotas(const mvcc::ReadView& view, const PrefixQu
   return out;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -13,7 +13,7 @@
 #include "member/space/prefix_quota.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct PrefixUsage {
   std::string prefix;
@@ -71,4 +71,4 @@ struct QuotaUsage {
 // which can take a few hundred milliseconds, so call it on a worker pool.
 std::vector<QuotaUsage> MeasureQuotas(const mvcc::ReadView& view, const PrefixQuotas& quotas);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "base/common/log.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Writes with several puts may have this many unfinished keys. The write queue limits the others.
@@ -212,4 +212,4 @@ void QuotaChecker::ForgetFinished() {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -27,7 +27,7 @@
 #include "member/space/prefix_quota.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The effect of one put on the store, in logical bytes.
 struct PutEffect {
@@ -100,4 +100,4 @@ class QuotaChecker {
   LogLimit lines_ ABSL_GUARDED_BY(mu_){std::chrono::seconds(10)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "base/common/json_writer.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The `key` of the Range request. Its `range_end` is the table.
@@ -99,4 +99,4 @@ std::optional<std::string> QuotaTableAfter(const DecodedEntry& entry, std::strin
   return std::string(request.range_end);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -21,7 +21,7 @@
 #include "member/request/request_kinds.h"
 #include "member/space/prefix_quota.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr RequestKind kQuotaRequestKind = RequestKind::kRange;
 
@@ -46,4 +46,4 @@ bool IsQuotaRequest(const DecodedEntry& entry);
 // `stored`.
 std::optional<std::string> QuotaTableAfter(const DecodedEntry& entry, std::string_view stored);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

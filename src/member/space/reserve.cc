@@ -8,7 +8,7 @@
 #include "base/common/fault_injection.h"
 #include "member/space/key_levels.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr int64_t kReserveWriteBytesMin = 256;
@@ -82,4 +82,4 @@ void ReservePart::Release(int64_t revision, int64_t grown) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

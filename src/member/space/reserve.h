@@ -20,7 +20,7 @@
 
 #include "member/request/space_claim.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class ReservePart {
  public:
@@ -63,4 +63,4 @@ class ReservePart {
   int64_t uncompacted_growth_ = 0;  // Their share of `growth_`.
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

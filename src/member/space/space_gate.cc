@@ -6,7 +6,7 @@
 #include "member/space/key_levels.h"
 #include "member/space/prefix_usage.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using Action = SpaceGate::Verdict::Action;
@@ -251,4 +251,4 @@ void SpaceGate::OnFinished(uint64_t sequence) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

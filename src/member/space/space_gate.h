@@ -34,7 +34,7 @@
 #include "member/space/reserve.h"
 #include "member/space/space_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class SpaceGate {
  public:
@@ -107,4 +107,4 @@ class SpaceGate {
   LogLimit warnings_{std::chrono::seconds(10)};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

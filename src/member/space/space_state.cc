@@ -5,7 +5,7 @@
 
 #include "base/common/log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr int64_t kLimitToReserveRatio = 16;
@@ -114,4 +114,4 @@ void SpaceState::LoadQuotas(const std::string& stored) {
   table_ = std::make_shared<QuotaTable>(*std::move(table));
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

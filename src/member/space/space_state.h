@@ -22,7 +22,7 @@
 #include "member/state/shared_state.h"
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The limit of a store that has neither a quota nor a known disk size.
 inline constexpr int64_t kNoLimit = INT64_MAX;
@@ -140,4 +140,4 @@ class SpaceState {
   std::shared_ptr<const QuotaTable> table_ ABSL_GUARDED_BY(mu_) = std::make_shared<QuotaTable>();
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 
 #include "store/mvcc/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns the space for `count` keys that are as long as `key`.
 inline int64_t TombstoneBytes(const mvcc::ReadView& view,
@@ -28,4 +28,4 @@ inline int64_t TombstoneBytes(const mvcc::ReadView& view,
                         view.FirstKeyFrom(range.key).value_or(""), all_bytes);
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

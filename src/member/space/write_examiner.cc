@@ -10,7 +10,7 @@
 #include "member/space/tombstone_size.h"
 #include "store/mvcc/key_record.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // A Kubernetes Lease has less than 1 KiB, or a little more if it is encrypted.
@@ -224,4 +224,4 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   return has_quotas ? quotas_.Check(space_.quotas(), effects, now) : Admission();
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -19,7 +19,7 @@
 #include "member/space/space_state.h"
 #include "store/auth/store.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class WriteExaminer {
  public:
@@ -58,4 +58,4 @@ class WriteExaminer {
   const std::shared_ptr<const void> grants_ = std::make_shared<char>();
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

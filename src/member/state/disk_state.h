@@ -13,7 +13,7 @@
 
 #include "base/common/time_types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The size of a disk whose free space is unknown. Sums of a few such sizes do not overflow.
 inline constexpr int64_t kUnlimitedDisk = int64_t{1} << 60;
@@ -85,4 +85,4 @@ struct DiskState {
   std::atomic<bool> needs_ballast{false};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "base/env/activity.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // A part of the member that can stop making progress while the process stays alive. kWatches stands
 // for all reads from the store's disk, on which ranges depend too.
@@ -48,4 +48,4 @@ class Health {
   std::atomic<Condition> condition_{Condition::kSound};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 #include "base/common/types.h"
 #include "base/env/clock.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class Leadership {
  public:
@@ -79,4 +79,4 @@ class Leadership {
   std::atomic<MonoTime> quorum_heard_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -11,7 +11,7 @@
 
 #include "base/common/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class LoggedRevocations {
  public:
@@ -29,4 +29,4 @@ class LoggedRevocations {
   std::array<std::atomic<Index>, kSlots> newest_{};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 #include "base/common/log.h"
 #include "store/auth/password.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 constexpr std::string_view kLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -126,4 +126,4 @@ ErrorOr<LoginResult> Logins::Apply(std::string_view user, std::string_view lette
   return LoginResult{index, view->revision};
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -25,7 +25,7 @@
 #include "store/auth/store.h"
 #include "store/auth/tokens.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The proofs of identity that came with a request. A token takes precedence over a certificate.
 struct Credentials {
@@ -97,4 +97,4 @@ class Logins {
   auth::Tokens tokens_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -29,7 +29,7 @@ namespace mainstay::transport {
 class Peers;
 }
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // One member listed in --initial-cluster.
 struct InitialMember {
@@ -227,4 +227,4 @@ struct Environment {
   PeerGetter get_from_peer = nullptr;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -20,7 +20,7 @@
 #include "raft/output.h"
 #include "raft/types.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 struct PreparedStore;  // Defined in member/replication/snapshot_file.h.
 
@@ -131,4 +131,4 @@ struct ApplyItem {
 // and at most kReadsPendingMax reads can be pending.
 using ApplyQueue = BoundedQueue<ApplyItem>;
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -1,6 +1,6 @@
 #include "member/state/removal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 Status RemovedFromCluster() {
   return WithCause(FailedPrecondition("the member has been permanently removed from the cluster"),
@@ -11,4 +11,4 @@ bool WasRemoved(const Status& status) {
   return CauseOf(status) == Cause::kMemberRemoved;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

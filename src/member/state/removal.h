@@ -3,7 +3,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Returns the error with which a member stops after it was removed from its cluster. Server::Open()
 // and Server::OnFatal() report this error. The member can never rejoin with its current data
@@ -12,4 +12,4 @@ Status RemovedFromCluster();
 // Returns true if `status` came from RemovedFromCluster().
 bool WasRemoved(const Status& status);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

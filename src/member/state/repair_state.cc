@@ -2,7 +2,7 @@
 
 #include "base/common/check.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 void RepairState::Advance(RepairEvent event) {
   using enum RepairEvent;
@@ -46,4 +46,4 @@ void RepairState::Advance(RepairEvent event) {
   }
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -31,7 +31,7 @@
 
 #include "base/common/mutex.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 enum class StorePhase : uint8_t { kServing, kFenced, kParking, kParked, kSwitching, kSwitched };
 enum class LogPhase : uint8_t { kComplete, kMissing, kCaughtUp };
@@ -75,4 +75,4 @@ class RepairState {
   std::atomic<bool> diverged_{false};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

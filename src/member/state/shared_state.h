@@ -20,7 +20,7 @@
 #include "member/state/queues.h"
 #include "member/state/repair_state.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Wakes a task so that it runs again. A Waker is safe to use even before the task has started or
 // after it has stopped.
@@ -154,4 +154,4 @@ struct SharedState {
   Fatal fatal;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -12,7 +12,7 @@
 #include "base/common/mutex.h"
 #include "base/env/executor.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 class TrackedPool : public WorkPool {
  public:
@@ -55,4 +55,4 @@ class TrackedPool : public WorkPool {
   const std::shared_ptr<State> state_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 
 #include "absl/strings/ascii.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 bool IsOneMinorBelow(const Version& target, const Version& from) {
@@ -54,4 +54,4 @@ std::optional<Version> DecideClusterVersion(std::optional<Version> current,
   return current->major == lowest->major && *current < *lowest ? lowest : std::nullopt;
 }
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

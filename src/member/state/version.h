@@ -7,7 +7,7 @@
 
 #include "base/common/semver.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 inline constexpr const auto& kServerVersion = kEtcdVersion;
 // The lowest possible cluster version. A new cluster uses it until the versions of all members are
@@ -28,4 +28,4 @@ std::optional<Version> DecideClusterVersion(std::optional<Version> current,
                                             std::optional<Version> lowest,
                                             std::optional<Version> downgrade_target);
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

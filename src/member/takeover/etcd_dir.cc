@@ -28,8 +28,8 @@
 namespace mainstay::takeover {
 namespace {
 
-using server::RequestKind;
-using server::V2Request;
+using member::RequestKind;
+using member::V2Request;
 
 // The metadata and the membership stored in an etcd database.
 struct DatabaseHead {
@@ -49,7 +49,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
         bucket == membership::kClusterBucket) {
       return cluster.LoadEntry(bucket, key, value);
     }
-    if (bucket != server::kMetaBucket) {
+    if (bucket != member::kMetaBucket) {
       return absl::OkStatus();
     }
     // Ignore an index or term of the wrong length. The import of the database reports that error
@@ -58,7 +58,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
       head.applied.index = Index(LoadBE64(value.data()));
     } else if (key == "term" && value.size() == sizeof(uint64_t)) {
       head.applied.term = Term(LoadBE64(value.data()));
-    } else if (key == server::kStorageVersionKey) {
+    } else if (key == member::kStorageVersionKey) {
       head.has_storage_version = true;
     }
     return absl::OkStatus();
@@ -89,7 +89,7 @@ StatusOr<DatabaseHead> FindDatabase(FileSystem& files, const std::string& dir, I
 
 bool ConcernsCluster(const raft::Entry& entry) {
   if (entry.is_conf_change() ||
-      server::ReadV2Request(entry.data.view()).kind != V2Request::Kind::kNone) {
+      member::ReadV2Request(entry.data.view()).kind != V2Request::Kind::kNone) {
     return true;
   }
   for (WireReader r(entry.data.view()); r.Next();) {
@@ -119,12 +119,12 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
   if (entry.data.empty()) {
     return absl::OkStatus();
   }
-  if (server::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
+  if (member::ReadV2Request(entry.data.view()).kind == V2Request::Kind::kClientData) {
     // A write by a v2 client does not affect the membership. CheckV2Data() deals with such writes.
     return absl::OkStatus();
   }
-  server::DecodedEntry request;
-  if (entry.is_conf_change() || !server::DecodeAnyEntry(entry.data.view(), &request) ||
+  member::DecodedEntry request;
+  if (entry.is_conf_change() || !member::DecodeAnyEntry(entry.data.view(), &request) ||
       !request.supported) {
     return FailedPrecondition(fmt::format(
         "Raft entry {} holds a request that this version cannot apply", entry.index.value()));
@@ -146,7 +146,7 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
 
 StatusOr<membership::View> ClusterAfter(const membership::View& before,
                                         std::span<const raft::Entry> entries,
-                                        const server::Options& options) {
+                                        const member::Options& options) {
   membership::Cluster cluster({.learners_max = options.learners_max});
   cluster.Adopt(before);
   for (const raft::Entry& entry : entries) {
@@ -176,7 +176,7 @@ Status CheckV2Data(std::set<std::string> keys,
                    V2Data policy) {
   for (const raft::Entry& entry : entries) {
     const V2Request v2 =
-        entry.is_conf_change() ? V2Request() : server::ReadV2Request(entry.data.view());
+        entry.is_conf_change() ? V2Request() : member::ReadV2Request(entry.data.view());
     if (v2.kind == V2Request::Kind::kClientData) {
       keys.insert(v2.path);
     } else if (v2.removes != V2Request::Removes::kNothing && entry.index <= commit) {
@@ -238,11 +238,11 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   const std::optional<Version> version = ParseServerVersion(cluster.cluster_version);
   // Skip the version check if the cluster version is kClusterVersionMin ("3.0.0"). That value is
   // only a placeholder, which a new cluster uses until the versions of all members are known.
-  if (version && cluster.cluster_version != server::kClusterVersionMin &&
-      (version < server::kEtcd35 || version > ParseServerVersion(server::kServerVersion))) {
+  if (version && cluster.cluster_version != member::kClusterVersionMin &&
+      (version < member::kEtcd35 || version > ParseServerVersion(member::kServerVersion))) {
     return FailedPrecondition(fmt::format(
         "the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7; {}",
-        version->Short(), version < server::kEtcd35 ? "upgrade etcd first" : kNewerEtcdAdvice));
+        version->Short(), version < member::kEtcd35 ? "upgrade etcd first" : kNewerEtcdAdvice));
   }
   if (log.identity.instance != 0) {
     return FailedPrecondition("the WAL in " + log.dir +
@@ -265,10 +265,10 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
 }  // namespace
 
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
-                                 const server::DataDir& dir,
-                                 const server::Options& options,
+                                 const member::DataDir& dir,
+                                 const member::Options& options,
                                  V2Data v2_data) {
-  const std::string snap_dir = dir.member + server::kSnapDir;
+  const std::string snap_dir = dir.member + member::kSnapDir;
   MS_ASSIGN_OR_RETURN(const EtcdLog log, ScanEtcdLog(files, dir.wal));
   MS_ASSIGN_OR_RETURN(const DatabaseHead head, FindDatabase(files, snap_dir, log.snapshot.index));
   const raft::EntryId applied = head.applied;
@@ -277,7 +277,7 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                         return entry.index > applied.index || ConcernsCluster(entry);
                       }));
   MS_RETURN_IF_ERROR(
-      server::CheckLogFitsStore(log.snapshot.id(), entries, log.hard_state.commit, applied));
+      member::CheckLogFitsStore(log.snapshot.id(), entries, log.hard_state.commit, applied));
   const auto stored = std::span(entries).first(applied.index - log.snapshot.index);
   const auto pending = std::span(entries).subspan(stored.size());
 
@@ -292,7 +292,7 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     membership::View at_snapshot;
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
-      MS_ASSIGN_OR_RETURN(at_snapshot, server::DecodeV2Store(v2_store.view(), &v2_keys));
+      MS_ASSIGN_OR_RETURN(at_snapshot, member::DecodeV2Store(v2_store.view(), &v2_keys));
     }
     MS_ASSIGN_OR_RETURN(out.cluster, ClusterAfter(at_snapshot, stored, options));
     AddMissingNames(head.cluster, &out.cluster);

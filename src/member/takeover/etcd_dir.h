@@ -42,8 +42,8 @@ struct EtcdMember {
 
 // Reads and validates the etcd data in `dir`.
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
-                                 const server::DataDir& dir,
-                                 const server::Options& options,
+                                 const member::DataDir& dir,
+                                 const member::Options& options,
                                  V2Data v2_data = V2Data::kRefuse);
 
 }  // namespace mainstay::takeover

@@ -53,7 +53,7 @@ struct ExportPlan {
 // entries. Exporting such a WAL would be unsafe, because etcd would not notice the loss and would
 // vote with an incomplete Raft log.
 StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
-                                      const server::DataDir& dir,
+                                      const member::DataDir& dir,
                                       const backend::Backend& store) {
   const raft::EntryId applied{store.applied().term, store.applied().index};
   if (dir.log_incomplete) {
@@ -65,18 +65,18 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
     return Annotate(found.damage, "", "; check --wal-dir");
   }
   wal::Contents log = std::move(found);
-  MS_RETURN_IF_ERROR(server::CheckIdentity(dir, dir.wal, log.metadata));
+  MS_RETURN_IF_ERROR(member::CheckIdentity(dir, dir.wal, log.metadata));
   if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
     return DataLoss("the store in " + dir.store + " is older than it has been before");
   }
   if (Status fits =
-          server::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
+          member::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
       !fits.ok()) {
-    return server::PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)
+    return member::PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)
                ? DataLoss("the member was installing a snapshot; start it once first")
                : fits;
   }
-  MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, server::LoadConfState(store));
+  MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, member::LoadConfState(store));
   log.snapshot.index = applied.index;
   log.snapshot.term = applied.term;
   log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
@@ -90,33 +90,33 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   if (entry->is_conf_change()) {
     return false;
   }
-  if (std::optional<Buffer> disguised = server::DisguisePrivateAlarm(entry->data.view())) {
+  if (std::optional<Buffer> disguised = member::DisguisePrivateAlarm(entry->data.view())) {
     entry->data = *std::move(disguised);
     return false;
   }
   // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
   // The exported member may later replicate this entry to the etcd 3.5 member that proposed it.
   // That member may still be waiting for its request, and needs it in its v2 form.
-  if (version == server::kEtcd35 &&
-      server::ReadV2Request(entry->data.view()).kind == server::V2Request::Kind::kTranslated) {
+  if (version == member::kEtcd35 &&
+      member::ReadV2Request(entry->data.view()).kind == member::V2Request::Kind::kTranslated) {
     return false;
   }
-  server::DecodedEntry request;
-  if (!server::DecodeAnyEntry(entry->data.view(), &request)) {
+  member::DecodedEntry request;
+  if (!member::DecodeAnyEntry(entry->data.view(), &request)) {
     // Replace a malformed entry with an empty one. etcd would panic on it, whereas Mainstay members
     // skip it (decision D41).
     entry->data = {};
     return false;
   }
   if (membershippb::ClusterVersionSetRequest set;
-      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kClusterVersionSet &&
+      static_cast<member::RequestKind>(request.kind) == member::RequestKind::kClusterVersionSet &&
       wire::Parse(request.request, &set) && ParseServerVersion(set.ver()) > version) {
     set.set_ver(version.Full());
-    entry->data = server::EncodeEntry(request.header, request.kind, set.SerializeAsString());
+    entry->data = member::EncodeEntry(request.header, request.kind, set.SerializeAsString());
     return true;
   }
   if (membershippb::DowngradeInfoSetRequest set;
-      static_cast<server::RequestKind>(request.kind) == server::RequestKind::kDowngradeInfoSet &&
+      static_cast<member::RequestKind>(request.kind) == member::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
     // This entry starts a downgrade whose target is still newer than `version`, the etcd version
@@ -126,7 +126,7 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
     return true;
   }
   if (!request.rewritten.empty()) {
-    entry->data = server::EncodeEntry(request.header, request.kind, request.request);
+    entry->data = member::EncodeEntry(request.header, request.kind, request.request);
   }
   return false;
 }
@@ -144,21 +144,21 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
     plan->buckets[std::string(membership::kClusterBucket)] = {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
-  auto& meta = plan->buckets[std::string(server::kMetaBucket)];
-  meta.erase(std::string(server::kStorageVersionKey));
-  if (ParseServerVersion(cluster_version) > server::kEtcd35) {
-    meta.emplace(server::kStorageVersionKey, cluster_version);
+  auto& meta = plan->buckets[std::string(member::kMetaBucket)];
+  meta.erase(std::string(member::kStorageVersionKey));
+  if (ParseServerVersion(cluster_version) > member::kEtcd35) {
+    meta.emplace(member::kStorageVersionKey, cluster_version);
   }
   wal::Contents& log = plan->log;
   // etcd keeps the quota table for a later takeover, but would skip the changes that are in the WAL.
   std::string& quotas = plan->cluster.quota_table;
   MS_RETURN_IF_ERROR(log.ForEachEntry([&](raft::Entry entry) {
     lowered = AdaptEntry(version, &entry) || lowered;
-    if (server::DecodedEntry request;
-        !entry.is_conf_change() && server::DecodeEntry(entry.data.view(), &request) &&
+    if (member::DecodedEntry request;
+        !entry.is_conf_change() && member::DecodeEntry(entry.data.view(), &request) &&
         (entry.index <= log.hard_state.commit || plan->cluster.members.size() == 1) &&
-        server::IsQuotaRequest(request)) {
-      quotas = server::QuotaTableAfter(request, quotas).value_or(quotas);
+        member::IsQuotaRequest(request)) {
+      quotas = member::QuotaTableAfter(request, quotas).value_or(quotas);
     }
     return absl::OkStatus();
   }));
@@ -186,8 +186,8 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
 
 // Fails if `entry` is a step of a live migration, on which etcd would panic.
 Status RefuseMigrationStep(const raft::Entry& entry) {
-  server::DecodedEntry request;
-  if (!entry.is_conf_change() && server::DecodeAnyEntry(entry.data.view(), &request) &&
+  member::DecodedEntry request;
+  if (!entry.is_conf_change() && member::DecodeAnyEntry(entry.data.view(), &request) &&
       request.kind == kMigrationStepField) {
     return FailedPrecondition(UnappliedMigrationStepError(entry.index.value()));
   }
@@ -210,7 +210,7 @@ Status WriteEtcdMember(FileSystem& files,
                        const ExportPlan& plan,
                        const std::string& member_dir,
                        const std::string& wal_dir) {
-  const std::string snap_dir = member_dir + server::kSnapDir;
+  const std::string snap_dir = member_dir + member::kSnapDir;
   MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
   MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
   MS_RETURN_IF_ERROR(
@@ -220,7 +220,7 @@ Status WriteEtcdMember(FileSystem& files,
   MS_RETURN_IF_ERROR(database->DataSync());
   if (plan.log.snapshot.index > Index(0)) {
     MS_RETURN_IF_ERROR(WriteSnapFile(
-        files, snap_dir, {plan.log.snapshot, Buffer::Copy(server::EncodeV2Store(plan.cluster))}));
+        files, snap_dir, {plan.log.snapshot, Buffer::Copy(member::EncodeV2Store(plan.cluster))}));
   }
   MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
   // Pass a segment size of 1 byte so that the WAL file is not preallocated. etcd extends the file
@@ -263,11 +263,11 @@ Status ExportTo(FileSystem& files,
                 backend::Backend& store,
                 const ExportPlan& plan,
                 const std::string& output_dir) {
-  const std::string part = output_dir + server::kRestoringDir;
+  const std::string part = output_dir + member::kRestoringDir;
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
   MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
   std::unique_ptr<FileLock> no_lock;
-  return RemovePartsOnError(server::PublishMemberDir(files, output_dir, no_lock), files, part,
+  return RemovePartsOnError(member::PublishMemberDir(files, output_dir, no_lock), files, part,
                             part + "/wal");
 }
 
@@ -278,16 +278,16 @@ Status ExportTo(FileSystem& files,
 Status ExportInPlace(FileSystem& files,
                      backend::Backend& store,
                      const ExportPlan& plan,
-                     const server::DataDir& dir) {
+                     const member::DataDir& dir) {
   const std::string part = dir.member + "/export.part";
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
-  MS_RETURN_IF_ERROR(server::KeepEtcdOut(files, dir.member));
+  MS_RETURN_IF_ERROR(member::KeepEtcdOut(files, dir.member));
   MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, dir.wal + kWaitingLogDir));
-  MS_RETURN_IF_ERROR(server::WriteMemberId(files, part, plan.log.metadata));
+  MS_RETURN_IF_ERROR(member::WriteMemberId(files, part, plan.log.metadata));
   MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal + kLogFence));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.wal));
-  return files.Rename(part, dir.member + server::kExportedDir);
+  return files.Rename(part, dir.member + member::kExportedDir);
 }
 
 // Moves Mainstay's files into the subdirectory files.mainstay. If the data directory was once
@@ -299,11 +299,11 @@ Status PutOwnFilesAside(FileSystem& files,
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
   for (const std::string& plain : names) {
     const std::string name = "/" + plain;
-    if ((plain.starts_with("store") && name != server::kLockFile) || plain == "members.copy" ||
-        plain == "spool" || name == server::kMemberIdFile || name == wal::kNewestMarkFile ||
-        name == wal::kSyncedMarkFile || name == server::kLineageFile ||
-        name == server::kSplitFile || name == server::kForceUsedFile ||
-        name == server::kFingerprintFile || name == kKeptSnapDir) {
+    if ((plain.starts_with("store") && name != member::kLockFile) || plain == "members.copy" ||
+        plain == "spool" || name == member::kMemberIdFile || name == wal::kNewestMarkFile ||
+        name == wal::kSyncedMarkFile || name == member::kLineageFile ||
+        name == member::kSplitFile || name == member::kForceUsedFile ||
+        name == member::kFingerprintFile || name == kKeptSnapDir) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }
@@ -315,17 +315,17 @@ Status PutOwnFilesAside(FileSystem& files,
 }  // namespace
 
 Status ExportEtcdDir(FileSystem& files,
-                     const server::DataDir& dir,
+                     const member::DataDir& dir,
                      backend::Backend& store,
                      const ExportOptions& options) {
   ExportPlan plan;
   MS_ASSIGN_OR_RETURN(plan.log, LogAfterStore(files, dir, store));
   MS_ASSIGN_OR_RETURN(plan.buckets,
-                      server::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
-  MS_ASSIGN_OR_RETURN(const auto cluster, server::LoadCluster(store, ClusterId(0), {}));
+                      member::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
+  MS_ASSIGN_OR_RETURN(const auto cluster, member::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
   MS_RETURN_IF_ERROR(plan.log.ForEachEntry(RefuseMigrationStep));
-  MS_ASSIGN_OR_RETURN(const auto known, server::LastKnownMembers(files, dir, store));
+  MS_ASSIGN_OR_RETURN(const auto known, member::LastKnownMembers(files, dir, store));
   MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {
     return FailedPrecondition(
@@ -345,27 +345,27 @@ Status ExportEtcdDir(FileSystem& files,
                                     : ExportTo(files, store, plan, options.output_dir);
 }
 
-Status FinishExport(FileSystem& files, const server::Options& member) {
+Status FinishExport(FileSystem& files, const member::Options& member) {
   const std::string member_dir = member.data_dir + "/member";
   const std::string wal_dir = member.wal_dir.empty() ? member_dir + "/wal" : member.wal_dir;
-  const std::string ready = member_dir + server::kExportedDir;
-  MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + server::kLockFile));
+  const std::string ready = member_dir + member::kExportedDir;
+  MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + member::kLockFile));
   MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
-  MS_ASSIGN_OR_RETURN(const auto own, server::ReadMemberId(files, ready));
+  MS_ASSIGN_OR_RETURN(const auto own, member::ReadMemberId(files, ready));
   MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
-  MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + server::kSnapDir));
+  MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + member::kSnapDir));
   const bool is_swapped = !database_waits;
   if (own ? *own != found : !is_swapped) {
     return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
   }
   // The steps below retire Mainstay's files and let etcd start, so etcd's database must exist.
   MS_RETURN_IF_ERROR(
-      CheckHasEtcdDatabase(files, (is_swapped ? member_dir : ready) + server::kSnapDir));
+      CheckHasEtcdDatabase(files, (is_swapped ? member_dir : ready) + member::kSnapDir));
   if (!is_swapped) {
     MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
     MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));
-    MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + server::kSnapDir));
-    MS_RETURN_IF_ERROR(MoveDurably(files, server::kSnapDir, ready, member_dir));
+    MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + member::kSnapDir));
+    MS_RETURN_IF_ERROR(MoveDurably(files, member::kSnapDir, ready, member_dir));
   }
   MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + kLogFence));
   MS_RETURN_IF_ERROR(files.SyncDir(wal_dir));

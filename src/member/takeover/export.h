@@ -38,13 +38,13 @@ struct ExportOptions {
 
 // Exports the member in `dir`, which must be open and locked. `store` is that member's backend.
 Status ExportEtcdDir(FileSystem& files,
-                     const server::DataDir& dir,
+                     const member::DataDir& dir,
                      backend::Backend& store,
                      const ExportOptions& options);
 
 // Completes an in-place export after ExportEtcdDir() has succeeded. Moves Mainstay's files aside
 // into subdirectories, and puts the exported etcd files in their place. This function can be called
 // again after a crash. REQUIRES: the store and the data directory are closed.
-Status FinishExport(FileSystem& files, const server::Options& member);
+Status FinishExport(FileSystem& files, const member::Options& member);
 
 }  // namespace mainstay::takeover

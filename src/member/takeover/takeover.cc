@@ -29,7 +29,7 @@ constexpr size_t kPrefetchChunkBytes = 1 << 20;
 
 class Takeover {
  public:
-  Takeover(const server::Options& options, const TakeoverTools& tools, const server::DataDir& dir)
+  Takeover(const member::Options& options, const TakeoverTools& tools, const member::DataDir& dir)
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
   // Returns true if the conversion of etcd's data directory is unfinished but can no longer be
@@ -74,7 +74,7 @@ class Takeover {
   // the files that Convert() built into place. It can be repeated after a crash, because each step
   // checks whether its files have already been moved.
   Status Finish() {
-    MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + server::kLockFile));
+    MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + member::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
     if (!committed) {
       // The caller saw an unfinished conversion, but no converted files are waiting to be moved
@@ -85,14 +85,14 @@ class Takeover {
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(CheckWalDir());
     MS_ASSIGN_OR_RETURN(const bool guard_waits,
-                        CheckExists(files_, new_member_ + server::kSnapDir));
+                        CheckExists(files_, new_member_ + member::kSnapDir));
     if (guard_waits) {
       // Move the regular file `snap` into member/, where it keeps etcd from starting. First remove
       // any directory of that name. etcd creates such a directory if someone tries to start it
       // after Convert(). etcd's real database must be the one in `kept_snap_`.
       MS_RETURN_IF_ERROR(CheckHasEtcdDatabase(files_, kept_snap_));
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
-      MS_RETURN_IF_ERROR(MoveDurably(files_, server::kSnapDir, new_member_, dir_.member));
+      MS_RETURN_IF_ERROR(MoveDurably(files_, member::kSnapDir, new_member_, dir_.member));
     }
     MS_RETURN_IF_ERROR(SwapLogs(files_, dir_.wal, kept_log_));
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files_.List(new_member_));
@@ -180,9 +180,9 @@ class Takeover {
       return Annotate(absl::StatusCode::kFailedPrecondition, made,
                       fmt::format("converting {}: ", etcd.database));
     }
-    MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_store_, etcd.log.metadata));
-    MS_RETURN_IF_ERROR(server::WriteMemberId(files_, new_member_, etcd.log.metadata));
-    MS_RETURN_IF_ERROR(server::KeepEtcdOut(files_, new_member_));
+    MS_RETURN_IF_ERROR(member::WriteMemberId(files_, new_store_, etcd.log.metadata));
+    MS_RETURN_IF_ERROR(member::WriteMemberId(files_, new_member_, etcd.log.metadata));
+    MS_RETURN_IF_ERROR(member::KeepEtcdOut(files_, new_member_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(files_.MakeDirs(kept_log_));
     MS_RETURN_IF_ERROR(files_.MakeDirs(fence_));
@@ -200,15 +200,15 @@ class Takeover {
     snapshot::ImportOptions import;
     import.position = {at.index, at.term};
     import.digest = snapshot::DigestCheck::kSkip;
-    import.entries = {{std::string(server::kMetaBucket), std::string(server::kConfStateKey),
-                       server::ConfStateToJson(at.conf_state)}};
+    import.entries = {{std::string(member::kMetaBucket), std::string(member::kConfStateKey),
+                       member::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                         snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
     if (at.index == Index(0) && imported.records > 0) {
       return DataLoss("it holds keys but has no consistent index");
     }
-    MS_RETURN_IF_ERROR(server::ReplaceMembers(*backend, etcd.cluster));
+    MS_RETURN_IF_ERROR(member::ReplaceMembers(*backend, etcd.cluster));
     MS_LOG(kInfo, "checking the converted database")
         .Unsigned("records", imported.records)
         .Num("revision", imported.revision);
@@ -240,11 +240,11 @@ class Takeover {
     MS_ASSIGN_OR_RETURN(
         const auto store,
         mvcc::Store::Open(
-            backend, {.index_checkpoint = {&files_, new_store_ + server::kIndexCheckpointFile}}));
-    MS_RETURN_IF_ERROR(server::LoadUsers(backend).status());
-    MS_RETURN_IF_ERROR(server::LoadLessor(backend, *store, options_, unused).status());
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, server::LoadAlarmKeys(backend));
-    server::Alarms alarms(unused);
+            backend, {.index_checkpoint = {&files_, new_store_ + member::kIndexCheckpointFile}}));
+    MS_RETURN_IF_ERROR(member::LoadUsers(backend).status());
+    MS_RETURN_IF_ERROR(member::LoadLessor(backend, *store, options_, unused).status());
+    MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, member::LoadAlarmKeys(backend));
+    member::Alarms alarms(unused);
     for (const std::string& key : keys) {
       MS_RETURN_IF_ERROR(alarms.Load(key));
     }
@@ -269,9 +269,9 @@ class Takeover {
   //   - Someone removed `fence_`, the directory that keeps etcd from starting. etcd may have run
   //     since then.
   Status CheckWalDir() {
-    const bool id_is_moved = !files_.Exists(new_member_ + server::kMemberIdFile);
+    const bool id_is_moved = !files_.Exists(new_member_ + member::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
-                        server::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));
+                        member::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));
     MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files_, dir_.wal));
     if (own != found || !files_.Exists(fence_)) {
       return FailedPrecondition(dir_.wal + " is not as the takeover left it; check --wal-dir");
@@ -279,13 +279,13 @@ class Takeover {
     return absl::OkStatus();
   }
 
-  const server::Options& options_;
+  const member::Options& options_;
   const TakeoverTools& tools_;
   FileSystem& files_;
-  const server::DataDir& dir_;
-  const std::string snap_ = dir_.member + server::kSnapDir;
+  const member::DataDir& dir_;
+  const std::string snap_ = dir_.member + member::kSnapDir;
   const std::string kept_snap_ = dir_.member + kKeptSnapDir;
-  const std::string new_member_ = dir_.member + server::kTakeoverDir;
+  const std::string new_member_ = dir_.member + member::kTakeoverDir;
   const std::string new_store_ = new_member_ + "/store";
   // These three paths are inside the WAL directory and not in member/. The WAL may be on a separate
   // file system, and files cannot be renamed across file systems.
@@ -300,14 +300,14 @@ class Takeover {
 
 }  // namespace
 
-Status RefuseTakeover(const server::Options& options, const Status& reason) {
+Status RefuseTakeover(const member::Options& options, const Status& reason) {
   return Annotate(absl::StatusCode::kFailedPrecondition, reason,
                   fmt::format("cannot take over etcd's data directory {}, which stays as it was: ",
                               options.data_dir));
 }
 
-Status TakeOverEtcdDir(const server::Options& options, const TakeoverTools& tools, V2Data v2_data) {
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::SurveyDataDir(tools.files, options));
+Status TakeOverEtcdDir(const member::Options& options, const TakeoverTools& tools, V2Data v2_data) {
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, member::SurveyDataDir(tools.files, options));
   Takeover takeover(options, tools, dir);
   MS_ASSIGN_OR_RETURN(const bool committed, takeover.IsCommitted());
   if (!committed) {

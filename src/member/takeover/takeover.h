@@ -47,7 +47,7 @@ struct TakeoverTools {
   FileSystem& files;
   const Clock& clock;
   Random& random;
-  server::BackendFactory open_backend;
+  member::BackendFactory open_backend;
   // Returns true if another process holds an fcntl() lock on the file, as a running etcd does on
   // its WAL segments.
   std::function<StatusOr<bool>(const std::string& path)> has_record_lock;
@@ -55,12 +55,12 @@ struct TakeoverTools {
 
 // Converts `options.data_dir` to Mainstay's format if it is an etcd data directory, or completes an
 // interrupted conversion. Does nothing if the directory is new or already belongs to Mainstay.
-Status TakeOverEtcdDir(const server::Options& options,
+Status TakeOverEtcdDir(const member::Options& options,
                        const TakeoverTools& tools,
                        V2Data v2_data = V2Data::kRefuse);
 
 // Returns the error for an etcd data directory that cannot be converted. The message gives
 // `reason`, and tells the operator that the directory is unchanged.
-Status RefuseTakeover(const server::Options& options, const Status& reason);
+Status RefuseTakeover(const member::Options& options, const Status& reason);
 
 }  // namespace mainstay::takeover

@@ -9,7 +9,7 @@
 // The backend has no write-ahead log of its own. Each batch is stored together with its Raft index.
 // After a crash, the member replays the Raft log from the last index that was flushed.
 //
-// Role        server::Applier writes to the backend, and mvcc::Store reads from it. No other
+// Role        member::Applier writes to the backend, and mvcc::Store reads from it. No other
 //             directory depends on RocksDB.
 // Invariants  I1 A batch is applied atomically.
 //             I2 flushed_applied_index() <= applied().index.
@@ -168,7 +168,7 @@ void PutBucketEntry(WriteBatch& batch,
 void DeleteBucketEntry(WriteBatch& batch, std::string_view bucket, std::string_view key);
 
 // Five opaque 64-bit values that the backend stores atomically with the applied index.
-// server::Applier uses them to persist its hash of the member's state. They are all zero if no hash
+// member::Applier uses them to persist its hash of the member's state. They are all zero if no hash
 // is stored.
 using AppliedMetadata = std::array<uint64_t, 5>;
 // Identifies the last Raft entry that was applied to the store. `index` corresponds to etcd's

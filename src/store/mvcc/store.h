@@ -6,7 +6,7 @@
 // WriteBatch to the backend, and then calls Publish(). Readers use an immutable ReadView of the
 // last published state.
 //
-// Role        server::Applier writes to the store. Each revision produces an EventBatch for the
+// Role        member::Applier writes to the store. Each revision produces an EventBatch for the
 //             watch hub.
 // Invariants  I1 revision() never decreases. Each write that changes a key increases it by one.
 //             I2 compact_revision() never decreases and is at most revision().

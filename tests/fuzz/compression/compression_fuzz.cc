@@ -265,7 +265,7 @@ void FuzzSnapshotFile(Input& in) {
   const std::string damaged = in.Edited(packed);
   const std::string path = Scratch().Write("packed", damaged);
   const std::string output = Scratch().Unused("unpacked");
-  const bool unpacked = cli::IsCompressedSnapshot(path) && cli::UnpackSnapshot(path, output).ok();
+  const bool unpacked = cmd::IsCompressedSnapshot(path) && cmd::UnpackSnapshot(path, output).ok();
   MS_CHECK(unpacked ? FileContent(output) == database : damaged != packed);
 }
 

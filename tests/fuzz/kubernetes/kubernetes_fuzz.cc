@@ -138,36 +138,36 @@ void CheckValue(std::string_view value) {
   MS_CHECK_EQ(kube::ReadVolumeSpec(value).has_value(), has_spec);
   MS_CHECK(kube::LeaseSecondsOf(value) > 0);
 
-  const StatusOr<std::vector<std::string>> lines = cli::ValueLines(value);
+  const StatusOr<std::vector<std::string>> lines = cmd::ValueLines(value);
   if (lines.ok() && value.starts_with('{') && Json(value).ok() && !kube::DecodeObject(value)) {
     // Indentation changes only white space, so indenting the result again changes nothing.
     const std::string indented = Join(*lines, "\n");
-    MS_CHECK(Json(indented).ok() && cli::ValueLines(indented).value() == *lines);
+    MS_CHECK(Json(indented).ok() && cmd::ValueLines(indented).value() == *lines);
   }
 }
 
 // A diff goes to the operator's terminal, so a value must not be able to put control characters in it.
 void CheckDiff(std::string_view before, std::string_view after) {
-  const std::string diff = cli::DiffValues(before, after);
+  const std::string diff = cmd::DiffValues(before, after);
   MS_CHECK(ValidUtf8(diff) && diff.ends_with('\n'));
   for (const std::string& row : Split(diff, '\n')) {
     MS_CHECK_MSG(row.size() <= 100, row);
     MS_CHECK(std::ranges::none_of(row, [](uint8_t c) { return c < ' ' || c == 0x7f; }));
   }
-  const cli::ChangeSummary summary = cli::SummarizeChange(before, after, {}, 30);
+  const cmd::ChangeSummary summary = cmd::SummarizeChange(before, after, {}, 30);
   MS_CHECK_LE(summary.what.size(), size_t{30});
   MS_CHECK(std::ranges::all_of(summary.what + summary.manager,
                                [](char c) { return c >= ' ' && c <= '~'; }));
-  const std::string shown = cli::ShowValue(after);
+  const std::string shown = cmd::ShowValue(after);
   MS_CHECK(ValidUtf8(shown) &&
            std::ranges::none_of(shown, [](uint8_t c) { return c < ' ' && c != '\n'; }));
   if (const auto a = kube::DecodeObject(before), b = kube::DecodeObject(after); a && b) {
     const std::string full =
-        cli::DiffValues(before, after, {.all_fields = true, .show_secrets = true});
+        cmd::DiffValues(before, after, {.all_fields = true, .show_secrets = true});
     MS_CHECK_EQ(full.starts_with("@@"), *a != *b);
     return;
   }
-  const auto old_lines = cli::ValueLines(before), new_lines = cli::ValueLines(after);
+  const auto old_lines = cmd::ValueLines(before), new_lines = cmd::ValueLines(after);
   MS_CHECK_EQ(diff.starts_with("@@"), old_lines.ok() && new_lines.ok() && *old_lines != *new_lines);
 }
 
@@ -182,7 +182,7 @@ void CheckFrames(const std::string& plain, Input& in) {
       metadata.is_object && !kube::FramedSize(plain)) {
     MS_CHECK_EQ(kube::ReadObjectMetadata(frame).terminating, metadata.terminating);
     MS_CHECK_EQ(kube::LastManagerOf(frame), kube::LastManagerOf(plain));
-    MS_CHECK(cli::ValueLines(frame) == cli::ValueLines(plain));
+    MS_CHECK(cmd::ValueLines(frame) == cmd::ValueLines(plain));
   }
   // The padding makes MayBeTerminatingObject() see only the beginning.
   const std::string padded = plain + std::string(in.OneIn(4) ? 17'000 : 0, 'x');
@@ -205,8 +205,8 @@ void CheckSecret(const std::string& other, Input& in) {
     return whole.substr(0, whole.size() - static_cast<size_t>(cut));
   };
   const std::string one = secret(entry), two = secret(BytesField(1, "a") + BytesField(2, "gather"));
-  MS_CHECK_EQ(cli::ShowValue(one), cli::ShowValue(two));
-  MS_CHECK_EQ(cli::DiffValues(one, two), cli::DiffValues(two, one));
+  MS_CHECK_EQ(cmd::ShowValue(one), cmd::ShowValue(two));
+  MS_CHECK_EQ(cmd::DiffValues(one, two), cmd::DiffValues(two, one));
   CheckDiff(other, one);
 }
 
@@ -249,11 +249,11 @@ void CheckKey(const kube::Layout& layout, const std::string& key, Input& in) {
   MS_CHECK_LT(undelete::UsualStageOf(resource, in.OneIn(2)), 5);
   MS_CHECK(parts.resource_prefix.empty() || layout.Owns(key));
   MS_CHECK(key.starts_with(KeyGroupOf(key)));
-  MS_CHECK(std::ranges::all_of(server::PrintablePrefix(key),
+  MS_CHECK(std::ranges::all_of(member::PrintablePrefix(key),
                                [](char c) { return c >= ' ' && c <= '~'; }));
   // `mainstayctl du` descends from group to group, and must arrive at the key.
-  for (server::Subgroup group; !group.is_key;) {
-    const server::Subgroup inner = server::SubgroupOf(layout, group.prefix, key);
+  for (member::Subgroup group; !group.is_key;) {
+    const member::Subgroup inner = member::SubgroupOf(layout, group.prefix, key);
     MS_CHECK(key.starts_with(inner.prefix));
     MS_CHECK(inner.is_key || inner.prefix.size() > group.prefix.size());
     group = inner;
@@ -261,14 +261,14 @@ void CheckKey(const kube::Layout& layout, const std::string& key, Input& in) {
 }
 
 void CheckQuota(const kube::Layout& layout, const std::set<std::string>& keys, Input& in) {
-  const StatusOr<server::QuotaTable> table = server::DecodeQuotaTable(
-      in.Edited(server::EncodeQuotaTable({1, {{Key(layout, in), 1000, 10}}})));
+  const StatusOr<member::QuotaTable> table = member::DecodeQuotaTable(
+      in.Edited(member::EncodeQuotaTable({1, {{Key(layout, in), 1000, 10}}})));
   if (!table.ok() || table->quotas.empty()) {
     return;
   }
-  const std::string stored = server::EncodeQuotaTable(*table);
-  MS_CHECK_EQ(server::EncodeQuotaTable(server::DecodeQuotaTable(stored).value()), stored);
-  const server::PrefixQuota* const quota = &table->quotas.front();
+  const std::string stored = member::EncodeQuotaTable(*table);
+  MS_CHECK_EQ(member::EncodeQuotaTable(member::DecodeQuotaTable(stored).value()), stored);
+  const member::PrefixQuota* const quota = &table->quotas.front();
   for (const std::string& key : keys) {
     MS_CHECK(key.starts_with(quota->Match(key).value_or("")));
   }

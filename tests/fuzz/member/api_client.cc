@@ -71,11 +71,11 @@ void ClientCall::DoSendPart(BufferChain part) {
   }
 }
 
-void ClientCall::DoFinish(const rpc::GrpcStatus& with) {
+void ClientCall::DoFinish(const api::GrpcStatus& with) {
   status = with;
   if (status.ok()) {
     MS_CHECK_EQ(missing_bytes_, size_t{0});
-    MS_CHECK_MSG(method().type != rpc::MethodType::kUnary || responses.size() == 1, method().path);
+    MS_CHECK_MSG(method().type != api::MethodType::kUnary || responses.size() == 1, method().path);
   }
 }
 
@@ -83,7 +83,7 @@ ApiClient::ApiClient(MemberRig& rig) : rig_(rig), services_(rig.services()) {}
 
 ApiClient::~ApiClient() {
   for (const std::shared_ptr<ClientCall>& call : calls_) {
-    call->Gone(rpc::Code::kCancelled);
+    call->Gone(api::Code::kCancelled);
   }
   RunLoop();
   rig_.Stop();
@@ -91,7 +91,7 @@ ApiClient::~ApiClient() {
   }
 }
 
-const rpc::Method& ApiClient::PickMethod(Input& in) const {
+const api::Method& ApiClient::PickMethod(Input& in) const {
   if (in.OneIn(2)) {
     return services_.methods().all()[in.Byte() % services_.methods().all().size()];
   }
@@ -101,14 +101,14 @@ const rpc::Method& ApiClient::PickMethod(Input& in) const {
                "KV/Compact", "Watch/Watch", "Lease/LeaseGrant"}));
 }
 
-std::shared_ptr<ClientCall> ApiClient::Begin(const rpc::Method& method,
+std::shared_ptr<ClientCall> ApiClient::Begin(const api::Method& method,
                                              std::string request,
                                              std::string token) {
   const auto call = std::make_shared<ClientCall>(loop_, method, peer_, std::move(token));
   calls_.push_back(call);
   services_.Begin(call);
   call->Write(std::move(request));
-  if (method.type != rpc::MethodType::kBidiStream) {
+  if (method.type != api::MethodType::kBidiStream) {
     call->Write(std::nullopt);
   }
   return call;
@@ -148,8 +148,8 @@ void ApiClient::Settle() {
   }
   std::erase_if(calls_, [](const auto& call) { return call->ended(); });
   for (const std::shared_ptr<ClientCall>& call : calls_) {
-    const rpc::Method& method = call->method();
-    if (method.type == rpc::MethodType::kUnary && !method.waits_for_others && !call->stalled) {
+    const api::Method& method = call->method();
+    if (method.type == api::MethodType::kUnary && !method.waits_for_others && !call->stalled) {
       MS_CHECK_MSG(rig_.clock.Now() - call->started() < kUnaryCallMax || !rig_.fatal().ok(),
                    method.path + " gets no response");
     }

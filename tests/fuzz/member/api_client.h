@@ -16,10 +16,10 @@
 namespace mainstay::fuzzing {
 
 // One call, with everything that the client has received on it.
-class ClientCall : public rpc::Call {
+class ClientCall : public api::Call {
  public:
   // The call carries the auth token `token`, unless that is empty.
-  ClientCall(rpc::Loop& loop, const rpc::Method& method, const net::Peer& peer, std::string token)
+  ClientCall(api::Loop& loop, const api::Method& method, const net::Peer& peer, std::string token)
       : Call(loop, method, peer), token_(std::move(token)) {}
 
   // Sends a request message. Nullopt closes the client's side of the call.
@@ -34,15 +34,15 @@ class ClientCall : public rpc::Call {
   void SetInputPaused(bool paused) override;
 
   std::vector<std::string> responses;
-  rpc::GrpcStatus status{rpc::Code::kCancelled, ""};
+  api::GrpcStatus status{api::Code::kCancelled, ""};
   bool stalled = false;  // True while the client does not read.
 
  private:
   void DoSend(BufferChain message) override;
   void DoSendBegin(uint64_t length) override;
   void DoSendPart(BufferChain part) override;
-  void DoFinish(const rpc::GrpcStatus& with) override;
-  void DoFinishUnread(const rpc::GrpcStatus& with) override { status = with; }
+  void DoFinish(const api::GrpcStatus& with) override;
+  void DoFinishUnread(const api::GrpcStatus& with) override { status = with; }
   void DeliverInput();
 
   const std::string token_;
@@ -54,7 +54,7 @@ class ClientCall : public rpc::Call {
   size_t unread_bytes_ = 0;
 };
 
-class ApiClient : private rpc::LoopHost {
+class ApiClient : private api::LoopHost {
  public:
   // The member must be running.
   explicit ApiClient(MemberRig& rig);
@@ -62,10 +62,10 @@ class ApiClient : private rpc::LoopHost {
   ~ApiClient() override;
 
   // Returns a method. Puts, transactions and other common methods are chosen more often than the rest.
-  const rpc::Method& PickMethod(Input& in) const;
-  const rpc::Services& services() const { return services_; }
+  const api::Method& PickMethod(Input& in) const;
+  const api::Services& services() const { return services_; }
   // Starts a call with its first request message. The member handles it in Settle().
-  std::shared_ptr<ClientCall> Begin(const rpc::Method& method,
+  std::shared_ptr<ClientCall> Begin(const api::Method& method,
                                     std::string request,
                                     std::string token);
   // Runs the member and the handlers until they are idle, without advancing the clock.
@@ -86,8 +86,8 @@ class ApiClient : private rpc::LoopHost {
   bool RunLoop();
 
   MemberRig& rig_;
-  rpc::Services& services_;
-  rpc::Loop loop_{services_, *this};
+  api::Services& services_;
+  api::Loop loop_{services_, *this};
   const net::Peer peer_{.address = "10.0.0.1:1", .common_name = ""};
   std::vector<std::shared_ptr<ClientCall>> calls_;
   std::vector<Work> posted_;

@@ -31,7 +31,7 @@ namespace pb = ::etcdserverpb;
 using namespace std::chrono_literals;
 
 // Returns the state that must survive a restart, as text. It includes the keys at `revision`.
-std::string DurableState(const server::Server& server, int64_t revision) {
+std::string DurableState(const member::Server& server, int64_t revision) {
   std::string out;
   const mvcc::ReadView view = server.View();
   constexpr std::string_view kNoBound("\0", 1);
@@ -78,11 +78,11 @@ class Scenario {
   }
 
  private:
-  server::Server& server() { return rig_.server(); }
+  member::Server& server() { return rig_.server(); }
 
   // Checks I1. Returns false if the member was removed from the cluster.
   bool Running() {
-    MS_CHECK_MSG(rig_.fatal().ok() || server::WasRemoved(rig_.fatal()), rig_.fatal().ToString());
+    MS_CHECK_MSG(rig_.fatal().ok() || member::WasRemoved(rig_.fatal()), rig_.fatal().ToString());
     MS_CHECK(server().store_ok());
     return rig_.fatal().ok() && server().Members()->Find(server().Header().member_id) != nullptr;
   }
@@ -111,7 +111,7 @@ class Scenario {
   };
 
   Begun Begin() {
-    const rpc::Method& method = client_->PickMethod(in_);
+    const api::Method& method = client_->PickMethod(in_);
     std::string request = BuildMessage(method.request_type, server(), in_);
     request = in_.OneIn(16) ? in_.Edited(request) : request;
     const std::string token = in_.Pick({root_token_, root_token_, last_token_, std::string()});
@@ -148,7 +148,7 @@ class Scenario {
 
   bool OnlyStreamsAreOpen() const {
     return std::ranges::none_of(client_->open_calls(), [](const auto& call) {
-      return call->method().type == rpc::MethodType::kUnary;
+      return call->method().type == api::MethodType::kUnary;
     });
   }
 
@@ -209,7 +209,7 @@ class Scenario {
     const std::shared_ptr<ClientCall> call = in_.Pick(client_->open_calls());
     switch (in_.Byte() % 8) {
       case 0:
-        return call->Gone(in_.Pick({rpc::Code::kCancelled, rpc::Code::kDeadlineExceeded}));
+        return call->Gone(in_.Pick({api::Code::kCancelled, api::Code::kDeadlineExceeded}));
       case 1:
         return call->Write(std::nullopt);
       case 2:
@@ -248,7 +248,7 @@ class Scenario {
     client_->Pass(OnlyStreamsAreOpen() ? 0s : server().options().election_timeout + 1s);
     // A canceled call can still write, for example to release a lock.
     for (const std::shared_ptr<ClientCall>& call : client_->open_calls()) {
-      call->Gone(rpc::Code::kCancelled);
+      call->Gone(api::Code::kCancelled);
     }
     client_->Settle();
     CheckWatches();
@@ -258,7 +258,7 @@ class Scenario {
     }
     const int64_t revision = server().View().revision();
     const std::string before = DurableState(server(), revision);
-    const server::HashSamples hashes = StateHashes();
+    const member::HashSamples hashes = StateHashes();
     if (cut_power) {
       rig_.CutPower(in_.Pick({sim::Survival::kNothing, sim::Survival::kRandom}));
     }
@@ -268,14 +268,14 @@ class Scenario {
     rig_.AwaitLeadership();
     MS_CHECK(Running());
     MS_CHECK_EQ(DurableState(server(), revision), before);
-    for (const server::HashSample& replayed : StateHashes()) {
-      const auto first = std::ranges::find(hashes, replayed.index, &server::HashSample::index);
+    for (const member::HashSample& replayed : StateHashes()) {
+      const auto first = std::ranges::find(hashes, replayed.index, &member::HashSample::index);
       MS_CHECK(first == hashes.end() || first->sum == replayed.sum);
     }
     server().CheckInvariants();
   }
 
-  server::HashSamples StateHashes() { return server().components().StateHashes().samples; }
+  member::HashSamples StateHashes() { return server().components().StateHashes().samples; }
 
   Input& in_;
   const bool verbose_ = std::getenv("FUZZ_LOG") != nullptr;

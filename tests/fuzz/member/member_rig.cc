@@ -34,7 +34,7 @@ class QuietLog : public LogSink {
 };
 
 // The limits are so low that small responses are streamed, and that stalled readers are noticed soon.
-constexpr rpc::ServicesOptions kServicesOptions{.txn_ops_max = 8,
+constexpr api::ServicesOptions kServicesOptions{.txn_ops_max = 8,
                                                 .read_ahead_bytes_max = 8 << 10,
                                                 .whole_response_bytes_max = 4 << 10,
                                                 .slow_range_period = std::chrono::seconds(3),
@@ -42,8 +42,8 @@ constexpr rpc::ServicesOptions kServicesOptions{.txn_ops_max = 8,
 
 }  // namespace
 
-server::Options MemberOptions(int members, Input& in) {
-  server::Options options = testing::DefaultOptions();
+member::Options MemberOptions(int members, Input& in) {
+  member::Options options = testing::DefaultOptions();
   options.name = "m1";
   options.data_dir = "/data";
   for (int i = 1; i <= members; ++i) {
@@ -152,7 +152,7 @@ void PlayedPeers::Acknowledge(const raft::Message& message) {
   host->OnMessage(std::move(response));
 }
 
-MemberRig::MemberRig(server::Options options) : member_{.options = std::move(options)} {
+MemberRig::MemberRig(member::Options options) : member_{.options = std::move(options)} {
   static QuietLog log;
   const Status started = Start();
   MS_CHECK_MSG(started.ok(), started.ToString());
@@ -167,16 +167,16 @@ Status MemberRig::Start() {
         disk_, dir, {.segment_bytes_min = 16 << 10, .new_store_id = member_.random.Next64() | 1});
   };
   member_.get_from_peer = [this](const std::string&,
-                                 const char*) -> StatusOr<server::PeerDocument> {
+                                 const char*) -> StatusOr<member::PeerDocument> {
     if (!peer_document) {
       return Unavailable("no response");
     }
     return *peer_document;
   };
   MS_RETURN_IF_ERROR(member_.Open(clock, disk_, peers));
-  services_.emplace(rpc::Services::Params{kServicesOptions, server(), clock, pool(), pool(), pool(),
-                                          metrics(), server::OpenSnapshot});
-  rpc::RegisterEtcdServices(services_->methods());
+  services_.emplace(api::Services::Params{kServicesOptions, server(), clock, pool(), pool(), pool(),
+                                          metrics(), member::OpenSnapshot});
+  api::RegisterEtcdServices(services_->methods());
   admin_.emplace(*services_, nullptr);
   server().Start();
   return absl::OkStatus();

@@ -23,7 +23,7 @@ namespace mainstay::fuzzing {
 
 // Returns the options for the first of `members` members. The input selects features and limits. The
 // limits are so low that a few requests reach them.
-server::Options MemberOptions(int members, Input& in);
+member::Options MemberOptions(int members, Input& in);
 
 // The member's transport. It keeps what the member sends until the rig or the fuzzer takes it.
 class PlayedPeers : public transport::Peers {
@@ -65,7 +65,7 @@ class PlayedPeers : public transport::Peers {
 class MemberRig {
  public:
   // Starts the member on an empty disk. It becomes ready only as time passes.
-  explicit MemberRig(server::Options options);
+  explicit MemberRig(member::Options options);
   ~MemberRig() {
     Stop();
     member_.server.reset();
@@ -84,9 +84,9 @@ class MemberRig {
   // Lets time pass until the member is ready and leads the cluster. Aborts if that does not happen.
   void AwaitLeadership();
 
-  server::Server& server() { return *member_.server; }
-  rpc::Services& services() { return *services_; }
-  rpc::admin::Service& admin() { return *admin_; }
+  member::Server& server() { return *member_.server; }
+  api::Services& services() { return *services_; }
+  api::admin::Service& admin() { return *admin_; }
   testing::ManualPool& pool() { return member_.pool; }
   MetricRegistry& metrics() { return *member_.metrics; }
   // Returns the error with which the member has asked to be stopped, or OK.
@@ -95,13 +95,13 @@ class MemberRig {
   testing::FakeClock clock;
   PlayedPeers peers{clock};
   // The response to each GET request that the member sends to a peer URL, or nullopt for an error.
-  std::optional<server::PeerDocument> peer_document;
+  std::optional<member::PeerDocument> peer_document;
 
  private:
   sim::Disk disk_;
   testing::SteppedMember member_;
-  std::optional<rpc::Services> services_;
-  std::optional<rpc::admin::Service> admin_;
+  std::optional<api::Services> services_;
+  std::optional<api::admin::Service> admin_;
 };
 
 }  // namespace mainstay::fuzzing

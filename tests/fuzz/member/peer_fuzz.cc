@@ -199,7 +199,7 @@ class Scenario {
     } else if (action < 23) {
       RespondToCall();
     } else if (action < 27) {
-      const rpc::Method& method = client_->PickMethod(in_);
+      const api::Method& method = client_->PickMethod(in_);
       client_->Begin(method, BuildMessage(method.request_type, rig_.server(), in_), "");
     } else if (action < 29) {
       client_->Pass(in_.Pick({500ms, 1000ms, 3000ms}));
@@ -234,7 +234,7 @@ class Scenario {
     if (rig_.peers.calls.empty() && in_.OneIn(3)) {
       client_->Pass(1s);
     } else if (rig_.peers.calls.empty()) {
-      const rpc::Method& method = *client_->services().methods().Find(
+      const api::Method& method = *client_->services().methods().Find(
           std::string("/mainstay.Admin/") +
           in_.Pick({"ClusterStatus", "Clients", "Watchers", "SlowRequests", "Traffic",
                     "Diagnostics", "KeyHistory", "RevisionAtTime", "LeaseHolders", "Locks",

@@ -40,15 +40,15 @@ DonorSnapshot MakeDonorSnapshot() {
       "Auth/RoleGrantPermission", "KV/Put",       "KV/DeleteRange"};
   paths.resize(40, "KV/Put");
   for (const char* path : paths) {
-    const rpc::Method& method =
+    const api::Method& method =
         *client.services().methods().Find(std::string("/etcdserverpb.") + path);
     client.Begin(method, BuildMessage(method.request_type, rig.server(), defaults), "");
     client.Settle();
   }
-  const server::PinnedState state = rig.server().PinState();
+  const member::PinnedState state = rig.server().PinState();
   // Only one format of a source may be read.
   const auto source = [&state] {
-    return server::OpenSnapshotForPeer(state, {}, [] { return Status(); }).value();
+    return member::OpenSnapshotForPeer(state, {}, [] { return Status(); }).value();
   };
   return {{state.conf_state, state.applied_index, state.applied_term},
           ReadAll(*source().database),
@@ -57,7 +57,7 @@ DonorSnapshot MakeDonorSnapshot() {
 
 }  // namespace
 
-std::vector<MemberId> PeersOf(const server::Server& server) {
+std::vector<MemberId> PeersOf(const member::Server& server) {
   std::vector<MemberId> peers;
   for (const auto& [id, member] : server.Members()->members) {
     if (id != server.Header().member_id) {
@@ -102,13 +102,13 @@ raft::Entry PeerTraffic::Entry(Term term, Index index) {
     const auto type = in_.OneIn(8) ? raft::EntryType::kConfChangeV2 : raft::EntryType::kConfChange;
     return {term, index, type, ConfChange()};
   }
-  const auto kind = static_cast<uint32_t>(in_.Pick(server::kRequestKinds).kind);
+  const auto kind = static_cast<uint32_t>(in_.Pick(member::kRequestKinds).kind);
   const google::protobuf::FieldDescriptor* const field =
       NewMessage("etcdserverpb.InternalRaftRequest")
           ->GetDescriptor()
           ->FindFieldByNumber(static_cast<int>(kind));
   const std::string type(field->message_type()->full_name());
-  const Buffer data = server::EncodeEntry({.id = 1 + uint64_t{in_.Byte()}}, kind,
+  const Buffer data = member::EncodeEntry({.id = 1 + uint64_t{in_.Byte()}}, kind,
                                           BuildMessage(type, rig_.server(), in_));
   return {term, index, raft::EntryType::kNormal,
           in_.OneIn(4) ? Buffer::Copy(in_.Edited(std::string(data.view()))) : data};
@@ -121,7 +121,7 @@ raft::MessageType PeerTraffic::RaftMessageType() {
 
 raft::Message PeerTraffic::RaftMessage(MemberId from, raft::MessageType type) {
   using enum raft::MessageType;
-  const server::MemberStatus status = rig_.server().GetStatus();
+  const member::MemberStatus status = rig_.server().GetStatus();
   const bool forwarded = type == kProp || type == kReadIndex;
   // Only the leader sends these messages, so another sender needs a new term.
   const bool deposes =
@@ -171,7 +171,7 @@ std::string PeerTraffic::SnapshotBody(MemberId from, bool entry_stream, bool com
 }
 
 transport::Call PeerTraffic::Call() {
-  const server::Server& server = rig_.server();
+  const member::Server& server = rig_.server();
   const auto words = [this](std::initializer_list<uint64_t> usual) {
     std::string out;
     for (const uint64_t word : usual) {

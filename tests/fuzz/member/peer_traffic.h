@@ -16,7 +16,7 @@ namespace mainstay::fuzzing {
 inline constexpr MemberId kRemovedMember{99};
 
 // Returns the IDs of the other members.
-std::vector<MemberId> PeersOf(const server::Server& server);
+std::vector<MemberId> PeersOf(const member::Server& server);
 
 // The response of the peer `from` to the member's request for a Raft stream.
 struct StreamResponse {

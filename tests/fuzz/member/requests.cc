@@ -27,7 +27,7 @@ bool Mentions(const std::string& name, std::initializer_list<const char*> words)
 
 class MessageBuilder {
  public:
-  MessageBuilder(const server::Server& server, Input& in) : server_(server), in_(in) {}
+  MessageBuilder(const member::Server& server, Input& in) : server_(server), in_(in) {}
 
   void Fill(google::protobuf::Message& message, int depth) {
     const google::protobuf::Descriptor& type = *message.GetDescriptor();
@@ -158,7 +158,7 @@ class MessageBuilder {
          R"({"apiVersion":"v1","metadata":{"uid":"1","managedFields":[{"manager":"kubectl"}]}})"});
   }
 
-  const server::Server& server_;
+  const member::Server& server_;
   Input& in_;
   std::string key_ = "a";  // The key that was chosen last.
 };
@@ -173,13 +173,13 @@ std::unique_ptr<google::protobuf::Message> NewMessage(std::string_view type) {
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(descriptor)->New());
 }
 
-std::string BuildMessage(std::string_view type, const server::Server& server, Input& in) {
+std::string BuildMessage(std::string_view type, const member::Server& server, Input& in) {
   const std::unique_ptr<google::protobuf::Message> message = NewMessage(type);
   MessageBuilder(server, in).Fill(*message, 0);
   return message->SerializePartialAsString();
 }
 
-MemberId PickMember(const server::Server& server, Input& in) {
+MemberId PickMember(const member::Server& server, Input& in) {
   const std::shared_ptr<const membership::View> cluster = server.Members();
   if (cluster->members.empty()) {
     return server.Header().member_id;

@@ -24,9 +24,9 @@ std::unique_ptr<google::protobuf::Message> NewMessage(std::string_view type);
 
 // Returns an encoded message of the type with this full name. Its revisions and member IDs are near
 // those of `server`.
-std::string BuildMessage(std::string_view type, const server::Server& server, Input& in);
+std::string BuildMessage(std::string_view type, const member::Server& server, Input& in);
 
 // Returns the ID of a member of the cluster.
-MemberId PickMember(const server::Server& server, Input& in);
+MemberId PickMember(const member::Server& server, Input& in);
 
 }  // namespace mainstay::fuzzing

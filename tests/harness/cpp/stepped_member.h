@@ -21,17 +21,17 @@ struct SteppedMember {
     server.reset();
     fatal = absl::OkStatus();
     metrics = std::make_unique<MetricRegistry>();
-    server::Environment env{clock, files,    random,       executor, pool,
+    member::Environment env{clock, files,    random,       executor, pool,
                             pool,  *metrics, open_backend, peers,    get_from_peer};
     if (!open_backend) {
       env.open_backend = [&files](const std::string& dir) { return FileBackend::Open(files, dir); };
     }
     if (open_log) {
-      server::Options own = options;
-      MS_ASSIGN_OR_RETURN(server::BootResult boot, server::BootWithoutSplit(own, env, open_log));
-      server = std::make_unique<server::Server>(std::move(own), std::move(env), std::move(boot));
+      member::Options own = options;
+      MS_ASSIGN_OR_RETURN(member::BootResult boot, member::BootWithoutSplit(own, env, open_log));
+      server = std::make_unique<member::Server>(std::move(own), std::move(env), std::move(boot));
     } else {
-      MS_ASSIGN_OR_RETURN(server, server::Server::Open(options, std::move(env)));
+      MS_ASSIGN_OR_RETURN(server, member::Server::Open(options, std::move(env)));
     }
     server->OnFatal([this](const Status& status) { fatal = status; });
     return absl::OkStatus();
@@ -56,17 +56,17 @@ struct SteppedMember {
   }
 
   // These settings apply to the next call of Open().
-  server::Options options = DefaultOptions();
-  server::BackendFactory open_backend = nullptr;  // If null, the store is a FileBackend.
-  server::LogOpener open_log = nullptr;           // If null, the member uses the real WAL.
-  server::PeerGetter get_from_peer = nullptr;
+  member::Options options = DefaultOptions();
+  member::BackendFactory open_backend = nullptr;  // If null, the store is a FileBackend.
+  member::LogOpener open_log = nullptr;           // If null, the member uses the real WAL.
+  member::PeerGetter get_from_peer = nullptr;
 
   SeededRandom random{1};
   ManualExecutor executor{};
   ManualPool pool{};
   std::unique_ptr<MetricRegistry> metrics{};
   Status fatal{};  // The error with which the member has asked to be stopped, or OK.
-  std::unique_ptr<server::Server> server{};
+  std::unique_ptr<member::Server> server{};
 };
 
 }  // namespace mainstay::testing

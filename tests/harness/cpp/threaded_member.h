@@ -49,9 +49,9 @@ class TextStream : public ByteStream {
 };
 
 // A gRPC front end that lets a test replace the handler of Maintenance.Snapshot.
-class TestFront : public rpc::GrpcFront {
+class TestFront : public api::GrpcFront {
  public:
-  TestFront(rpc::Services& services, rpc::StreamFn snapshot)
+  TestFront(api::Services& services, api::StreamFn snapshot)
       : GrpcFront(services),
         services_(services),
         snapshot_(*services.methods().Find("/etcdserverpb.Maintenance/Snapshot")) {
@@ -59,24 +59,24 @@ class TestFront : public rpc::GrpcFront {
   }
   std::unique_ptr<net::GrpcSink> OnCall(net::GrpcCall& call) override {
     return snapshot_.stream != nullptr && call.path() == snapshot_.path
-               ? rpc::BeginGrpcCall(services_, snapshot_, call)
+               ? api::BeginGrpcCall(services_, snapshot_, call)
                : GrpcFront::OnCall(call);
   }
 
  private:
-  rpc::Services& services_;
-  rpc::Method snapshot_;
+  api::Services& services_;
+  api::Method snapshot_;
 };
 
 class ThreadedMember {
  public:
   static constexpr int kMaintenanceThreads = 2;
   struct Config {
-    server::Options server = testing::DefaultOptions();
-    rpc::ServicesOptions services;
+    member::Options server = testing::DefaultOptions();
+    api::ServicesOptions services;
     http::FrontOptions http;
-    rpc::SnapshotOpener open_snapshot;
-    rpc::StreamFn snapshot_handler = nullptr;
+    api::SnapshotOpener open_snapshot;
+    api::StreamFn snapshot_handler = nullptr;
     int loops = 2;
     // The thread pool that builds large responses. If it is null, the member uses the same pool as
     // for other reads.
@@ -113,7 +113,7 @@ class ThreadedMember {
     maintenance_pool_ = NewThreadPool("bg", kMaintenanceThreads, 10000);
     executor_ = NewThreadExecutor(SystemClock());
     const auto open_rocks = [](const std::string& dir) { return backend::OpenRocks(dir, {}); };
-    StatusOr<std::unique_ptr<server::Server>> opened = server::Server::Open(
+    StatusOr<std::unique_ptr<member::Server>> opened = member::Server::Open(
         config_.server, {SystemClock(), PosixFileSystem(), SystemRandom(), *executor_, *pool_,
                          *maintenance_pool_, *metrics_, open_rocks, peers_});
     MS_CHECK_MSG(opened.ok(), opened.status().ToString());
@@ -151,7 +151,7 @@ class ThreadedMember {
 
   std::string address() const { return "127.0.0.1:" + std::to_string(net_->ports().at(0)); }
   int port() const { return net_->ports().at(0); }
-  server::Server& server() { return *server_; }
+  member::Server& server() { return *server_; }
   // Returns the number of pending timers on all event loops.
   size_t TimerCount() {
     size_t count = 0;
@@ -168,12 +168,12 @@ class ThreadedMember {
 
  private:
   void StartFront() {
-    services_ = std::make_unique<rpc::Services>(rpc::Services::Params{
+    services_ = std::make_unique<api::Services>(api::Services::Params{
         config_.services, *server_, SystemClock(), *pool_,
         config_.long_response_pool != nullptr ? *config_.long_response_pool : *pool_,
         *maintenance_pool_, *metrics_, config_.open_snapshot});
-    rpc::RegisterEtcdServices(services_->methods());
-    admin_ = std::make_unique<rpc::admin::Service>(*services_, nullptr);
+    api::RegisterEtcdServices(services_->methods());
+    admin_ = std::make_unique<api::admin::Service>(*services_, nullptr);
     grpc_front_ = std::make_unique<TestFront>(*services_, config_.snapshot_handler);
     http_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), config_.http);
     net::GrpcOptions grpc;
@@ -189,7 +189,7 @@ class ThreadedMember {
     const Status listening = net_->Listen(listener);
     MS_CHECK_MSG(listening.ok(), listening.ToString());
     for (const std::unique_ptr<net::Loop>& loop : net_->loops()) {
-      net_loops_.push_back(std::make_unique<rpc::NetLoop>(*services_, *loop));
+      net_loops_.push_back(std::make_unique<api::NetLoop>(*services_, *loop));
     }
     const Status started = net_->Start();
     MS_CHECK_MSG(started.ok(), started.ToString());
@@ -202,14 +202,14 @@ class ThreadedMember {
   std::unique_ptr<WorkPool> maintenance_pool_;
   std::unique_ptr<Executor> executor_;
   testing::SilentPeers peers_;
-  std::unique_ptr<server::Server> server_;
-  std::unique_ptr<rpc::Services> services_;
-  std::unique_ptr<rpc::admin::Service> admin_;
-  std::unique_ptr<rpc::GrpcFront> grpc_front_;
+  std::unique_ptr<member::Server> server_;
+  std::unique_ptr<api::Services> services_;
+  std::unique_ptr<api::admin::Service> admin_;
+  std::unique_ptr<api::GrpcFront> grpc_front_;
   std::unique_ptr<http::HttpFront> http_front_;
   std::unique_ptr<net::Handler> grpc_handler_;
   std::unique_ptr<net::Server> net_;
-  std::vector<std::unique_ptr<rpc::NetLoop>> net_loops_;
+  std::vector<std::unique_ptr<api::NetLoop>> net_loops_;
 };
 
 }  // namespace mainstay::testing

@@ -93,7 +93,7 @@ Status ChangeValues(const std::string& dir, const std::string& key, int64_t revi
   if (!changed) {
     return NotFound("the store has no such value");
   }
-  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(dir + server::kIndexCheckpointFile));
+  MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(dir + member::kIndexCheckpointFile));
   return store->Flush();
 }
 
@@ -127,7 +127,7 @@ Status InvertPage(const std::string& dir, int64_t page) {
 }
 
 Status Damage(const std::vector<std::string>& args) {
-  server::Options options;
+  member::Options options;
   options.data_dir = args[0];
   options.wal_dir = args.size() > 3 ? args[3] : "";
   const std::string &what = args[1], &which = args[2];
@@ -140,7 +140,7 @@ Status Damage(const std::vector<std::string>& args) {
     return NotFound(options.data_dir + " is not a data directory of Mainstay");
   }
   // OpenDataDir() locks the directory, so it fails while the member is running.
-  MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(PosixFileSystem(), options));
+  MS_ASSIGN_OR_RETURN(const member::DataDir dir, member::OpenDataDir(PosixFileSystem(), options));
   if (!dir.has_store) {
     return NotFound(options.data_dir + " has no store");
   }

@@ -20,10 +20,10 @@ namespace {
 using grpc::StatusCode;
 
 // Sends messages, and finishes with OK only if OnWritten() reports exactly their total size.
-class CountingHandler : public rpc::StreamHandler {
+class CountingHandler : public api::StreamHandler {
  public:
   static constexpr size_t kMessages = 100;
-  explicit CountingHandler(rpc::Call& call) : call_(call) {}
+  explicit CountingHandler(api::Call& call) : call_(call) {}
   void OnMessage(Buffer) override {
     for (size_t i = 0; i < kMessages; ++i) {
       call_.Send(BufferChain(Buffer::Copy(kMessage)));
@@ -32,13 +32,13 @@ class CountingHandler : public rpc::StreamHandler {
   void OnWritten(size_t bytes) override {
     if ((written_ += bytes) >= kMessages * kMessage.size()) {
       call_.Finish(
-          rpc::ToStatus(written_ == kMessages * kMessage.size() ? Error::kOk : Error::kInternal));
+          api::ToStatus(written_ == kMessages * kMessage.size() ? Error::kOk : Error::kInternal));
     }
   }
 
  private:
   static constexpr std::string_view kMessage = "\x1a\x04wxyz";  // An encoded SnapshotResponse.blob.
-  rpc::Call& call_;
+  api::Call& call_;
   size_t written_ = 0;
 };
 
@@ -46,7 +46,7 @@ class CountingHandler : public rpc::StreamHandler {
 // OnWritten() once counted gRPC's length prefixes too, so that allowance grew without bound.
 TEST(WrittenBytesTest, OnWrittenExcludesGrpcFraming) {
   ThreadedMember::Config config = ThreadedMember::DefaultConfig();
-  config.snapshot_handler = [](const rpc::CallPtr& call) -> std::unique_ptr<rpc::StreamHandler> {
+  config.snapshot_handler = [](const api::CallPtr& call) -> std::unique_ptr<api::StreamHandler> {
     return std::make_unique<CountingHandler>(*call);
   };
   ThreadedMember member(config);

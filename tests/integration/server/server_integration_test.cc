@@ -1,4 +1,4 @@
-// Tests server::Server with real threads, RocksDB and a WAL, through direct calls. Acknowledged
+// Tests member::Server with real threads, RocksDB and a WAL, through direct calls. Acknowledged
 // writes must survive restarts, and each concurrent write must get its own revision.
 #include <gtest/gtest.h>
 
@@ -13,7 +13,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "tests/harness/cpp/threaded_member.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -143,4 +143,4 @@ TEST_F(ServerIntegrationTest, RestartsAfterOldWalSegmentsAreReleased) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -193,15 +193,15 @@ StatusOr<raft::HardState> DecodeHardState(const Buffer& bytes) {
 }
 
 bool CheckLogEntry(const std::string& bytes, const Message* expected) {
-  server::DecodedEntry ours;
-  const bool ok = server::DecodeEntry(bytes, &ours) && ours.supported;
+  member::DecodedEntry ours;
+  const bool ok = member::DecodeEntry(bytes, &ours) && ours.supported;
   if (expected == nullptr) {
     // The protobuf library rejects this entry, so Mainstay's decoder must reject it too. The
     // exception is invalid UTF-8, because the decoder does not check the header's user name.
-    return !ok || server::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
+    return !ok || member::EntrySchema().Inspect(bytes) == Form::kInvalidUtf8;
   }
   const auto& theirs = static_cast<const pb::InternalRaftRequest&>(*expected);
-  for (const server::RequestKindInfo& info : server::kRequestKinds) {
+  for (const member::RequestKindInfo& info : member::kRequestKinds) {
     const auto* field = theirs.GetDescriptor()->FindFieldByNumber(static_cast<int>(info.kind));
     if (theirs.GetReflection()->HasField(theirs, field)) {
       return ok && ours.kind == static_cast<uint32_t>(info.kind) &&
@@ -375,15 +375,15 @@ TEST(WireTest, NestingHasLimits) {
 }
 
 TEST(WireTest, IrregularEntriesMeanWhatTheyMeanToEtcd) {
-  const auto read = [](server::RequestKind kind, const std::string& request, uint64_t proposer) {
-    const Buffer entry = server::EncodeEntry({.id = 1, .proposer = proposer},
+  const auto read = [](member::RequestKind kind, const std::string& request, uint64_t proposer) {
+    const Buffer entry = member::EncodeEntry({.id = 1, .proposer = proposer},
                                              static_cast<uint32_t>(kind), FromColumn(request));
-    server::DecodedEntry decoded;
-    return server::DecodeEntry(entry.view(), &decoded) ? Hex(decoded.request) : "malformed";
+    member::DecodedEntry decoded;
+    return member::DecodeEntry(entry.view(), &decoded) ? Hex(decoded.request) : "malformed";
   };
-  using enum server::RequestKind;
+  using enum member::RequestKind;
   const struct {
-    server::RequestKind kind;
+    member::RequestKind kind;
     const char *request, *canonical;
   } cases[] = {
       {kPut, "0a016b+120176+1001", "0a016b120176"},

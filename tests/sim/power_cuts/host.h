@@ -55,7 +55,7 @@ class Host {
     Network& network;
     Journal& journal;
     int number = 0;
-    server::Options options;
+    member::Options options;
     backend::RocksOptions rocks;
   };
   explicit Host(Params params);
@@ -82,8 +82,8 @@ class Host {
 
   bool powered() { return disk_.disk().powered(); }
   bool running() const { return incarnation_ != nullptr; }
-  server::Server& server() { return *incarnation_->server; }  // REQUIRES: running().
-  server::Options& options() { return p_.options; }
+  member::Server& server() { return *incarnation_->server; }  // REQUIRES: running().
+  member::Options& options() { return p_.options; }
 
  private:
   StatusOr<std::unique_ptr<backend::Backend>> OpenStore(const std::string& dir);

@@ -12,7 +12,7 @@
 namespace mainstay::sim {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 
 constexpr size_t kKeys = 24;
 constexpr size_t kLeasesMax = 4;
@@ -221,7 +221,7 @@ Status Model::CompareEvents(const mvcc::ReadView& view, int64_t from, int64_t to
 
 Status Model::CompareLeases(const State& state,
                             const Keys& keys,
-                            const server::Server& member) const {
+                            const member::Server& member) const {
   std::set<int64_t> listed;
   for (const LeaseId id : member.Leases()) {
     listed.insert(id.value());
@@ -257,7 +257,7 @@ Status Model::CompareLeases(const State& state,
   return absl::OkStatus();
 }
 
-Status Model::Compare(size_t number, const server::Server& member) const {
+Status Model::Compare(size_t number, const member::Server& member) const {
   const State& state = states_[number];
   const mvcc::ReadView view = member.View();
   if (view.revision() != state.revision || view.compact_revision() != state.compact_revision) {

@@ -21,7 +21,7 @@ namespace mainstay::sim {
 class Model {
  public:
   struct Write {
-    server::RequestKind kind;
+    member::RequestKind kind;
     std::string request;
   };
   explicit Model(uint64_t seed);
@@ -36,7 +36,7 @@ class Model {
   // Returns OK if the member holds exactly the state `number`: the keys at each retained revision,
   // the events of those revisions, and the leases with their keys. Otherwise returns an error that
   // describes the first difference.
-  Status Compare(size_t number, const server::Server& member) const;
+  Status Compare(size_t number, const member::Server& member) const;
 
  private:
   // One put or delete. A delete has only `key` and `mod_revision`.
@@ -69,7 +69,7 @@ class Model {
 
   Status CompareKeys(const mvcc::ReadView& view, int64_t revision, const Keys& keys) const;
   Status CompareEvents(const mvcc::ReadView& view, int64_t from, int64_t to) const;
-  Status CompareLeases(const State& state, const Keys& keys, const server::Server& member) const;
+  Status CompareLeases(const State& state, const Keys& keys, const member::Server& member) const;
 
   SeededRandom random_;
   std::vector<std::string> key_names_;

@@ -80,7 +80,7 @@ class Trial {
  private:
   // Returns settings so small that every kind of background work runs every few writes.
   Host::Params HostParams(int number) {
-    server::Options options;
+    member::Options options;
     options.name = number == 0 ? "voter" : "learner";
     options.data_dir = "/" + options.name;
     options.initial_cluster = {{"voter", {"http://10.0.0.1:2380"}}};
@@ -139,16 +139,16 @@ class Trial {
   }
 
   Status AddLearner() {
-    const auto reply = std::make_shared<std::optional<server::Reply>>();
+    const auto reply = std::make_shared<std::optional<member::Reply>>();
     voter_.server().ChangeMembers(
         {.peer_urls = {kLearnerUrl}, .is_learner = true},
-        server::Responder::Calling([reply](server::Reply&& sent) { *reply = std::move(sent); }));
+        member::Responder::Calling([reply](member::Reply&& sent) { *reply = std::move(sent); }));
     MS_RETURN_IF_ERROR(Await("the learner to be added", [&] { return reply->has_value(); }));
-    const auto* const added = std::get_if<server::MembersResult>(&(*reply)->body);
+    const auto* const added = std::get_if<member::MembersResult>(&(*reply)->body);
     if (added == nullptr) {
       return Internal("the learner was not added");
     }
-    server::JoinedCluster cluster{added->members->cluster_id, added->changed, {}};
+    member::JoinedCluster cluster{added->members->cluster_id, added->changed, {}};
     for (const auto& [id, member] : added->members->members) {
       cluster.members.push_back({id, member.peer_urls});
     }
@@ -158,9 +158,9 @@ class Trial {
   }
 
   // Returns the responder for the write that leads to the model's newest state.
-  server::Responder Expect(server::RequestKind kind) {
+  member::Responder Expect(member::RequestKind kind) {
     ++unanswered_;
-    return server::Responder::Calling([this, kind, state = model_.newest()](server::Reply&& reply) {
+    return member::Responder::Calling([this, kind, state = model_.newest()](member::Reply&& reply) {
       --unanswered_;
       if (reply.error != Error::kOk && !voter_.powered()) {
         return;
@@ -168,7 +168,7 @@ class Trial {
       // The revision in a compaction's response is not checked, because later writes may be applied
       // before that response is sent.
       if (reply.error != Error::kOk ||
-          (kind != server::RequestKind::kCompaction && reply.revision != model_.revision(state))) {
+          (kind != member::RequestKind::kCompaction && reply.revision != model_.revision(state))) {
         return world_.Violation(
             fmt::format("write {} returned error {} and revision {} instead of {}", state,
                         static_cast<int>(reply.error), reply.revision, model_.revision(state)));
@@ -182,7 +182,7 @@ class Trial {
   Status WriteBatch() {
     for (uint64_t left = 1 + random_.Below(4); left > 0; --left) {
       const Model::Write write = model_.NextWrite();
-      server::Proposal proposal{write.kind, Buffer::Copy(write.request), {}, Expect(write.kind)};
+      member::Proposal proposal{write.kind, Buffer::Copy(write.request), {}, Expect(write.kind)};
       voter_.server().Propose({&proposal, 1});
       MS_RETURN_IF_ERROR(RunFor(std::chrono::microseconds(random_.Below(1000))));
     }
@@ -293,11 +293,11 @@ class Trial {
   // Checks that a member is healthy, and that it holds a state that the model allows at its applied
   // index. States before `oldest` are not allowed. Returns the number of the newest matching state.
   StatusOr<size_t> Check(Host& host, size_t oldest = 0) {
-    const server::Server& member = host.server();
+    const member::Server& member = host.server();
     const std::string& name = host.options().name;
     const Index applied = member.PinState().applied_index;
     MS_RETURN_IF_ERROR(member.PinState().backend->failure());
-    if (const server::HealthInfo health = member.GetHealth();
+    if (const member::HealthInfo health = member.GetHealth();
         health.store_faulty || health.log_incomplete) {
       return DataLoss(fmt::format("the {} reports a faulty store or an incomplete log", name));
     }

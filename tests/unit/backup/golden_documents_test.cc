@@ -54,7 +54,7 @@ TEST_F(GoldenDocumentsTest, Membership) {
             R"("isLearner":true,"name":"\u003c\u0026\u003e/\"\\\b\f\n\u001f\u2028\ufffd",)"
             R"("clientURLs":["http://c:3"],"isPromote":true})");
   membership::View view;
-  EXPECT_EQ(server::EncodeV2Store(view),
+  EXPECT_EQ(member::EncodeV2Store(view),
             R"({"Root":{"Path":"/","Children":{"0":{"Path":"/0",)"
             R"("Children":{"members":{"Path":"/0/members","Children":{}},)"
             R"("removed_members":{"Path":"/0/removed_members","Children":{}}}},)"
@@ -62,7 +62,7 @@ TEST_F(GoldenDocumentsTest, Membership) {
   view.members = {{member_.id, member_}, {MemberId(1), {}}};
   view.removed = {MemberId(10), MemberId(11)};
   view.cluster_version = "3.5.0";
-  EXPECT_EQ(server::EncodeV2Store(view),
+  EXPECT_EQ(member::EncodeV2Store(view),
             R"({"Root":{"Path":"/","Children":{"0":{"Path":"/0",)"
             R"("Children":{"members":{"Path":"/0/members",)"
             R"("Children":{"1":{"Path":"/0/members/1",)"
@@ -87,9 +87,9 @@ TEST_F(GoldenDocumentsTest, Membership) {
 TEST_F(GoldenDocumentsTest, LineageFile) {
   std::string directory = ::testing::TempDir() + "goldenXXXXXX";
   ASSERT_NE(::mkdtemp(directory.data()), nullptr);
-  EXPECT_EQ(server::WriteLineage(PosixFileSystem(), directory, {lineage_, true}), Status());
+  EXPECT_EQ(member::WriteLineage(PosixFileSystem(), directory, {lineage_, true}), Status());
   std::string content;
-  std::getline(std::ifstream(directory + server::kLineageFile), content, '\0');
+  std::getline(std::ifstream(directory + member::kLineageFile), content, '\0');
   std::filesystem::remove_all(directory);
   EXPECT_EQ(content,
             R"({"history":{"id":"00000000000000ab","parent":"ffffffffffffffff",)"
@@ -100,7 +100,7 @@ TEST_F(GoldenDocumentsTest, LineageFile) {
 }
 
 TEST_F(GoldenDocumentsTest, ResponsesToPeers) {
-  EXPECT_EQ(server::EncodeClaim({lineage_, true, false, true, server::Service::kNever, 5, false}),
+  EXPECT_EQ(member::EncodeClaim({lineage_, true, false, true, member::Service::kNever, 5, false}),
             R"({"history":{"id":"00000000000000ab","parent":"ffffffffffffffff",)"
             R"("start":"restored","first_revision":7,"origin":"<&>/\"\\\u0008\u000c\n\u001f)"
             "\u2028"
@@ -111,7 +111,7 @@ TEST_F(GoldenDocumentsTest, ResponsesToPeers) {
 }
 
 TEST_F(GoldenDocumentsTest, PrefixQuota) {
-  EXPECT_EQ(server::EncodeQuotaTable({3, {{"/a", 1, 2, true}}}),
+  EXPECT_EQ(member::EncodeQuotaTable({3, {{"/a", 1, 2, true}}}),
             R"({"version":3,"quotas":[{"pattern":"/a","bytes":1,"keys":2,"warn-only":true}]})");
 }
 

@@ -18,7 +18,7 @@
 #include "tests/support/memory_network.h"
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // One member of the cluster and the fakes that it runs on.
 struct Node : MemoryMember {
@@ -270,4 +270,4 @@ class ClusterTest : public ::testing::Test {
   std::map<int, std::unique_ptr<Node>> nodes_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 #include "tests/support/manual_executor.h"
 #include "tests/support/silent_peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 template <class Transport = testing::SilentPeers>
 class ContextFixture : public ::testing::Test {
@@ -32,4 +32,4 @@ class ContextFixture : public ::testing::Test {
                    "/nonexistent"};
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

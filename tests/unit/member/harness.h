@@ -20,7 +20,7 @@
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/memory_log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // Stores replies by call number, and checks that no call gets two replies.
 class TestSink : public ReplySink {
@@ -249,4 +249,4 @@ class MemberTest : public ::testing::Test {
   std::unique_ptr<Server>& server_ = member_.server;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -25,7 +25,7 @@
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // An in-memory network that carries Raft messages, peer calls and snapshots. Nothing is delivered
 // until the test calls Run().
@@ -429,4 +429,4 @@ class DiskClusterTest : public ::testing::Test {
   uint64_t next_call_ = 1;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 
 #include "member/datadir/durable_log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 
 // The simulated disk of an in-memory WAL. `written` holds all data, and `synced` holds the data as
 // of the last sync. A crash resets `written` to `synced`.
@@ -91,4 +91,4 @@ class MemoryLog : public DurableLog {
   LogDisk& disk_;
 };
 
-}  // namespace mainstay::server
+}  // namespace mainstay::member

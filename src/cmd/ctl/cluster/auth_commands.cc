@@ -11,7 +11,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kAuthGroup = "Authentication commands";
@@ -438,4 +438,4 @@ Command RoleCommand() {
                           revoke}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

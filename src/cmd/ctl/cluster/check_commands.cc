@@ -20,7 +20,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using SteadyClock = std::chrono::steady_clock;
@@ -391,4 +391,4 @@ Command CheckCommand() {
           .subcommands = {datascale, perf}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -18,7 +18,7 @@
 #include "cmd/ctl/health/endpoint_identity.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kClusterGroup = "Cluster maintenance commands";
@@ -575,4 +575,4 @@ Command DowngradeCommand() {
           .subcommands = {validate, enable, cancel}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Sets `id` to the member that the first argument names, which is a member name or a hexadecimal ID. If a name
 // is also the ID of a member, the ID wins. A hexadecimal number that matches no member is passed
@@ -20,4 +20,4 @@ int ResolveMember(const Session& session,
                   std::string_view unknown,
                   uint64_t& id);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

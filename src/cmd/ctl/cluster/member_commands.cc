@@ -12,7 +12,7 @@
 #include "cmd/ctl/kv/kv_requests.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 int RunMemberList(Invocation& in) {
@@ -223,4 +223,4 @@ Command MemberCommand() {
           .subcommands = {add, remove, update, list, promote}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -14,7 +14,7 @@
 #include "cmd/session/session.h"
 #include "proto/mainstay/quota.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using MemberNames = google::protobuf::RepeatedPtrField<std::string>;
@@ -226,4 +226,4 @@ Command QuotaCommand() {
           .subcommands = {set, list, remove, status}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

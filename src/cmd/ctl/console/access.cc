@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Returns 128 random bits in hexadecimal.
@@ -44,4 +44,4 @@ bool ConsoleAccess::HasSession(std::string_view secret) const {
       sessions_, [secret](const std::string& session) { return MatchesSecret(secret, session); });
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

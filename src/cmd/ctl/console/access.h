@@ -16,7 +16,7 @@
 #include "base/common/mutex.h"
 #include "base/env/random.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class ConsoleAccess {
  public:
@@ -40,4 +40,4 @@ class ConsoleAccess {
   std::deque<std::string> sessions_ ABSL_GUARDED_BY(mu_);  // The oldest is first.
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

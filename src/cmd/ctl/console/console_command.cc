@@ -16,7 +16,7 @@
 #include "net/server/server.h"
 #include "proto/mainstay/status.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kConsoleConnectionsMax = 256;
@@ -107,4 +107,4 @@ Command ConsoleCommand() {
           .run = RunConsole};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 struct ConsoleFile {
   std::string_view name;  // For example "index.html".
@@ -16,4 +16,4 @@ struct ConsoleFile {
 // Returns all embedded files. They have static storage duration.
 std::span<const ConsoleFile> ConsoleFiles();
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -19,7 +19,7 @@
 #include "proto/mainstay/status.pb.h"
 #include "proto/mainstay/usage.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kConsoleBodyBytesMax = 64 << 10;
@@ -267,4 +267,4 @@ std::unique_ptr<net::StreamSink> ConsoleHandler::OnRequest(net::Stream& stream) 
   return std::make_unique<HttpRequest>(*this, stream);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -27,7 +27,7 @@
 #include "cmd/session/session.h"
 #include "net/http/http.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class ConsoleHandler : public net::Handler {
  public:
@@ -44,4 +44,4 @@ class ConsoleHandler : public net::Handler {
   std::unique_ptr<WorkPool> calls_;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

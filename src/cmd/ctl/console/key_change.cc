@@ -7,7 +7,7 @@
 #include "kube/fields.h"
 #include "proto/mainstay/history.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kConsoleDiffBytesMax = 128 << 10;
@@ -91,4 +91,4 @@ StatusOr<std::string> DescribeKeyChange(const ConnectedSession& cluster,
       .Finish();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

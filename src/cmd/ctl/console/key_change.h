@@ -10,7 +10,7 @@
 #include "base/common/status.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Says which values the console may compare. The data of Secrets is always hidden.
 enum class ConsoleDiffs : uint8_t { kNone, kObjects, kAll };
@@ -23,4 +23,4 @@ StatusOr<std::string> DescribeKeyChange(const ConnectedSession& cluster,
                                         const std::string& key,
                                         int64_t revision);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

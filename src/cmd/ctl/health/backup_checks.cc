@@ -12,7 +12,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kRoundGraceMs = 30'000;
@@ -394,4 +394,4 @@ std::string AgoText(int64_t then_ms, int64_t now_ms) {
   return SpanText(std::max<int64_t>(now_ms - then_ms, 0) / 1000) + " ago";
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

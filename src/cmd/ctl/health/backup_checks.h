@@ -14,7 +14,7 @@
 #include "cmd/ctl/health/findings.h"
 #include "proto/mainstay/backup.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // A handover of the backup lease takes at most this many --backup-log-every intervals. A member that
 // must accept a gap needs about 15.
@@ -53,4 +53,4 @@ std::string BackupErrorText(const MemberBackups& member, const BackupError& erro
 // Returns a text such as "5s ago".
 std::string AgoText(int64_t then_ms, int64_t now_ms);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

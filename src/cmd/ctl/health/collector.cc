@@ -11,7 +11,7 @@
 #include "client/admin_client.h"
 #include "cmd/ctl/health/endpoint_identity.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::chrono::seconds kUnhealthyEndpointWait{2};
@@ -140,4 +140,4 @@ std::optional<StatusOr<BackupListing>> ListingIn(const BackupResponse& response)
   return std::nullopt;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include "cmd/ctl/health/doctor_checks.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The number of rows to request from each method that returns a list.
 inline constexpr int kDiagnosedRowsMax = 1000;
@@ -47,4 +47,4 @@ BackupListRequest NewListRequest(const MemberBackups& reader, bool current_only)
 // has no result yet.
 std::optional<StatusOr<BackupListing>> ListingIn(const BackupResponse& response);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

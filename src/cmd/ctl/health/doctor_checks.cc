@@ -16,7 +16,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/health/endpoint_identity.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kHourSeconds = 3600;
@@ -703,4 +703,4 @@ DoctorReport Examine(const ClusterFacts& facts) {
   return findings.report();
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -16,7 +16,7 @@
 #include "proto/mainstay/status.pb.h"
 #include "proto/mainstay/usage.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Everything that the checks know about a cluster. An error makes the checks that depend on that
 // response "unknown".
@@ -37,4 +37,4 @@ DoctorReport Examine(const ClusterFacts& facts);
 // Returns a text such as "3 of 3 voters healthy; can survive 1 more failure".
 std::string HealthLine(const ClusterStatusResponse& status);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -24,7 +24,7 @@
 #include "cmd/session/json.h"
 #include "net/http/http_text.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // The exit codes of `doctor`. They differ from all codes with which a command reports its own errors.
@@ -246,4 +246,4 @@ Command SupportBundleCommand() {
       .run = RunSupportBundle};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

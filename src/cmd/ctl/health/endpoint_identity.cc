@@ -13,7 +13,7 @@
 #include "client/probe.h"
 #include "member/transport/network.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Applies if --dial-timeout is 0.
@@ -152,4 +152,4 @@ int FailIfSplit(const Status& split) {
                     : Fail(kExitError, fmt::format("{}. {}", Message(split), kSplitAdvice));
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

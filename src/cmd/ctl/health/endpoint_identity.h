@@ -19,7 +19,7 @@
 #include "base/common/status.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // A page in Prometheus' text format.
 struct MetricsPage {
@@ -65,4 +65,4 @@ inline constexpr char kSplitAdvice[] =
 // Returns kExitOk if `split` is OK. Otherwise prints it with kSplitAdvice, and returns kExitError.
 int FailIfSplit(const Status& split);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

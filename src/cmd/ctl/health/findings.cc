@@ -11,7 +11,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 void Findings::Add(Verdict verdict, const std::string& summary, const std::string& advice) {
   constexpr const char* kVerdictNames[] = {"ok", "unknown", "warning", "failure"};
@@ -71,4 +71,4 @@ std::string RenderDoctorReport(const DoctorReport& report) {
                      Counted(counts["warning"], "warning"), counts["unknown"], counts["ok"]);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -10,7 +10,7 @@
 
 #include "proto/mainstay/diagnostics.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // The verdicts, from the best to the worst. kUnknown means that there is too little evidence.
 enum class Verdict : uint8_t { kOk, kUnknown, kWarning, kFailure };
@@ -53,4 +53,4 @@ std::string RenderDoctorReport(const DoctorReport& report);
 // Returns the name of a verdict for a terminal. Capital letters make all but "ok" stand out.
 std::string VerdictText(const std::string& verdict);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include "cmd/ctl/health/endpoint_identity.h"
 #include "proto/mainstay/status.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int kLeaderChangesShown = 5;
@@ -175,4 +175,4 @@ Command ClusterStatusCommand() {
       .run = RunClusterStatus};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

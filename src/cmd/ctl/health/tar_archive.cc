@@ -4,7 +4,7 @@
 
 #include "base/common/check.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 std::string TarArchive(const std::map<std::string, std::string>& files, int64_t time) {
   constexpr size_t kBlockBytes = 512, kPathBytesMax = 100;
@@ -40,4 +40,4 @@ std::string TarArchive(const std::map<std::string, std::string>& files, int64_t 
   return archive.append(2 * kBlockBytes, '\0');
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -6,10 +6,10 @@
 
 #include "proto/mainstay/clients.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the ID, the member, the address and the user of a connection. A group has the number of
 // its connections and of its members instead, in parentheses.
 std::vector<std::string> ClientCells(const ClientConnection& row);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -16,7 +16,7 @@
 #include "cmd/ctl/inspect/client_cells.h"
 #include "proto/mainstay/clients.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kListRowsMax = 10'000;
@@ -390,4 +390,4 @@ Command SlowCommand() {
       }};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cstdint>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using ChangeVisitor = std::function<void(const FieldPair&)>;
@@ -156,4 +156,4 @@ std::string AsciiExcerpt(std::string_view text) {
   return out;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

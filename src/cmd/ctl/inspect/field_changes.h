@@ -13,7 +13,7 @@
 
 #include "kube/fields.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the positions in `a` and `b` of a longest common subsequence, in ascending order. After
 // two million steps, returns the common elements that it has found so far.
@@ -45,4 +45,4 @@ void ForEachChange(const FieldPair& pair, const std::function<void(const FieldPa
 // Returns the start of `text`, with each byte other than printable ASCII written as \xNN.
 std::string AsciiExcerpt(std::string_view text);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -28,7 +28,7 @@
 #include "kube/objects.h"
 #include "proto/mainstay/history.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kHistoryLimitMax = 1000;
@@ -586,4 +586,4 @@ Command HistoryCommand() {
   return undelete::WithPastFlags(WithObjectFlags(WithValueViewFlags(std::move(command))));
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

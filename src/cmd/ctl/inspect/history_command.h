@@ -7,7 +7,7 @@
 #include "cmd/session/session.h"
 #include "cmd/undelete/past.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns `command` with --at, and with the flags that apply only together with it.
 Command WithAtFlags(Command command);
@@ -21,4 +21,4 @@ int GetAt(Invocation& in,
           const undelete::RangeReader& read,
           pb::RangeResponse& response);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -13,7 +13,7 @@
 #include "kube/fields.h"
 #include "kube/schema.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int kRootProbesMax = 32;
@@ -182,4 +182,4 @@ std::string ObjectNameOf(const kube::Layout& layout, std::string_view key) {
                      key.substr(key.rfind('/')));
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

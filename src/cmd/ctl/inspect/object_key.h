@@ -9,7 +9,7 @@
 #include "cmd/undelete/cluster.h"
 #include "kube/layout.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns `command` with the flags --namespace (-n) and --etcd-prefix, which the functions below
 // read. It keeps a flag of either name that the command already has.
@@ -33,4 +33,4 @@ StatusOr<std::string> ResolveKey(const undelete::Cluster& cluster,
 // namespace. Returns `key` if it is not an object's key. The result is not escaped.
 std::string ObjectNameOf(const kube::Layout& layout, std::string_view key);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include <cstdio>
 #include <utility>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 std::atomic<bool> exit_requested{false};
@@ -110,4 +110,4 @@ std::unique_ptr<Screen> Screen::Open() {
   return screen->Start() ? std::move(screen) : nullptr;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 struct ScreenLine {
   std::string text;  // Printable ASCII.
@@ -41,4 +41,4 @@ class Screen {
   virtual int ReadKey(std::chrono::milliseconds wait) = 0;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

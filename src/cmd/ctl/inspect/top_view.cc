@@ -12,7 +12,7 @@
 #include "cmd/ctl/inspect/client_cells.h"
 #include "kube/layout.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Longer names are shortened, to leave space for the keys. Every built-in resource fits.
@@ -273,4 +273,4 @@ void DrawTop(Screen& screen, const TopSample& sample, int only, const Status& pr
   screen.Draw(lines);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -9,7 +9,7 @@
 #include "cmd/session/session.h"
 #include "proto/mainstay/usage.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // In the live view, each of these keys shows one table alone.
 inline constexpr std::string_view kTopTableKeys = "rwknlc";
@@ -20,4 +20,4 @@ std::string TopText(const Session& session, const TopSample& sample);
 // of the last refresh.
 void DrawTop(Screen& screen, const TopSample& sample, int only, const Status& problem);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

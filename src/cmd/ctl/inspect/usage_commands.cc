@@ -15,7 +15,7 @@
 #include "cmd/ctl/inspect/top_view.h"
 #include "proto/mainstay/usage.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kDuRowsMax = 1000, kDuDepthMax = 8, kTopRowsMax = 100;
@@ -318,4 +318,4 @@ Command TopCommand() {
       .run = RunTop};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -14,7 +14,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/inspect/field_changes.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr size_t kDiffContextLines = 3;
@@ -385,4 +385,4 @@ ChangeSummary SummarizeChange(std::string_view before,
   return summary;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

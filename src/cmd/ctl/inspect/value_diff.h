@@ -14,7 +14,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/ctl/inspect/value_lines.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns `command` with the flags --all-fields and --show-secrets.
 Command WithValueViewFlags(Command command);
@@ -49,4 +49,4 @@ ChangeSummary SummarizeChange(std::string_view before,
                               const ValueView& view,
                               size_t width);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

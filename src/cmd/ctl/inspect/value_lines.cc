@@ -12,7 +12,7 @@
 #include "base/common/text.h"
 #include "kube/encoding.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Collects lines, and drops those beyond the limit.
@@ -179,4 +179,4 @@ StatusOr<std::vector<std::string>> ValueLines(std::string_view value, const Valu
   return std::move(out.lines);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

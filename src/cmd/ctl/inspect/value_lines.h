@@ -15,7 +15,7 @@
 #include "base/common/status.h"
 #include "kube/fields.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 inline constexpr size_t kValueLinesMax = 100'000;
 
@@ -41,4 +41,4 @@ std::vector<std::string> FieldLines(const kube::Field& field, FieldRole role);
 // Returns true if `field` is a string that FieldLines() shows line by line.
 bool IsShownAsBlock(const kube::Field& field);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 
 extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kConcurrencyGroup = "Concurrency commands";
@@ -241,4 +241,4 @@ Command ElectCommand() {
           .run = RunElect};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

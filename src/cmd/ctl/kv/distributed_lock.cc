@@ -4,7 +4,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 namespace pb = ::etcdserverpb;
@@ -111,4 +111,4 @@ void DistributedLock::Interrupt() {
   interrupted_ = true;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

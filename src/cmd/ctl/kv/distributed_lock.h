@@ -15,7 +15,7 @@
 
 #include "mainstay/client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 class DistributedLock {
  public:
@@ -55,4 +55,4 @@ class DistributedLock {
   std::atomic<bool> interrupted_{false};
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

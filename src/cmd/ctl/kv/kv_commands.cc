@@ -13,7 +13,7 @@
 #include "cmd/ctl/kv/txn_language.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kKvGroup = "Key-value commands";
@@ -274,4 +274,4 @@ Command CompactionCommand() {
           .run = RunCompaction};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

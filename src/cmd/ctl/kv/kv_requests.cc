@@ -12,7 +12,7 @@
 #include "base/common/go_text.h"
 #include "mainstay/client.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 namespace pb = ::etcdserverpb;
@@ -251,4 +251,4 @@ int MakeDelete(const FlagSet& flags,
   return kExitOk;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -12,7 +12,7 @@
 #include "cmd/cli/command.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // These functions return the flags of the `get`, `put` and `del` commands.
 const std::vector<FlagSpec>& GetFlags();
@@ -39,4 +39,4 @@ int MakeDelete(const FlagSet& flags,
 // (linearizable), and fails for any other value.
 int ParseConsistency(const std::string& text, bool& serializable);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

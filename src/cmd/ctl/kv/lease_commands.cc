@@ -5,7 +5,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 int ParseLease(const std::string& text, int64_t& id) {
@@ -127,4 +127,4 @@ Command LeaseCommand() {
           .subcommands = {grant, revoke, ttl, list, keep}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

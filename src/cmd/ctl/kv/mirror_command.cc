@@ -14,7 +14,7 @@
 #include "cmd/session/session.h"
 #include "proto/mainstay/history.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kMirrorPageKeys = 1000;
@@ -210,4 +210,4 @@ Command MakeMirrorCommand() {
       .run = RunMakeMirror};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -7,7 +7,7 @@
 #include "base/common/go_text.h"
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 bool IsSpace(char c) {
@@ -199,4 +199,4 @@ absl::StatusOr<etcdserverpb::Compare> ParseComparison(std::string_view line) {
   return compare;
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -11,7 +11,7 @@
 
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Splits `line` into words at whitespace. A word in double quotes may contain Go's escape
 // sequences, and a word in single quotes is taken literally. A quote character without a closing
@@ -23,4 +23,4 @@ absl::StatusOr<std::vector<std::string>> SplitWords(std::string_view line);
 // malformed, returns InvalidArgument with a message for the user.
 absl::StatusOr<etcdserverpb::Compare> ParseComparison(std::string_view line);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

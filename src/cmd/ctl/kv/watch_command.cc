@@ -16,7 +16,7 @@
 
 extern char** environ;  // NOLINT(readability-redundant-declaration): POSIX requires declaring it
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::string_view kBadCount = "bad number of arguments";
@@ -320,4 +320,4 @@ Command WatchCommand() {
           .run = RunWatch};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -22,7 +22,7 @@
 #include "cmd/ctl/recovery/backup_output.h"
 #include "cmd/utl/snapshot_source.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 constexpr std::chrono::milliseconds kBackupPollPauseMin{10};
@@ -499,4 +499,4 @@ Command BackupCommand() {
                           WithBackupRun(check, "5m", RunBackupCheck, RunLocalBackupCheck)}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -10,7 +10,7 @@
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/health/findings.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using RestorableSpans = google::protobuf::RepeatedPtrField<RestorableSpan>;
@@ -276,4 +276,4 @@ std::string RenderBackupCheck(const BackupCheckReport& report) {
                                         : "No test has failed, but see the remarks above.\n");
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

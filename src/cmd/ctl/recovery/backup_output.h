@@ -11,7 +11,7 @@
 #include "cmd/session/session.h"
 #include "proto/mainstay/backup.pb.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns the reasons why no member of `cluster` writes backups, one for each member that has one.
 std::vector<std::string> ExplainMissingWriter(const BackupResponse& cluster);
@@ -30,4 +30,4 @@ std::string RenderBackupListing(const Session& session, const BackupListing& lis
 // Returns the output of `backup check`.
 std::string RenderBackupCheck(const BackupCheckReport& report);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -11,7 +11,7 @@
 #include "cmd/ctl/recovery/survivors.h"
 #include "cmd/utl/snapshot_source.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // The end of the survivors' lineage on the backup target.
@@ -334,4 +334,4 @@ Command RecoverQuorumCommand() {
        .run = RunRecoverQuorum});
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -16,7 +16,7 @@
 #include "cmd/undelete/room.h"
 #include "cmd/undelete/writer.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // A revert as the operator sees it.
@@ -184,4 +184,4 @@ Command RevertCommand() {
        .run = RunRevert})));
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

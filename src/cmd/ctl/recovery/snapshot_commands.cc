@@ -19,7 +19,7 @@
 #include "cmd/session/session.h"
 #include "cmd/utl/commands.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Writes a file atomically. The data goes to PATH.part, and Commit() syncs that file and renames it
@@ -204,4 +204,4 @@ Command SnapshotCommand() {
           .subcommands = {save, SnapshotStatusCommand(), SnapshotRestoreCommand()}};
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

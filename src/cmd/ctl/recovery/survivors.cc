@@ -9,7 +9,7 @@
 #include "base/common/text.h"
 #include "cmd/utl/stopped_member.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 Survivor RunningSurvivor(const EndpointFacts& facts) {
@@ -191,4 +191,4 @@ std::string Survivors::Name(uint64_t id) const {
   return member != nullptr ? member->name : HexId(id);
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -17,7 +17,7 @@
 #include "cmd/ctl/health/endpoint_identity.h"
 #include "store/membership/member.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 struct Survivor {
   MemberIdentity identity{};
@@ -65,4 +65,4 @@ struct Survivors {
   std::string Name(uint64_t id) const;
 };
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -21,7 +21,7 @@
 #include "cmd/utl/snapshot_source.h"
 #include "kube/layout.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using undelete::Item;
@@ -478,4 +478,4 @@ Command UndeleteCommand() {
        .run = RunUndelete});
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -13,7 +13,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // Lifts the client's limit on requests unless the operator has set one, because the server may have
@@ -90,4 +90,4 @@ int FinishUndo(std::string_view command, const Status& status) {
   return Fail(kExitError, fmt::format("{}{}", Trim(wrapped), text.substr(first.size())));
 }
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

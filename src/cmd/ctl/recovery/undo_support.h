@@ -9,7 +9,7 @@
 #include "base/common/status.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 
 // Returns `text` with Go's string escapes, so that control characters cannot affect the terminal.
 std::string EscapedText(std::string_view text);
@@ -26,4 +26,4 @@ int ConnectForUndo(std::string_view command, Invocation& in, ConnectedSession& t
 // Returns the exit code for the result of `command`.
 int FinishUndo(std::string_view command, const Status& status);
 
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -5,15 +5,15 @@
 #include "api/admin/usage_report.h"
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::rpc::admin {
+namespace mainstay::api::admin {
 namespace {
 
 using ::testing::ElementsAre;
 
-class UsageReportTest : public server::MemberTest {
+class UsageReportTest : public member::MemberTest {
  protected:
   void SetUp() override {
-    server::MemberTest::SetUp();
+    member::MemberTest::SetUp();
     // Long ticks make an hour pass quickly.
     options_.heartbeat = std::chrono::seconds(1);
     options_.election_timeout = std::chrono::seconds(10);
@@ -32,7 +32,7 @@ class UsageReportTest : public server::MemberTest {
     for (int i = 0; i < count; ++i) {
       txn.add_success()->mutable_request_put()->set_key(prefix + std::to_string(1000 + i) + suffix);
     }
-    ASSERT_EQ(Do(server::RequestKind::kTxn, txn.SerializeAsString()).error, Error::kOk);
+    ASSERT_EQ(Do(member::RequestKind::kTxn, txn.SerializeAsString()).error, Error::kOk);
   }
   int64_t LiveBytes(std::string_view prefix) {
     return server_->View().UsageOfPrefix(prefix).live_bytes;
@@ -133,7 +133,7 @@ TEST_F(UsageReportTest, APartialListHasEveryGroupAboveItsBound) {
 }
 
 TEST_F(UsageReportTest, LongAndDeepKeysGiveASmallResponse) {
-  const std::string stem(server::kGroupPrefixBytesMax, 'k');
+  const std::string stem(member::kGroupPrefixBytesMax, 'k');
   for (const std::string& key : {stem, stem + "/a", stem + "b", std::string(5000, '/')}) {
     Put(key, "");
   }
@@ -252,4 +252,4 @@ TEST_F(UsageReportTest, TheLimitOnWorkAndCompactionsShortenTheWindow) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc::admin
+}  // namespace mainstay::api::admin

@@ -13,7 +13,7 @@
 #include "base/common/limits.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 class EncodeTest : public ::testing::Test {
@@ -193,4 +193,4 @@ TEST_F(EncodeTest, LeaseEqualsProtobuf) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

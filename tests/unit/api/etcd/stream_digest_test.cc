@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 // A work pool that only stores its jobs, so that the test decides when they run.
@@ -79,4 +79,4 @@ TEST(StreamDigest, ResubmitsAfterThePoolWasFull) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

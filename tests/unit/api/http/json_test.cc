@@ -207,22 +207,22 @@ TEST(JsonTest, PrintsHashesAsNumbersAndEmptyMessagesAsObjects) {
 
 TEST(JsonTest, EveryMethodsMessagesAreKnown) {
   MetricRegistry metrics;
-  rpc::MethodRegistry methods(metrics, /*extensive_metrics=*/false);
-  rpc::RegisterEtcdServices(methods);
-  for (const rpc::Method& method : methods.all()) {
+  api::MethodRegistry methods(metrics, /*extensive_metrics=*/false);
+  api::RegisterEtcdServices(methods);
+  for (const api::Method& method : methods.all()) {
     EXPECT_TRUE(JsonToBytes(method.request_type, "{}").ok()) << method.request_type;
     EXPECT_TRUE(BytesToJson(method.response_type, "").ok()) << method.response_type;
   }
 }
 
 TEST(JsonTest, ErrorsCarryCodeAndMessage) {
-  EXPECT_EQ(StatusJson(rpc::Code::kInvalidArgument, "etcdserver: key is not provided"),
+  EXPECT_EQ(StatusJson(api::Code::kInvalidArgument, "etcdserver: key is not provided"),
             R"({"code":3,"message":"etcdserver: key is not provided"})");
-  EXPECT_EQ(HttpStatus(rpc::Code::kOutOfRange), 400);
-  EXPECT_EQ(HttpStatus(rpc::Code::kCancelled), 499);
-  EXPECT_EQ(HttpStatus(rpc::Code::kUnimplemented), 501);
-  EXPECT_EQ(HttpStatus(rpc::Code::kUnavailable), 503);
-  EXPECT_EQ(HttpStatus(rpc::Code::kDeadlineExceeded), 504);
+  EXPECT_EQ(HttpStatus(api::Code::kOutOfRange), 400);
+  EXPECT_EQ(HttpStatus(api::Code::kCancelled), 499);
+  EXPECT_EQ(HttpStatus(api::Code::kUnimplemented), 501);
+  EXPECT_EQ(HttpStatus(api::Code::kUnavailable), 503);
+  EXPECT_EQ(HttpStatus(api::Code::kDeadlineExceeded), 504);
 }
 
 TEST(DocumentSplitterTest, ResultDoesNotDependOnChunkBoundaries) {

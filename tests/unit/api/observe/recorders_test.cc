@@ -18,7 +18,7 @@
 #include "tests/support/manual_executor.h"
 #include "tests/support/metric_value.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using ::testing::HasSubstr;
@@ -207,4 +207,4 @@ TEST(OtlpTest, ReadsTheNumberOfRejectedSpans) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

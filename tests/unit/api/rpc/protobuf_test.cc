@@ -11,7 +11,7 @@
 
 #include "base/common/response_header.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 TEST(ResponseHeaderTest, EveryFieldOfTheDescriptorIsEncoded) {
@@ -37,4 +37,4 @@ TEST(ResponseHeaderTest, EveryFieldOfTheDescriptorIsEncoded) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -5,7 +5,7 @@
 #include "api/rpc/client_table.h"
 #include "kube/layout.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using namespace std::chrono_literals;
@@ -102,4 +102,4 @@ TEST(ClientRecordTest, TheRatesOfRarelyUsedConnectionsAddUpToTheClientsRate) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

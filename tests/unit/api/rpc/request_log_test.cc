@@ -11,7 +11,7 @@
 #include "api/rpc/cost_table.h"
 #include "member/request/slow_line_limit.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using namespace std::chrono_literals;
@@ -89,7 +89,7 @@ TEST(CostTableTest, MergesSiblingPrefixesOfOneClient) {
 
 TEST(SlowLineLimitTest, CountsWhatItSuppressesAndAdmitsTheSlowest) {
   MetricRegistry metrics;
-  server::SlowLineLimit limit(metrics);
+  member::SlowLineLimit limit(metrics);
   for (int i = 0; i < 60; ++i) {
     EXPECT_EQ(limit.Admit(1s, 1s).has_value(), i < 50);
   }
@@ -99,4 +99,4 @@ TEST(SlowLineLimitTest, CountsWhatItSuppressesAndAdmitsTheSlowest) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

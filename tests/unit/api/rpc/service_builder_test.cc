@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 class ServiceBuilderTest : public ::testing::Test {
@@ -31,4 +31,4 @@ TEST_F(ServiceBuilderTest, AHandlerMustMatchTheDescriptor) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

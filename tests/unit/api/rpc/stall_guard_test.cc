@@ -16,7 +16,7 @@
 #include "api/rpc/services.h"
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::rpc {
+namespace mainstay::api {
 namespace {
 
 using namespace std::chrono_literals;
@@ -50,7 +50,7 @@ class TestCall : public Call {
   void DoFinishUnread(const GrpcStatus& status) override { DoFinish(status); }
 };
 
-class StallGuardTest : public server::ClusterTest, public LoopHost {
+class StallGuardTest : public member::ClusterTest, public LoopHost {
  protected:
   using Work = absl::AnyInvocable<void()>;
   void Post(Work work) override { After(0s, std::move(work)); }
@@ -66,7 +66,7 @@ class StallGuardTest : public server::ClusterTest, public LoopHost {
 
   // Starts a cluster whose member 1 has the services, and is a follower unless it is alone.
   void Start(int members) {
-    before_start_ = [this](server::Server& member) {
+    before_start_ = [this](member::Server& member) {
       if (!services_) {
         services_.emplace(Services::Params{{}, member, clock_, pool_, pool_, pool_, metrics_, {}});
       }
@@ -76,7 +76,7 @@ class StallGuardTest : public server::ClusterTest, public LoopHost {
     loop_.emplace(*services_, *this);
     ASSERT_TRUE(PassUntil(5s, [&] { return Leader() != 0 && AllReady(); }));
     if (members > 1 && Leader() == 1) {
-      Await(Begin([&](server::Responder to) { At(1).MoveLeader(IdOf(2), std::move(to)); }));
+      Await(Begin([&](member::Responder to) { At(1).MoveLeader(IdOf(2), std::move(to)); }));
     }
   }
   void TearDown() override {
@@ -210,4 +210,4 @@ TEST_F(StallGuardTest, TheOnlyMemberSendsNobodyAway) {
 }
 
 }  // namespace
-}  // namespace mainstay::rpc
+}  // namespace mainstay::api

@@ -15,7 +15,7 @@
 namespace mainstay::backup {
 namespace {
 
-using server::RequestKind;
+using member::RequestKind;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
@@ -24,9 +24,9 @@ raft::Entry RawEntry(std::string_view data) {
 }
 
 raft::Entry RequestEntry(RequestKind kind, std::string_view request, std::string_view user = "") {
-  const server::EntryHeader header{
+  const member::EntryHeader header{
       .id = 7, .username = user, .auth_revision = user.empty() ? 0u : 3u, .wall_time_ns = 9};
-  return RawEntry(server::EncodeEntry(header, static_cast<uint32_t>(kind), request).view());
+  return RawEntry(member::EncodeEntry(header, static_cast<uint32_t>(kind), request).view());
 }
 
 TEST(BackupRedactionTest, RemovesSecretsAndKeepsFingerprints) {
@@ -53,8 +53,8 @@ TEST(BackupRedactionTest, RemovesSecretsAndKeepsFingerprints) {
     RedactEntries({&entry, 1}, false);
     EXPECT_THAT(entry.data.view(), Not(HasSubstr("secret")));
     EXPECT_EQ(Advance({}, {&entry, 1}), Advance({}, {&original, 1}));
-    server::DecodedEntry decoded;
-    ASSERT_TRUE(server::DecodeEntry(entry.data.view(), &decoded));
+    member::DecodedEntry decoded;
+    ASSERT_TRUE(member::DecodeEntry(entry.data.view(), &decoded));
     EXPECT_EQ(decoded.request, request);
   }
   raft::Entry unchanged = put;
@@ -81,7 +81,7 @@ TEST(BackupRedactionTest, RemovesAnonymousWritesOnlyWhileAuthIsKnownToBeEnabled)
   // name. The cluster rejects that put as anonymous, so its content must be removed before the
   // entry is archived.
   raft::Entry nameless =
-      RawEntry(server::EncodeEntry({.id = 7, .auth_revision = 3},
+      RawEntry(member::EncodeEntry({.id = 7, .auth_revision = 3},
                                    static_cast<uint32_t>(RequestKind::kPut), Field(1, "key"))
                    .view());
   RedactEntries({&nameless, 1}, true);

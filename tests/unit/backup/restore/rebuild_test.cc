@@ -21,7 +21,7 @@ using ::testing::HasSubstr;
 TEST(BackupReplayTest, AStepOfALiveMigrationIsNotSkipped) {
   const auto replay = Replay::Open(SystemEnvironment(), backend::NewMemoryBackend()).value();
   const raft::Entry step{Term(1), Index(1), raft::EntryType::kNormal,
-                         server::EncodeEntry({.id = 1}, /*kind=*/18000, "")};
+                         member::EncodeEntry({.id = 1}, /*kind=*/18000, "")};
   EXPECT_THAT(replay->Apply(step).ToString(), HasSubstr("Mainstay 0.3.0"));
 }
 

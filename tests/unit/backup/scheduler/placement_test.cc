@@ -20,7 +20,7 @@ namespace mainstay::backup {
 namespace {
 
 using namespace std::chrono_literals;
-using server::RequestKind;
+using member::RequestKind;
 
 // A fake member whose WAL contains only puts. Append() derives the request IDs from `seed`, so
 // different seeds produce different WALs.
@@ -31,7 +31,7 @@ class FakeMember : public MemberSource {
       const uint64_t index = wal.size() + 1;
       wal.push_back({.term = Term(1),
                      .index = Index(index),
-                     .data = server::EncodeEntry(
+                     .data = member::EncodeEntry(
                          {.id = seed * 1000 + index}, static_cast<uint32_t>(RequestKind::kPut),
                          Field(1, "k") + Field(2, std::string(value_bytes, 'v')))});
     }
@@ -40,7 +40,7 @@ class FakeMember : public MemberSource {
   Lineage lineage() const override { return own_lineage; }
   std::string member_names() const override { return "m"; }
   Status CatchUp(const WorkControl&) override { return absl::OkStatus(); }
-  server::PinnedState Pin() const override {
+  member::PinnedState Pin() const override {
     return {store_->View(), Index(wal.size()), Term(1), {}, nullptr, backend_, nullptr};
   }
   StatusOr<std::vector<raft::Entry>> ReadLog(Index from, Index to, size_t) const override {

@@ -16,7 +16,7 @@
 #include "store/membership/member.h"
 #include "tests/support/fake_names.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using std::chrono::seconds;
@@ -108,7 +108,7 @@ class FirstBootTest : public ::testing::Test {
   testing::FakeNames names_;
   std::map<std::string, std::string> responses_;
   ClusterId cluster_{0xC1};
-  server::Options options_;
+  member::Options options_;
   std::vector<mvccpb::KeyValue> registry_;
   int registry_down_ = 0;
   std::vector<std::chrono::nanoseconds> pauses_;
@@ -227,4 +227,4 @@ TEST_F(FirstBootTest, DiscoveryRejectsInvalidSetups) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

@@ -14,7 +14,7 @@
 #include "base/common/json.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd {
 namespace {
 
 using ::testing::ElementsAre;
@@ -63,7 +63,7 @@ class JoinTest : public ::testing::Test {
         [this](const std::string& url, const transport::Call&, auto) { return Peer(url); },
         [this](std::chrono::nanoseconds) { on_pause_(++pauses_); },
         [this] { return MonoTime(std::chrono::seconds(pauses_)); }};
-    const StatusOr<server::JoinedCluster> joined = JoinCluster(config_, tools);
+    const StatusOr<member::JoinedCluster> joined = JoinCluster(config_, tools);
     if (joined.ok()) {
       EXPECT_EQ(joined->self.value(), members_.back().id());
       EXPECT_EQ(joined->members.size(), members_.size());
@@ -248,4 +248,4 @@ TEST_F(JoinTest, WaitsWithoutLimitForALearnerThatIsCatchingUp) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd

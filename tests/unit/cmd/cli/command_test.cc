@@ -12,7 +12,7 @@
 #include "cmd/session/session.h"
 #include "tests/support/fake_names.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 std::string PathOf(const std::vector<std::string>& args) {
@@ -112,4 +112,4 @@ TEST(DiscoveryTest, EndpointsComeFromSrvRecords) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

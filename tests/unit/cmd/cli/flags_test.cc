@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 const std::vector<FlagSpec>& Specs() {
@@ -116,4 +116,4 @@ TEST(FlagUsagesTest, AlignsAndNamesDefaults) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

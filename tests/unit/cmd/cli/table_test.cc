@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 TEST(RenderTableTest, CentersHeadersAndRightAlignsCells) {
@@ -32,4 +32,4 @@ TEST(RenderTableTest, WidthCountsCharactersNotBytes) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

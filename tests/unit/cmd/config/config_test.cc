@@ -13,7 +13,7 @@
 #include "cmd/main/component_options.h"
 #include "cmd/main/log_output.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 using testing::ElementsAre;
@@ -469,9 +469,9 @@ TEST(UsageTest, HelpAndVersion) {
 }
 
 TEST(ConfigDefaultsTest, AMemberKnowsTheDefaultLayoutOfKubernetes) {
-  const server::Options member = Config().member;
+  const member::Options member = Config().member;
   EXPECT_EQ(member.key_schema->ResourceOf("/registry/minions/a"), "nodes");
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -10,7 +10,7 @@
 #include "cmd/config/flag_table.h"
 #include "cmd/main/log_output.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 std::map<std::string, Setting> SettingsByName(const Config& config) {
@@ -92,4 +92,4 @@ TEST(DiagnosticsTest, KeepsOnlyTheEndOfTheLog) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

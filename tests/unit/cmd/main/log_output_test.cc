@@ -17,7 +17,7 @@
 
 #include "cmd/main/rotating_log.h"
 
-namespace mainstay::main {
+namespace mainstay::cmd::main {
 namespace {
 
 TEST(LogOutputTest, FlushWritesAllPendingLines) {
@@ -126,4 +126,4 @@ TEST(LogOutputTest, FlushReturnsEvenIfTheOutputBlocks) {
 }
 
 }  // namespace
-}  // namespace mainstay::main
+}  // namespace mainstay::cmd::main

@@ -7,7 +7,7 @@
 #include "cmd/session/json.h"
 #include "cmd/session/session.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 pb::RangeResponse OneKey() {
@@ -141,4 +141,4 @@ TEST(ErrorTextTest, EtcdErrorsArePrintedWithoutTheRpcPrefix) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

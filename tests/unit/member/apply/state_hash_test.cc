@@ -10,7 +10,7 @@
 #include "base/common/crc32c.h"
 #include "store/mvcc/entries.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using Kind = HashVerdict::Kind;
@@ -271,4 +271,4 @@ TEST_F(CompareStateHashesTest, ForgottenDifferencesAreNotReported) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

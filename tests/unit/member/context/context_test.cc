@@ -8,7 +8,7 @@
 #include "member/context/peer_routes.h"
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // Peers that give the same response to every call. A peer without a response is unreachable.
@@ -135,4 +135,4 @@ TEST_F(PeerFeaturesTest, YesOutlivesAnOutageButNotAReconnection) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -14,7 +14,7 @@
 #include "tests/support/disk_fault.h"
 #include "tests/unit/member/install_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -398,4 +398,4 @@ TEST(CheckLogFitsStoreTest, ADifferentTermOrAMissingCommittedEntryIsDamage) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -6,7 +6,7 @@
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -216,4 +216,4 @@ TEST_F(BootTest, RemovedMemberCannotForceItsWayBack) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 TEST(ConfStateJsonTest, MatchesEtcd37) {
@@ -89,4 +89,4 @@ TEST(LoadAlarmKeysTest, RejectsADamagedKey) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "member/datadir/log_salvage.h"
 #include "tests/support/large_wal.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 class DataDirTest : public ::testing::Test {
@@ -332,4 +332,4 @@ TEST_F(DataDirTest, TheKindOfAFaultDoesNotDependOnItsDetail) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -8,7 +8,7 @@
 #include "store/membership/member.h"
 #include "tests/support/fake_names.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 class InitialClusterTest : public ::testing::Test {
@@ -71,4 +71,4 @@ TEST_F(InitialClusterTest, JoiningMemberOnlyNeedsItsNameInTheList) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 class RecentSyncsTest : public ::testing::Test {
@@ -48,4 +48,4 @@ TEST_F(RecentSyncsTest, AnIdleMemberKeepsEnoughSyncsForAVerdict) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

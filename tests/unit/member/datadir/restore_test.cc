@@ -19,7 +19,7 @@
 #include "tests/support/large_wal.h"
 #include "tests/support/silent_peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using ::testing::HasSubstr;
@@ -268,4 +268,4 @@ TEST_F(RestoreTest, FailedRestoreReportsTheCauseAndChangesNothing) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

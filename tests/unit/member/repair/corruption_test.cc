@@ -11,7 +11,7 @@
 #include "tests/support/manual_executor.h"
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using mvcc::ReadView;
@@ -293,4 +293,4 @@ TEST(ParseHashResponseTest, AcceptsOnlyEtcdsResponses) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

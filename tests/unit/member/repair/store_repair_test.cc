@@ -11,7 +11,7 @@
 #include "store/mvcc/entries.h"
 #include "tests/unit/member/install_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -518,4 +518,4 @@ TEST_F(StoreRepairTest, SingleMemberFailsWithRecoveryAdvice) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

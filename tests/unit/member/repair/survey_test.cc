@@ -10,7 +10,7 @@
 #include "base/common/text.h"
 #include "member/transport/peers.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 membership::Member SurveyedMember(uint64_t id) {
@@ -43,4 +43,4 @@ TEST(SurveyTest, PartlyReplayedMemberListDoesNotProveARemoval) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -9,7 +9,7 @@
 #include "proto/membershippb/membership.pb.h"
 #include "tests/unit/member/install_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -500,4 +500,4 @@ TEST_F(InstallTest, MetricsFollowTheSnapshot) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

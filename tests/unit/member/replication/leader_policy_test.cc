@@ -8,7 +8,7 @@
 #include "member/replication/read_pacer.h"
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -286,4 +286,4 @@ TEST_F(LeaderPolicyTest, ReadRoundsOverlapAndNeedATimerOnlyWhileTheyAreSlow) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -16,7 +16,7 @@
 #include "tests/unit/member/context_fixture.h"
 #include "tests/unit/member/memory_log.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -647,4 +647,4 @@ TEST_F(WalTaskTest, InstallingAStoreThatIsBehindTheCurrentStoreAborts) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

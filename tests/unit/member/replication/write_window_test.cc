@@ -9,7 +9,7 @@
 
 #include "member/replication/fair_queue.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::microseconds;
@@ -130,4 +130,4 @@ TEST(FairQueueTest, FlowsGetEqualCostAndANewFlowGetsNoCreditForThePast) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

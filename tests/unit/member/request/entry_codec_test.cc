@@ -8,7 +8,7 @@
 #include "member/request/request_ids.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using etcdserverpb::InternalRaftRequest;
@@ -154,4 +154,4 @@ TEST(RequestIdsTest, ContainTheMemberIdAndIncrease) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

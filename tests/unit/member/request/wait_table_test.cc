@@ -9,7 +9,7 @@
 
 #include "base/env/random.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 Waiter At(uint64_t id, int64_t deadline) {
@@ -88,4 +88,4 @@ TEST(WaitTableTest, AgreesWithAPlainListOverRandomRuns) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

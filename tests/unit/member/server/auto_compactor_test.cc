@@ -7,7 +7,7 @@
 
 #include <vector>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::hours;
@@ -117,4 +117,4 @@ TEST(AutoCompactorTest, ZeroRetentionIsOff) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -81,4 +81,4 @@ TEST_P(AbandonedRequestTest, MembershipChangeThatIsLostOnTheWayToTheLeader) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -5,7 +5,7 @@
 
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -104,4 +104,4 @@ TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -2,7 +2,7 @@
 // leader is frozen, isolated or stopped.
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -225,4 +225,4 @@ TEST_F(ClusterLeasesTest, ALeaseDoesNotEndEarlyIfTheOldLeaderHadALongerElectionT
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -7,7 +7,7 @@
 #include "store/membership/member.h"
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -472,4 +472,4 @@ TEST_F(PeerCallsTest, FollowerDoesNotForwardLeaseCalls) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -2,7 +2,7 @@
 // transfer, requests to followers, loss of the quorum, and agreement on the cluster version.
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -200,4 +200,4 @@ TEST_F(ClusterTest, LostPublishProposalsAreRepeatedSoon) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 #include "raft/codec.h"
 #include "tests/unit/member/cluster_harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 class ClusterWireTest : public ClusterTest {
@@ -162,4 +162,4 @@ TEST_F(ClusterWireTest, V2RequestsAreAppliedButNotAdmittedAboveVersion35) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

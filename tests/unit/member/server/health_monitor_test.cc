@@ -6,7 +6,7 @@
 
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 struct LossyPeers : testing::SilentPeers {
@@ -115,4 +115,4 @@ TEST_F(HealthMonitorTest, OnlyARecurringStallLeadsToProbation) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

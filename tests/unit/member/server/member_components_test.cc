@@ -22,7 +22,7 @@
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -357,4 +357,4 @@ TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -2,7 +2,7 @@
 // is acknowledged, and an acknowledged write must survive a crash.
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using std::chrono::seconds;
@@ -169,4 +169,4 @@ TEST_F(MemberTest, FailedSyncStopsAcknowledgingAndNamesTheFile) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

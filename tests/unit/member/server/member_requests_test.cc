@@ -6,7 +6,7 @@
 #include "base/common/coding.h"
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using etcdserverpb::AlarmRequest;
@@ -557,4 +557,4 @@ TEST_F(MemberTest, ReportedSizesDoNotRevealTheExactSizeOfTheFiles) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

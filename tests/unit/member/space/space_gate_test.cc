@@ -9,7 +9,7 @@
 #include "store/backend/backend.h"
 #include "tests/unit/member/context_fixture.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 // The other members have reported that their disks are full.
@@ -47,4 +47,4 @@ TEST_F(SpaceGateTest, OldReportsDecideAfterThreeSecondsWithoutAPoll) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

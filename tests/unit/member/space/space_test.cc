@@ -9,7 +9,7 @@
 #include "member/space/quota_table.h"
 #include "tests/unit/member/harness.h"
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 TEST(PrefixQuotaTest, WildcardMatchesExactlyOnePathComponent) {
@@ -212,4 +212,4 @@ TEST_F(SpaceBudgetTest, CompactionFreesWhatItsPlanSays) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 TEST(RepairStateTest, AStoreIsReplacedWhileTheLogIsMissing) {
@@ -31,4 +31,4 @@ TEST(RepairStateDeathTest, NoStoreIsSwitchedWhileApplyRuns) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

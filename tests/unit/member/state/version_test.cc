@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-namespace mainstay::server {
+namespace mainstay::member {
 namespace {
 
 using V = std::optional<Version>;
@@ -62,4 +62,4 @@ TEST(VersionTest, ClusterVersionFollowsTheOldestMember) {
 }
 
 }  // namespace
-}  // namespace mainstay::server
+}  // namespace mainstay::member

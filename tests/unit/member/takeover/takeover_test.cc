@@ -75,7 +75,7 @@ class TakeoverTest : public ::testing::Test {
       }
     }
   }
-  server::BackendFactory Stores() {
+  member::BackendFactory Stores() {
     return [this](const std::string& dir) { return testing::FileBackend::Open(*disk_, dir); };
   }
   Status TakeOver(V2Data v2_data = V2Data::kRefuse) {
@@ -84,7 +84,7 @@ class TakeoverTest : public ::testing::Test {
         v2_data);
   }
   StatusOr<EtcdMember> Read() {
-    return ReadEtcdDir(*disk_, server::SurveyDataDir(*disk_, options_).value(), options_,
+    return ReadEtcdDir(*disk_, member::SurveyDataDir(*disk_, options_).value(), options_,
                        V2Data::kLeaveBehind);
   }
   std::string Segment() const { return options_.wal_dir + "/" + wal::SegmentName(0, Index(0)); }
@@ -92,8 +92,8 @@ class TakeoverTest : public ::testing::Test {
 
   // Does what `mainstayutl export` does. An in-place export resumes if it was interrupted.
   Status Export(const ExportOptions& how) {
-    if (!disk_->List(std::string("/data/member") + server::kExportedDir).ok()) {
-      MS_ASSIGN_OR_RETURN(const server::DataDir dir, server::OpenDataDir(*disk_, options_));
+    if (!disk_->List(std::string("/data/member") + member::kExportedDir).ok()) {
+      MS_ASSIGN_OR_RETURN(const member::DataDir dir, member::OpenDataDir(*disk_, options_));
       MS_ASSIGN_OR_RETURN(const auto store, Stores()(dir.store));
       MS_RETURN_IF_ERROR(ExportEtcdDir(*disk_, dir, *store, how));
     }
@@ -170,9 +170,9 @@ class TakeoverTest : public ::testing::Test {
     AppendRecord(wal::kEntry, raft::EncodeEntry(entry).view());
   }
 
-  void AppendRequest(server::RequestKind kind, const google::protobuf::MessageLite& request) {
+  void AppendRequest(member::RequestKind kind, const google::protobuf::MessageLite& request) {
     AppendEntry(
-        server::EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), request.SerializeAsString())
+        member::EncodeEntry({.id = 1}, static_cast<uint32_t>(kind), request.SerializeAsString())
             .view());
   }
   // Appends a committed v2 API request to etcd's WAL. `fields` holds additional encoded protobuf
@@ -196,7 +196,7 @@ class TakeoverTest : public ::testing::Test {
   }
 
   std::unique_ptr<sim::Disk> disk_;
-  server::Options options_;
+  member::Options options_;
   testing::FakeClock clock_;
   SeededRandom random_{1};
 };
@@ -217,7 +217,7 @@ TEST_F(TakeoverTest, SurvivesPowerLossAtEveryStep) {
         const Status status = TakeOver();
         EXPECT_TRUE(status.ok() || !disk_->powered()) << status;
         disk_->PowerOn(survival, random_);
-        EXPECT_TRUE(server::HasMember(*disk_, options_));
+        EXPECT_TRUE(member::HasMember(*disk_, options_));
         if (!disk_->Exists(options_.wal_dir + kLogFence)) {
           ASSERT_TRUE(Below(kSnap) == snap && disk_->Content(Segment()) == log.begin()->second)
               << "etcd could start, but not with its own files";
@@ -310,11 +310,11 @@ TEST_F(TakeoverTest, SwappingTheWalsOverwritesAndDeletesNoSegment) {
 TEST_F(TakeoverTest, AnExportThatLostItsDatabaseLeavesMainstaysFilesInPlace) {
   ASSERT_EQ(TakeOver(), Status());
   {
-    const server::DataDir dir = server::OpenDataDir(*disk_, options_).value();
-    ASSERT_EQ(ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(), {"", server::kEtcd35}),
+    const member::DataDir dir = member::OpenDataDir(*disk_, options_).value();
+    ASSERT_EQ(ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(), {"", member::kEtcd35}),
               Status());
   }
-  ASSERT_EQ(disk_->Remove(std::string("/data/member") + server::kExportedDir + "/snap/db"),
+  ASSERT_EQ(disk_->Remove(std::string("/data/member") + member::kExportedDir + "/snap/db"),
             Status());
   const Files before = Below("/data");
   EXPECT_THAT(FinishExport(*disk_, options_).ToString(), HasSubstr("snap/db is missing"));
@@ -379,7 +379,7 @@ TEST_F(TakeoverTest, AWalThatIsNotThisEtcdMembersIsRejected) {
   membershippb::ClusterMemberAttrSetRequest learner;
   learner.set_member_id(Read().value().cluster.Learners().at(0).value());
   learner.mutable_member_attributes()->set_name("m2");
-  AppendRequest(server::RequestKind::kClusterMemberAttrSet, learner);
+  AppendRequest(member::RequestKind::kClusterMemberAttrSet, learner);
   options_.name = "m2";
   ExpectRejected("belongs to member m1, not to m2");
 
@@ -421,10 +421,10 @@ TEST_F(TakeoverTest, UnsupportedContentIsRejected) {
   std::set<std::string> v2_keys;
   membership::View view;
   view.cluster_version = "3.5.0";
-  const std::string tree = server::EncodeV2Store(view);
-  EXPECT_TRUE(server::DecodeV2Store(tree, &v2_keys).ok());
+  const std::string tree = member::EncodeV2Store(view);
+  EXPECT_TRUE(member::DecodeV2Store(tree, &v2_keys).ok());
   EXPECT_THAT(
-      server::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
+      member::DecodeV2Store(tree + std::string(16 << 20, ' '), &v2_keys).status().ToString(),
       HasSubstr("too much v2 data"));
 }
 
@@ -452,7 +452,7 @@ TEST_F(TakeoverTest, AMalformedV2RequestIsRejected) {
         "\x08\x01\x12\x03PUT\x18\x01",  // The path has the wrong wire type.
         "\x08\x01\x12\x03PUT\x1a\x7f",  // The path is truncated.
         "\x08\x01\x12\x04MOVE"}) {
-    EXPECT_EQ(server::ReadV2Request(request).kind, server::V2Request::Kind::kNone) << request;
+    EXPECT_EQ(member::ReadV2Request(request).kind, member::V2Request::Kind::kNone) << request;
     AppendEntry(request);
     ExpectRejected("cannot apply");
   }
@@ -529,7 +529,7 @@ TEST_F(TakeoverTest, ALeadersSnapshotCountsOnceTheHardStateCoversIt) {
     disk_->SetContent(received, disk_->Content(kDatabase));
     disk_->SetContent(kDatabase, old);
     ASSERT_EQ(
-        WriteSnapFile(*disk_, kSnap, {sent, Buffer::Copy(server::EncodeV2Store(before.cluster))}),
+        WriteSnapFile(*disk_, kSnap, {sent, Buffer::Copy(member::EncodeV2Store(before.cluster))}),
         Status());
     AppendRecord(wal::kSnapshot, wal::EncodeSnapshot(sent));
     EXPECT_TRUE(Read().value().log.entries == before.log.entries);
@@ -545,15 +545,15 @@ TEST_F(TakeoverTest, AnExportIsAbsentOrHasTermVoteAndUncommittedEntries) {
   AppendState({Term(9), MemberId(7), Read().value().log.hard_state.commit});
   const EtcdMember before = Read().value();
   ASSERT_EQ(TakeOver(), Status());
-  const server::Options own = options_;
+  const member::Options own = options_;
   Status exported = Internal("not yet");
   for (uint64_t step = 1; !exported.ok(); ++step) {
     options_.data_dir = fmt::format("/out{}", step);
     options_.wal_dir.clear();
-    const server::DataDir dir = server::OpenDataDir(*disk_, own).value();
+    const member::DataDir dir = member::OpenDataDir(*disk_, own).value();
     const std::unique_ptr<backend::Backend> store = Stores()(dir.store).value();
     disk_->PowerOffAt(disk_->steps() + step);
-    exported = ExportEtcdDir(*disk_, dir, *store, {options_.data_dir, server::kEtcd35});
+    exported = ExportEtcdDir(*disk_, dir, *store, {options_.data_dir, member::kEtcd35});
     ASSERT_TRUE(exported.ok() || !disk_->powered()) << exported;
     disk_->PowerOn(exported.ok() ? sim::Survival::kNothing : sim::Survival::kRandom, random_);
     if (exported.ok() || disk_->Exists(options_.data_dir + "/member")) {
@@ -576,14 +576,14 @@ TEST_F(TakeoverTest, AnExportCanBeRepeatedAfterAnyDiskError) {
     testing::ForEachDiskFault([&](testing::DiskFault& fault) {
       Reset();
       ASSERT_EQ(TakeOver(), Status());
-      const auto run = [&] { return Export({output, server::kEtcd35}); };
+      const auto run = [&] { return Export({output, member::kEtcd35}); };
       if (fault.During(*disk_, run).ok()) {
         // ExportInPlaceSurvivesPowerLossAtEveryStep checks the durability of the other variant.
         if (!output.empty()) {
           testing::LoseUnsyncedData(*disk_);
         }
       } else if (!disk_->Exists(kDatabase) ||
-                 disk_->List(std::string("/data/member") + server::kExportedDir).ok()) {
+                 disk_->List(std::string("/data/member") + member::kExportedDir).ok()) {
         // The only failure that needs no second run is that of an in-place export's last sync.
         EXPECT_TRUE(Below("/out").empty());
         ASSERT_EQ(run(), Status());
@@ -601,14 +601,14 @@ TEST_F(TakeoverTest, AnExportCanBeRepeatedAfterAnyDiskError) {
 TEST_F(TakeoverTest, AnExportRewritesUnappliedEntriesThatItsEtcdVersionCannotRun) {
   membershippb::ClusterVersionSetRequest upgrade;
   upgrade.set_ver("3.7.0");
-  AppendRequest(server::RequestKind::kClusterVersionSet, upgrade);
+  AppendRequest(member::RequestKind::kClusterVersionSet, upgrade);
   membershippb::DowngradeInfoSetRequest downgrade;
   downgrade.set_enabled(true);
   downgrade.set_ver("3.6.0");
-  AppendRequest(server::RequestKind::kDowngradeInfoSet, downgrade);
+  AppendRequest(member::RequestKind::kDowngradeInfoSet, downgrade);
   ASSERT_EQ(TakeOver(), Status());
-  EXPECT_THAT(Export({"", server::kEtcd35}).ToString(), HasSubstr("--whole-cluster"));
-  ASSERT_EQ(Export({"", server::kEtcd35, /*whole_cluster=*/true}), Status());
+  EXPECT_THAT(Export({"", member::kEtcd35}).ToString(), HasSubstr("--whole-cluster"));
+  ASSERT_EQ(Export({"", member::kEtcd35, /*whole_cluster=*/true}), Status());
   const std::vector<raft::Entry> entries = Read().value().log.entries;
   EXPECT_THAT(std::string(entries.rbegin()[1].data.view()), HasSubstr("3.5.0"));
   EXPECT_TRUE(entries.back().data.empty());
@@ -617,13 +617,13 @@ TEST_F(TakeoverTest, AnExportRewritesUnappliedEntriesThatItsEtcdVersionCannotRun
 TEST_F(TakeoverTest, AnExportRejectsAStoreThatHasLostDataAndAnotherMembersWal) {
   ASSERT_EQ(TakeOver(), Status());
   {
-    const server::DataDir dir = server::OpenDataDir(*disk_, options_).value();
-    const ExportOptions in_place{"", server::kEtcd35};
+    const member::DataDir dir = member::OpenDataDir(*disk_, options_).value();
+    const ExportOptions in_place{"", member::kEtcd35};
     EXPECT_THAT(ExportEtcdDir(*disk_, dir, *backend::NewMemoryBackend(), in_place).ToString(),
                 HasSubstr("is older than it has been before"));
     ASSERT_EQ(ExportEtcdDir(*disk_, dir, *Stores()(dir.store).value(), in_place), Status());
   }
-  server::Options wrong = options_;
+  member::Options wrong = options_;
   wrong.wal_dir = "/other";
   ASSERT_EQ(wal::Writer::Create(*disk_, "/other", {MemberId(1), ClusterId(2)}, {.segment_bytes = 1})
                 .status(),
@@ -636,8 +636,8 @@ TEST_F(TakeoverTest, AnExportRejectsAStoreThatHasLostDataAndAnotherMembersWal) {
 }
 
 TEST_F(TakeoverTest, ExportInPlaceSurvivesPowerLossAtEveryStep) {
-  const std::string ready = std::string("/data/member") + server::kExportedDir;
-  const auto run = [&] { return Export({"", server::kEtcd35}); };
+  const std::string ready = std::string("/data/member") + member::kExportedDir;
+  const auto run = [&] { return Export({"", member::kEtcd35}); };
   const EtcdMember before = Read().value();
   bool done = false;
   for (uint64_t step = 1; !done && !HasFailure(); ++step) {

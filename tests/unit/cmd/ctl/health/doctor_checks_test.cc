@@ -12,7 +12,7 @@
 #include "base/env/file_system.h"
 #include "cmd/ctl/admin_output.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 class DoctorTest : public ::testing::Test {
@@ -608,4 +608,4 @@ TEST_F(AlertRulesTest, EachAlertOnAStateHasAFindingWithItsThresholdAndSeverity) 
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

@@ -6,7 +6,7 @@
 
 #include <map>
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 // The fixture is also the cluster, which returns one key for each request.
@@ -108,4 +108,4 @@ TEST_F(ObjectKeyTest, FindsThePrefixButDoesNotChooseBetweenTwo) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

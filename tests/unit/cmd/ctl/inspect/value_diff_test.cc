@@ -10,7 +10,7 @@
 #include "base/common/text.h"
 #include "cmd/ctl/inspect/value_lines.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 std::string NumberedLines(int from, int to) {
@@ -263,4 +263,4 @@ TEST(ValueDiffTest, ShowsEveryLineWhenTheSearchGivesUp) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd

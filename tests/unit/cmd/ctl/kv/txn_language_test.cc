@@ -6,7 +6,7 @@
 
 #include "base/common/status.h"
 
-namespace mainstay::cli {
+namespace mainstay::cmd {
 namespace {
 
 using Words = std::vector<std::string>;
@@ -63,4 +63,4 @@ TEST(ParseComparisonTest, InvalidComparisonsReturnErrors) {
 }
 
 }  // namespace
-}  // namespace mainstay::cli
+}  // namespace mainstay::cmd
