@@ -223,13 +223,13 @@ void Network::Deliver(int from,
   std::map<MonoTime, std::vector<std::pair<Streams::Passage, raft::Message>>> by_arrival;
   for (raft::Message& message : messages) {
     const bool envelope = transport::IsEnvelope(message);
-    const transport::Lane lane =
-        envelope ? transport::LaneOf(message)
-                 : streams_.LaneFor(from, to, message.type == raft::MessageType::kApp);
-    if (const auto passage = streams_.Send(from, to, lane, PayloadBytesOf(message))) {
+    const transport::Channel channel =
+        envelope ? transport::ChannelOf(message)
+                 : streams_.ChannelFor(from, to, message.type == raft::MessageType::kApp);
+    if (const auto passage = streams_.Send(from, to, channel, PayloadBytesOf(message))) {
       by_arrival[std::max(earliest, world_.now() + passage->delay)].emplace_back(
           *passage, std::move(message));
-    } else if (!envelope && lane == transport::Lane::kPosts) {
+    } else if (!envelope && channel == transport::Channel::kPosts) {
       links_.at(from)->Later(kNoticeMax,
                              [id = message.to](Links& own) { own.host->OnUnreachable(id); });
     }

@@ -90,7 +90,7 @@ void PacedClient::Send(Request request) {
     return SendAway(request, node, Span(0));
   }
   const member::Condition condition = at.server().context().shared.health.condition();
-  if (condition != kSound && ++request.refusals[node] <= kRefusalsMax) {
+  if (condition != kHealthy && ++request.refusals[node] <= kRefusalsMax) {
     SendAway(request, node, Span(0));
   } else if (request.value.empty()) {
     Read(request, node);

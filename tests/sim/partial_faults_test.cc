@@ -16,7 +16,7 @@ using std::chrono::seconds;
 class StreamsTest : public ::testing::Test {
  protected:
   std::optional<Streams::Passage> Append(size_t bytes) {
-    return streams_.Send(0, 1, streams_.LaneFor(0, 1, true), bytes);
+    return streams_.Send(0, 1, streams_.ChannelFor(0, 1, true), bytes);
   }
 
   World world_{1};
@@ -39,7 +39,7 @@ TEST_F(StreamsTest, ALargeMessageStallsOnlyItsOwnStream) {
   EXPECT_TRUE(Append(100));
   EXPECT_FALSE(Append(101));
   EXPECT_FALSE(Append(1));
-  EXPECT_TRUE(streams_.Send(0, 1, transport::Lane::kMessages, 1));
+  EXPECT_TRUE(streams_.Send(0, 1, transport::Channel::kMessages, 1));
   world_.RunFor(seconds(2));
   EXPECT_EQ(closed_, 1);
   EXPECT_TRUE(Append(1));

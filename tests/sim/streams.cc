@@ -104,8 +104,8 @@ std::optional<Span> Streams::Request(int from, int to, size_t bytes) {
   return Transit(from, to, bytes);
 }
 
-transport::Lane Streams::LaneFor(int from, int to, bool append) {
-  using enum transport::Lane;
+transport::Channel Streams::ChannelFor(int from, int to, bool append) {
+  using enum transport::Channel;
   const Direction& direction = DirectionOf(from, to);
   return append && direction.appends.connection != 0 ? kAppends
          : direction.messages.connection != 0        ? kMessages
@@ -114,12 +114,12 @@ transport::Lane Streams::LaneFor(int from, int to, bool append) {
 
 std::optional<Streams::Passage> Streams::Send(int from,
                                               int to,
-                                              transport::Lane lane,
+                                              transport::Channel channel,
                                               size_t bytes) {
   Direction& direction = DirectionOf(from, to);
-  if (lane != transport::Lane::kPosts) {
-    return SendOn(lane == transport::Lane::kAppends ? direction.appends : direction.messages, from,
-                  to, bytes);
+  if (channel != transport::Channel::kPosts) {
+    return SendOn(channel == transport::Channel::kAppends ? direction.appends : direction.messages,
+                  from, to, bytes);
   }
   if (world_.now() < direction.posts_stuck_until) {
     return std::nullopt;

@@ -53,10 +53,10 @@ class Streams {
   // Makes the open streams from `from` to `to` carry nothing more, and tells nobody.
   void Forget(int from, int to);
 
-  // Returns the lane that the transport would use for a Raft message.
-  transport::Lane LaneFor(int from, int to, bool append);
+  // Returns the channel that the transport would use for a Raft message.
+  transport::Channel ChannelFor(int from, int to, bool append);
   // Sends a message. Returns nullopt if the message will never arrive.
-  std::optional<Passage> Send(int from, int to, transport::Lane lane, size_t bytes);
+  std::optional<Passage> Send(int from, int to, transport::Channel channel, size_t bytes);
   // Returns true if the connection of `passage` has been closed, so that its message is lost.
   bool Lost(int from, int to, const Passage& passage) const;
   // Returns false if no connection that `from` dials now can work.

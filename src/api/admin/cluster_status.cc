@@ -285,7 +285,7 @@ MemberReport StatusCollector::OwnReport() const {
     report.add_voter_ids(id.value());
   }
   for (const MemberId id : cluster->Others(c_.self)) {
-    if (const transport::Path path = c_.peers.PathTo(id); path.bypassed) {
+    if (const transport::PathStatus path = c_.peers.PathTo(id); path.bypassed) {
       Detour& detour = *report.add_detours();
       detour.set_peer_id(id.value());
       detour.set_relay_id(path.via.value());

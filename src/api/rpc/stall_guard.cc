@@ -109,7 +109,7 @@ bool StallGuard::Insists(Call& call, bool admits) {
 
 bool StallGuard::Admit(Call& call, Awaits what) {
   const Condition condition = health_.condition();
-  if (condition != Condition::kSound && what != Awaits::kNothing && Movable(call)) {
+  if (condition != Condition::kHealthy && what != Awaits::kNothing && Movable(call)) {
     const bool futile =
         condition == Condition::kBlocked &&
         (what == Awaits::kWrite || (what == Awaits::kKeepAlives && !ServerOf(call).has_leader()));
@@ -181,7 +181,7 @@ void StallGuard::ScheduleSweep() {
   if (!std::exchange(sweep_scheduled_, true)) {
     const member::Options& options = loop_.services().server().options();
     loop_.host().After(
-        health_.condition() == Condition::kSound ? options.election_timeout : options.heartbeat,
+        health_.condition() == Condition::kHealthy ? options.election_timeout : options.heartbeat,
         [this] { Sweep(); });
   }
 }
@@ -193,7 +193,7 @@ void StallGuard::Sweep() {
   const auto is_stale = [stale](const auto& entry) { return entry.second.last < stale; };
   absl::erase_if(refusals_, is_stale);
   absl::erase_if(insistences_, is_stale);
-  if (health_.condition() != Condition::kSound) {
+  if (health_.condition() != Condition::kHealthy) {
     // Ending one call can end or begin others.
     std::vector<CallPtr> calls;
     calls.reserve(calls_.size());
@@ -214,7 +214,7 @@ void StallGuard::Sweep() {
 void StallGuard::EndIfStuck(Call& call, MonoTime now) {
   const member::Context& member = ServerOf(call).context();
   const member::Options& options = member.options;
-  const bool lasting = health_.condition() >= Condition::kImpaired;
+  const bool lasting = health_.condition() >= Condition::kDegraded;
   const bool blocked = health_.condition() == Condition::kBlocked;
   const bool unary = call.method().type == MethodType::kUnary;
   const std::chrono::nanoseconds waited = now - call.wait_.since;

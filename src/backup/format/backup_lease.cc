@@ -20,7 +20,7 @@ constexpr std::chrono::seconds kValidityExtra{1};
 // The backup lease elects the member that writes backups. A member that is less suited to that job
 // (see RankOf()) waits this many extra polling rounds per rank before it takes a free backup lease.
 // The delay lets a better suited member take the backup lease first.
-constexpr int kReluctantRounds = 2;
+constexpr int kDelayRoundsPerRank = 2;
 // Write() reports that another cluster uses the backup target after someone else has updated the
 // backup lease this many times with an unknown Raft entry. Each update names its writer's last
 // applied entry, so a member of the same cluster normally finds that entry in its own WAL. A single
@@ -118,7 +118,7 @@ Status BackupLease::Write(const BackupLeaseRecord& own,
                            ? 0
                            : std::min(foreign_changes_ + (changed_ ? 1 : 0), kForeignChangesMax);
     const auto wait =
-        (seen_->empty() ? MonoTime(0) : validity_) + RankOf(own) * kReluctantRounds * round_;
+        (seen_->empty() ? MonoTime(0) : validity_) + RankOf(own) * kDelayRoundsPerRank * round_;
     const bool invited = known && (record_->member == own.member || RankOf(own) < RankOf(*record_));
     if (!invited && std::max(read_began_ - seen_since_, MonoTime(0)) < wait) {
       return foreign_changes_ < kForeignChangesMax ? absl::OkStatus()

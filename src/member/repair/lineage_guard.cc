@@ -231,7 +231,7 @@ void LineageGuard::Tick(MonoTime now, bool ready) {
     may_generate = ready && needs_id && stored_.lineage.id == 0 && c_.shared.repair.store_ok();
     query_claims = (may_generate || doubts) && !claims_.running();
     query_members = doubts && !member_lists_.running();
-    outranked_ = outranked_ && !query_claims;
+    lower_peer_seen_ = lower_peer_seen_ && !query_claims;
   }
   if (save) {
     SaveLater();
@@ -278,7 +278,7 @@ std::vector<MemberId> LineageGuard::ReviewPeers(MonoTime now, bool ready) {
 //   - No peer has a lineage ID or is about to compute one from the Raft log.
 //   - This member has the lowest member ID of all members that run Mainstay.
 // An etcd peer with a lower member ID may be switched to Mainstay right after responding. Respond()
-// handles that race by setting `outranked_`.
+// handles that race by setting `lower_peer_seen_`.
 Round LineageGuard::AskForClaims(std::vector<MemberId> peers, bool may_generate) {
   Pending asked = c_.Ask(peers, CallOf(transport::kLineageRoute), kLineageRequestTimeout);
   const MemberResponses responses = co_await asked;
@@ -304,7 +304,7 @@ Round LineageGuard::AskForClaims(std::vector<MemberId> peers, bool may_generate)
 
 void LineageGuard::GenerateId() {
   MutexLock lock(mu_);
-  if (!outranked_ && stored_.lineage.id == 0) {
+  if (!lower_peer_seen_ && stored_.lineage.id == 0) {
     Lineage lineage = stored_.lineage;
     lineage.id = generated_id_;
     lineage.start = LineageStart::kInherited;
@@ -322,7 +322,7 @@ std::string LineageGuard::Respond(MemberId peer) {
     // list. Before this member generates a lineage ID, it asks everyone in `peers_` for an existing
     // ID. If it missed this peer, the two could generate different IDs and reject each other.
     Remember(peer);
-    outranked_ = outranked_ || peer < c_.self;
+    lower_peer_seen_ = lower_peer_seen_ || peer < c_.self;
   }
   return EncodeClaim(OwnClaim(peer));
 }

@@ -182,7 +182,7 @@ class LineageGuard {
   // True if a peer with a lower member ID has contacted this member since Tick() last queried the
   // peers. This member must then not generate a lineage ID. Only the lowest member may generate it,
   // so that the cluster never gets two IDs.
-  bool outranked_ ABSL_GUARDED_BY(mu_) = false;
+  bool lower_peer_seen_ ABSL_GUARDED_BY(mu_) = false;
   bool was_ready_ ABSL_GUARDED_BY(mu_) = false;
   LogLimit stranger_warnings_ ABSL_GUARDED_BY(mu_){kRefusalWarningInterval};
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};

@@ -9,8 +9,8 @@ namespace mainstay::member {
 namespace {
 
 // The flags of a report, from the lowest bit up.
-constexpr std::array kFitnessFlags{&Fitness::known,    &Fitness::unfit,   &Fitness::suspect,
-                                   &Fitness::impaired, &Fitness::relayed, &Fitness::independent,
+constexpr std::array kFitnessFlags{&Fitness::known,      &Fitness::unfit,   &Fitness::suspect,
+                                   &Fitness::poor_links, &Fitness::relayed, &Fitness::independent,
                                    &Fitness::receiving};
 // These times are in election timeouts. Loss is remembered for long, because a link between two
 // followers carries too few packets to show it all the time.
@@ -104,7 +104,7 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
     if (id == c_.self) {
       continue;
     }
-    const transport::Path path = c_.peers.PathTo(id);
+    const transport::PathStatus path = c_.peers.PathTo(id);
     const bool active = c_.peers.ActiveSince(id) != kNever;
     if (path.round_trip) {
       round_trips.push_back(*path.round_trip);
@@ -124,7 +124,7 @@ void FitnessMeter::MeasurePaths(MonoTime now, Fitness& fitness) {
   const size_t quorum = membership::QuorumOf(c_.conf_state.voters.size());
   lossy_ = any_lossy && sound < quorum;
   unsteady_ = (any_lossy || steady < sound) && steady < quorum;
-  fitness.impaired = proven < quorum;
+  fitness.poor_links = proven < quorum;
   fitness.independent = followers >= quorum;
   if (round_trips.size() >= quorum) {
     std::ranges::sort(round_trips);

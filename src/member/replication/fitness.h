@@ -23,7 +23,7 @@ struct Fitness {
   bool known = false;        // False for etcd, which reports nothing.
   bool unfit = false;        // It is stalled, out of space or under repair.
   bool suspect = false;      // It has recently given up leadership because of a fault.
-  bool impaired = false;     // It lacks a quorum of direct links that have been free of loss.
+  bool poor_links = false;   // It lacks a quorum of direct links that have been free of loss.
   bool relayed = false;      // It reaches some voter only through another member.
   bool independent = false;  // It is connected to a quorum that does not include the leader.
   bool receiving = false;    // Entries are arriving from the leader over a busy link.

@@ -13,7 +13,7 @@ namespace {
 // A stall is the leader's own problem if it has lasted this many times a follower's delay.
 constexpr int kStallFactor = 4;
 // These times are in election timeouts.
-constexpr int kReluctantFor = 5;
+constexpr int kCampaignLateFor = 5;
 constexpr int kSuspectFor = 600;
 
 }  // namespace
@@ -54,15 +54,15 @@ void LeaderPolicy::Tick(MonoTime now, bool rejecting) {
   own_.unfit |= rejecting;
   own_.suspect = now < suspect_until_;
   // The operator's consent to a condition ends when the condition does.
-  chosen_with_.impaired &= own_.impaired;
+  chosen_with_.poor_links &= own_.poor_links;
   chosen_with_.relayed &= own_.relayed;
   if (!chosen_with_.round_trip || Farther(chosen_with_, own_)) {
     chosen_with_.round_trip = own_.round_trip;
   }
-  const bool reluctant = own_.unfit || outranked_ || now < reluctant_until_;
-  const Span delay = now < reluctant_until_ && leaving_urgently() ? timeout_ : timeout_ / 2;
-  c_.core.SetCampaignDelay(reluctant ? static_cast<int>(delay / tick_) : 0);
-  if (now < reluctant_until_ && abdication_.term == c_.core.term()) {
+  const bool campaign_late = own_.unfit || low_priority_ || now < campaign_late_until_;
+  const Span delay = now < campaign_late_until_ && leaving_urgently() ? timeout_ : timeout_ / 2;
+  c_.core.SetCampaignDelay(campaign_late ? static_cast<int>(delay / tick_) : 0);
+  if (now < campaign_late_until_ && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});  // The fault may have swallowed it.
   }
   for (Backoff* pause : {&stall_pause_, &placement_pause_}) {
@@ -78,7 +78,7 @@ void LeaderPolicy::OnMessage(const raft::Message& message) {
     return;
   }
   if (message.type == raft::MessageType::kHeartbeat) {
-    outranked_ = message.reject;
+    low_priority_ = message.reject;
   } else if (message.type == raft::MessageType::kHeartbeatResp) {
     if (const auto found = followers_.find(message.from); found != followers_.end()) {
       found->second.fitness = Fitness::Of(message);
@@ -108,7 +108,7 @@ void LeaderPolicy::Annotate(std::vector<raft::Message>& messages) {
       own_.WriteTo(message);
     } else if (message.type == raft::MessageType::kHeartbeat) {
       const auto found = followers_.find(message.to);
-      message.reject = found != followers_.end() && found->second.outranked;
+      message.reject = found != followers_.end() && found->second.low_priority;
     } else if (message.type == raft::MessageType::kTimeoutNow) {
       message.index =
           Index(static_cast<uint64_t>(std::max(leaving_, LeaderChangeCause::kHandedOver)));
@@ -127,7 +127,7 @@ void LeaderPolicy::OnLeaving(LeaderChangeCause cause) {
 
 void LeaderPolicy::OnSteppedDown() {
   // This member probably has the longest log, with which it would win again.
-  reluctant_until_ = c_.clock.Now() + kReluctantFor * timeout_;
+  campaign_late_until_ = c_.clock.Now() + kCampaignLateFor * timeout_;
   if (!leaving_urgently()) {
     OnLeaving(c_.shared.repair.store_ok() ? LeaderChangeCause::kLostQuorum
                                           : LeaderChangeCause::kStoreFaulty);
@@ -142,7 +142,7 @@ void LeaderPolicy::OnRoleChange() {
     led_for_ = commit_moved_at_ = {};
     log_ends_.assign(static_cast<size_t>(timeout_ / tick_) + 1, Index(0));
     leaving_ = LeaderChangeCause::kUnknown;
-    outranked_ = false;
+    low_priority_ = false;
     for (Rule& rule : rules_) {
       rule.lasted = {};
     }
@@ -211,10 +211,10 @@ void LeaderPolicy::TrackFollowers() {
   }
   for (auto& one : followers_) {
     const Fitness& its = one.second.fitness;
-    one.second.outranked = std::ranges::any_of(followers_, [&](const auto& other) {
+    one.second.low_priority = std::ranges::any_of(followers_, [&](const auto& other) {
       const Fitness& better = other.second.fitness;
-      return Ready(other.second) && !better.impaired && !Slow(better) &&
-             (its.impaired || Slow(its) || Farther(its, better));
+      return Ready(other.second) && !better.poor_links && !Slow(better) &&
+             (its.poor_links || Slow(its) || Farther(its, better));
     });
   }
 }
@@ -246,7 +246,7 @@ void LeaderPolicy::Record(const Rule& rule, MemberId successor, MonoTime now) {
   using enum LeaderChangeCause;
   rule.pause->Failed(now);
   rule.handovers->Add();
-  reluctant_until_ = now + kReluctantFor * timeout_;
+  campaign_late_until_ = now + kCampaignLateFor * timeout_;
   if (rule.cause == kFullDisk) {
     c_.shared.disk.successor.store(0);
   } else if (rule.cause != kDistant && rule.cause != kRelayed) {
@@ -297,7 +297,7 @@ MemberId LeaderPolicy::SuccessorForCommit() const {
   // A follower is starved if it lacks entries and has no reason of its own for that.
   const auto starved = [&](const Follower& one) {
     const Span delay = std::max<Span>(
-        one.fitness.delay, one.fitness.known && !one.fitness.impaired ? Span(0) : timeout_);
+        one.fitness.delay, one.fitness.known && !one.fitness.poor_links ? Span(0) : timeout_);
     return one.match <= commit_ && led_for_ - one.moved_at >= timeout_ && !one.fitness.unfit &&
            !one.needs_snapshot && !one.fitness.receiving && stall > kStallFactor * delay;
   };
@@ -318,12 +318,12 @@ MemberId LeaderPolicy::SuccessorForPlacement(LeaderChangeCause cause) const {
   const bool chosen = chosen_term_ == c_.core.term();
   return Best([&](const Follower& one) {
     const Fitness& its = one.fitness;
-    if (!its.known || its.impaired || !Ready(one)) {
+    if (!its.known || its.poor_links || !Ready(one)) {
       return false;
     }
     if (cause == LeaderChangeCause::kLossy) {
       const bool hurts = meter_.unsteady() && CommitsLate() && !Slow(own_) && !Slow(its);
-      return (meter_.lossy() || hurts) && !(chosen && chosen_with_.impaired);
+      return (meter_.lossy() || hurts) && !(chosen && chosen_with_.poor_links);
     }
     if (its.suspect || its.relayed || Slow(its)) {
       return false;
@@ -344,7 +344,7 @@ MemberId LeaderPolicy::BestSuccessor() {
 MemberId LeaderPolicy::Best(absl::FunctionRef<bool(const Follower&)> eligible) const {
   const auto rank = [this](MemberId id) {
     const Follower& one = followers_.at(id);
-    return std::tuple(one.fitness.unfit, Lags(one), one.outranked, one.fitness.suspect,
+    return std::tuple(one.fitness.unfit, Lags(one), one.low_priority, one.fitness.suspect,
                       one.fitness.relayed, raft::kAllIndexes - one.match, c_.peers.ActiveSince(id));
   };
   MemberId best = raft::kNoMember;

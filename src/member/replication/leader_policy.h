@@ -63,7 +63,7 @@ class LeaderPolicy {
     std::optional<Span> heard_at{};
     bool connected = false;
     bool needs_snapshot = false;
-    bool outranked = false;  // Another follower is clearly better placed.
+    bool low_priority = false;  // Another follower is clearly better placed.
     Index match{};
     Span moved_at{0};  // When `match` last rose or covered the whole log.
     // The commit index at the time when `match` reached the previous goal.
@@ -106,9 +106,9 @@ class LeaderPolicy {
 
   FitnessMeter meter_{c_};
   Fitness own_;
-  bool outranked_ = false;  // What the last leader said about this member.
+  bool low_priority_ = false;  // What the last leader said about this member.
   MonoTime suspect_until_ = MonoTime::min();
-  MonoTime reluctant_until_ = MonoTime::min();
+  MonoTime campaign_late_until_ = MonoTime::min();
   // The term for which an operator chose this member, and its fitness at that time.
   Term chosen_term_;
   Fitness chosen_with_;

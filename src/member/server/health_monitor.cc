@@ -77,11 +77,11 @@ void HealthMonitor::Tick(const ReplicationProgress& progress, MonoTime now) {
   if (writes_are_stuck) {
     health.set_condition(Condition::kBlocked);
   } else if (longest >= lasting_ || lags_on_lossy_links) {
-    health.set_condition(Condition::kImpaired);
+    health.set_condition(Condition::kDegraded);
   } else if (longest > 0 || stalls_recur || stall_is_likely) {
     health.set_condition(Condition::kSuspect);
   } else {
-    health.set_condition(Condition::kSound);
+    health.set_condition(Condition::kHealthy);
   }
   hung_ = std::max({wal, applier, reads}) * c_.options.heartbeat >=
           kHungRequestTimeouts * c_.options.request_timeout();
@@ -149,7 +149,7 @@ bool HealthMonitor::OnProbation(bool lasting) {
 
 bool HealthMonitor::serving() const {
   return !c_.shared.fatal.raised() && !c_.shared.disk.full.load() && c_.shared.repair.store_ok() &&
-         c_.shared.health.condition() < Condition::kImpaired;
+         c_.shared.health.condition() < Condition::kDegraded;
 }
 
 std::string HealthMonitor::Describe(Stage stage) const {

@@ -105,7 +105,7 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
 
 // Returns true if `change` removes a member that bypasses a broken link for the member `id`.
 bool RemovesRelayOf(const Context& context, const MemberChange& change, MemberId id) {
-  const transport::Path path = context.peers.PathTo(id);
+  const transport::PathStatus path = context.peers.PathTo(id);
   return change.kind == MemberChange::Kind::kRemove && change.id != raft::kNoMember &&
          (change.id == context.self ? path.dependent : path.via == change.id);
 }

@@ -148,7 +148,7 @@ class Server {
   Server(Options options, Environment env, BootResult boot);
   ~Server();
 
-  // Starts the member's four tasks (raft, wal, apply and timer) and returns. The tasks then replay
+  // Starts the member's tasks (see Threads above) and returns. The tasks then replay
   // the WAL, take part in elections and publish the member's client URLs.
   void Start();
   // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,

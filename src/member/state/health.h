@@ -22,9 +22,9 @@ inline constexpr std::array kStages = {Stage::kWal, Stage::kReplication, Stage::
 
 // What the stalls mean for clients, in ascending order of severity.
 enum class Condition : uint8_t {
-  kSound,
+  kHealthy,
   kSuspect,   // A stall has just begun, or stalls keep returning.
-  kImpaired,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
+  kDegraded,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
   kBlocked,   // A stall has lasted for as long, and no write completes before it ends.
 };
 
@@ -45,7 +45,7 @@ class Health {
 
  private:
   std::array<std::atomic<MonoTime>, kStages.size()> since_{kNever, kNever, kNever, kNever};
-  std::atomic<Condition> condition_{Condition::kSound};
+  std::atomic<Condition> condition_{Condition::kHealthy};
 };
 
 }  // namespace mainstay::member

@@ -71,7 +71,7 @@ class Acceptor::MessageSink : public net::StreamSink {
         refusal.status != 0) {
       return Fail(refusal.status, refusal.text);
     }
-    // An envelope counts only on a lane, where its sender is checked.
+    // An envelope counts only on a channel, where its sender is checked.
     if (!IsEnvelope(*message) && !context.host.OnMessage(*std::move(message))) {
       return Fail(kHttpInternalError, "error processing raft message");
     }
@@ -121,7 +121,7 @@ class Acceptor::EnvelopeSink : public net::StreamSink {
       return false;
     }
     const LinkContext& context = acceptor_.links_->context();
-    context.host.OnData(from_, Lane::kPosts);
+    context.host.OnData(from_, Channel::kPosts);
     for (raft::Message& envelope : envelopes) {
       if (!IsEnvelope(envelope) || envelope.from != from_ || envelope.to != context.identity.self) {
         return false;

@@ -2,7 +2,7 @@
 // of a Raft message, so that it shares the queues and the framing of those:
 //
 // - `type` is kEnvelopeType.
-// - `from` and `to` are the ends of one hop, and `index` is the Lane of that hop.
+// - `from` and `to` are the ends of one hop, and `index` is the Channel of that hop.
 // - `context` is a mainstay.EnvelopeHeader, and the only entry, if there is one, is the payload.
 #pragma once
 
@@ -17,12 +17,13 @@ inline constexpr raft::MessageType kEnvelopeType = raft::MessageType::kBeat;
 inline bool IsEnvelope(const raft::Message& message) {
   return message.type == kEnvelopeType;
 }
-// Returns the lane with the given number. An unknown number counts as Lane::kPosts.
-inline Lane LaneOf(uint64_t number) {
-  return number < static_cast<uint64_t>(Lane::kPosts) ? static_cast<Lane>(number) : Lane::kPosts;
+// Returns the channel with the given number. An unknown number counts as Channel::kPosts.
+inline Channel ChannelOf(uint64_t number) {
+  return number < static_cast<uint64_t>(Channel::kPosts) ? static_cast<Channel>(number)
+                                                         : Channel::kPosts;
 }
-inline Lane LaneOf(const raft::Message& envelope) {
-  return LaneOf(envelope.index.value());
+inline Channel ChannelOf(const raft::Message& envelope) {
+  return ChannelOf(envelope.index.value());
 }
 
 }  // namespace mainstay::transport

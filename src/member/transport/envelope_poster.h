@@ -1,8 +1,8 @@
-// EnvelopePoster is Lane::kPosts. It sends envelopes to one peer in POST requests, whose bodies have
-// the framing of a message stream. One request runs at a time, so the envelopes stay in order.
+// EnvelopePoster is Channel::kPosts. It sends envelopes to one peer in POST requests, whose bodies
+// have the framing of a message stream. One request runs at a time, so the envelopes stay in order.
 //
 // Threads     All methods run on the "peer" event loop.
-// Errors      A failed request drops all waiting envelopes. The Router notices that from its beacons.
+// Errors      A failed request drops all waiting envelopes. The Router notices that from its pings.
 // Limits      The queue has the limits of a stream's queue. A request times out after
 //             LinkTimes::write.
 #pragma once

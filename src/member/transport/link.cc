@@ -94,9 +94,9 @@ void Link::SendEnvelope(raft::Message& envelope) {
   if (context_.host.Refuses(id_)) {
     return;
   }
-  const Lane lane = LaneOf(envelope);
-  StreamWriter& writer = lane == Lane::kAppends ? app_writer_ : message_writer_;
-  if (lane == Lane::kPosts) {
+  const Channel channel = ChannelOf(envelope);
+  StreamWriter& writer = channel == Channel::kAppends ? app_writer_ : message_writer_;
+  if (channel == Channel::kPosts) {
     // Without a stream, the peer's program is unknown. One that lacks envelopes responds with 404.
     if (!writer.up() || writer.takes_envelopes()) {
       poster_.Offer(envelope);
@@ -224,8 +224,8 @@ void Link::OnDropped(size_t count) {
   }
 }
 
-void Link::OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) {
-  context_.host.OnData(id_, lane);
+void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) {
+  context_.host.OnData(id_, channel);
   metrics_->received_bytes.Add(static_cast<double>(bytes));
   for (raft::Message& message : messages) {
     if (message.to != context_.identity.self || (IsEnvelope(message) && message.from != id_)) {

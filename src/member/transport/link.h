@@ -65,7 +65,7 @@ class Link : private StreamEvents, private ReaderEvents {
   void OnStreamDown(const char* field, const char* what, const std::string& reason) override;
   void OnSent(size_t bytes) override;
   void OnDropped(size_t count) override;
-  void OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) override;
+  void OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) override;
   void OnRefused(const net::Url& url) override;
   void SendEnvelope(raft::Message& envelope);
   void UpdateActive(const std::string& reason);

@@ -99,7 +99,7 @@ class SnapshotSink {
 };
 
 // The direct connections from a member to a peer, each of which can fail alone.
-enum class Lane : uint8_t {
+enum class Channel : uint8_t {
   kMessages,  // The stream for all Raft messages but appends. The peer dials it.
   kAppends,   // The stream for appends. The peer dials it.
   kPosts,     // POST requests, for which the sender dials.
@@ -128,8 +128,8 @@ class Host {
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
-  // Reports that bytes from a peer have arrived on a lane, even if they complete no message.
-  virtual void OnData(MemberId, Lane) {}
+  // Reports that bytes from a peer have arrived on a channel, even if they complete no message.
+  virtual void OnData(MemberId, Channel) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
@@ -169,13 +169,13 @@ struct Members {
   std::vector<MemberId> removed;
 };
 
-// What a member knows about the way to one peer.
-struct Path {
+// What a member knows about the path to one peer.
+struct PathStatus {
   // The recent round-trip time, or nullopt if it is unknown or the peer is unreachable.
   std::optional<std::chrono::nanoseconds> round_trip{};
   bool lossy = false;  // Messages on the direct link have repeatedly been late or lost.
   MemberId via{};      // The member that relays the messages, or kNoMember for the direct link.
-  // True if the messages are relayed, or if Lane::kPosts has replaced a stream for some time.
+  // True if the messages are relayed, or if Channel::kPosts has replaced a stream for some time.
   bool bypassed = false;
   // True if even one message from the peer was late just now. That alone is no fault.
   bool unsteady = false;
@@ -204,9 +204,9 @@ class Peers {
   // the message is dropped and Host::OnUnreachable() is called. Use SendSnapshot() for kSnap
   // messages. Delivery is not confirmed.
   virtual void Send(std::vector<raft::Message> messages) = 0;
-  // Sends each envelope (envelope.h) on its lane, at most once. It arrives at Host::OnMessage(). An
-  // envelope is dropped without a report if its lane is down or full, or if the receiver does not
-  // understand envelopes. By default, all are dropped.
+  // Sends each envelope (envelope.h) on its channel, at most once. It arrives at Host::OnMessage().
+  // An envelope is dropped without a report if its channel is down or full, or if the receiver does
+  // not understand envelopes. By default, all are dropped.
   virtual void SendEnvelopes(std::vector<raft::Message>&&) {}
   // Must be called once in each heartbeat interval. Calls that a pause has prevented are skipped.
   virtual void Tick() {}
@@ -233,8 +233,8 @@ class Peers {
   // A Mainstay peer that goes silent becomes inactive within one election timeout. For an etcd
   // peer, this takes up to --raft-read-timeout (5 s by default).
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
-  // Returns what is known about the way to the peer. By default, nothing is known.
-  virtual Path PathTo(MemberId) const { return {}; }
+  // Returns what is known about the path to the peer. By default, nothing is known.
+  virtual PathStatus PathTo(MemberId) const { return {}; }
 };
 
 }  // namespace mainstay::transport

@@ -15,14 +15,14 @@
 #include "base/wire/parse.h"
 #include "member/transport/envelope.h"
 #include "member/transport/link_context.h"
-#include "member/transport/ways.h"
+#include "member/transport/path_selector.h"
 #include "proto/mainstay/peer.pb.h"
 #include "raft/codec.h"
 
 namespace mainstay::transport {
 namespace {
 
-constexpr std::array<char, 10'000> kBeaconPadding{};  // More than a jumbo frame.
+constexpr std::array<char, 10'000> kPingPadding{};  // More than a jumbo frame.
 constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
 // A call with a larger body travels with the appends, so that it cannot delay heartbeats.
 constexpr size_t kSmallBodyBytesMax = 1024;
@@ -31,27 +31,27 @@ constexpr int64_t kRepeatTicks = 2;
 // A member is idle after it has sent nothing but heartbeats for this many election timeouts.
 constexpr int64_t kIdleElectionTimeouts = 2;
 
-Lane StreamForBody(const Buffer& body) {
-  return body.size() <= kSmallBodyBytesMax ? Lane::kMessages : Lane::kAppends;
+Channel StreamForBody(const Buffer& body) {
+  return body.size() <= kSmallBodyBytesMax ? Channel::kMessages : Channel::kAppends;
 }
 
 Buffer PayloadIn(const raft::Message& envelope) {
   return envelope.entries.empty() ? Buffer() : envelope.entries.front().data;
 }
 
-EnvelopeHeader HeaderOf(const Beacon& beacon) {
+EnvelopeHeader HeaderOf(const Ping& ping) {
   EnvelopeHeader header;
-  EnvelopeHeader::Beacon& out = *header.mutable_beacon();
-  out.set_tick(beacon.tick);
-  out.set_sent_ns(beacon.sent.count());
-  out.set_echo_ns(beacon.echo.count());
-  out.set_held_ns(beacon.held.count());
-  out.set_lossy(beacon.lossy);
-  out.set_resting(beacon.resting);
-  for (const Way way : beacon.working) {
-    EnvelopeHeader::Way& added = *out.add_working();
-    added.set_via(way.via.value());
-    added.set_lane(static_cast<uint32_t>(way.lane));
+  EnvelopeHeader::Ping& out = *header.mutable_ping();
+  out.set_tick(ping.tick);
+  out.set_sent_ns(ping.sent.count());
+  out.set_echo_ns(ping.echo.count());
+  out.set_held_ns(ping.held.count());
+  out.set_lossy(ping.lossy);
+  out.set_resting(ping.resting);
+  for (const Path path : ping.working) {
+    EnvelopeHeader::Path& added = *out.add_working();
+    added.set_via(path.via.value());
+    added.set_channel(static_cast<uint32_t>(path.channel));
   }
   return header;
 }
@@ -89,15 +89,16 @@ class Router final : public Peers, private Host {
   }
   void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
   MonoTime ActiveSince(MemberId id) const override;
-  Path PathTo(MemberId id) const override;
+  PathStatus PathTo(MemberId id) const override;
 
  private:
   struct Peer {
     MemberId id;
-    Ways ways;
+    PathSelector paths;
     uint64_t process = 0;  // The process that has passed the lineage check, or 0.
-    // The ways of the two streams' traffic, as the host and the log know them.
-    std::array<Way, 2> announced{Way::Direct(Lane::kMessages), Way::Direct(Lane::kAppends)};
+    // The paths of the two streams' traffic, as the host and the log know them.
+    std::array<Path, 2> announced{Path::Direct(Channel::kMessages),
+                                  Path::Direct(Channel::kAppends)};
   };
   struct OpenCall {
     MemberId to;
@@ -116,19 +117,19 @@ class Router final : public Peers, private Host {
 
   // ---- Host
   bool OnMessage(raft::Message message) override;
-  void OnData(MemberId id, Lane lane) override {
-    WithWays(id, [lane](Ways& ways) { ways.OnData(Way::Direct(lane)); });
+  void OnData(MemberId id, Channel channel) override {
+    WithPaths(id, [channel](PathSelector& paths) { paths.OnData(Path::Direct(channel)); });
   }
   void OnUnreachable(MemberId id) override {
-    WithWays(id, [](Ways& ways) { ways.OnInterrupted(); });
+    WithPaths(id, [](PathSelector& paths) { paths.OnInterrupted(); });
     host_->OnUnreachable(id);
   }
   void OnConnected(MemberId id) override {
-    WithWays(id, [](Ways& ways) { ways.OnInterrupted(); });
+    WithPaths(id, [](PathSelector& paths) { paths.OnInterrupted(); });
     host_->OnConnected(id);
   }
   void OnDisconnected(MemberId id) override {
-    WithWays(id, [](Ways& ways) { ways.OnRefused(); });
+    WithPaths(id, [](PathSelector& paths) { paths.OnRefused(); });
     host_->OnDisconnected(id);
   }
   std::string LineageClaimFor(MemberId id) const override { return host_->LineageClaimFor(id); }
@@ -155,14 +156,14 @@ class Router final : public Peers, private Host {
     return found != peers_.end() ? &found->second : nullptr;
   }
   template <class Action>
-  void WithWays(MemberId id, Action action) {
+  void WithPaths(MemberId id, Action action) {
     MutexLock lock(mu_);
     if (Peer* const peer = Find(id)) {
-      action(peer->ways);
+      action(peer->paths);
     }
   }
   void Track(const Members& members);
-  void Pack(const Peer& to, Way way, EnvelopeHeader& header, Buffer payload, Output& out)
+  void Pack(const Peer& to, Path path, EnvelopeHeader& header, Buffer payload, Output& out)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -171,8 +172,8 @@ class Router final : public Peers, private Host {
   void Search(MemberId id, MonoTime now, Output& out);
   void TickCalls(MonoTime now, Output& out);
   void Forward(raft::Message envelope, const EnvelopeHeader& header);
-  bool Admit(const EnvelopeHeader& header, Way way);
-  void OnBeacon(const EnvelopeHeader& header, Way way);
+  bool Admit(const EnvelopeHeader& header, Path path);
+  void OnPing(const EnvelopeHeader& header, Path path);
   bool Deliver(MemberId origin, const Buffer& payload);
   void Serve(const EnvelopeHeader& header, const Buffer& body);
   void Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result);
@@ -233,7 +234,7 @@ void Router::Track(const Members& members) {
   });
   for (const PeerInfo& member : members.members) {
     if (running_ && member.id != self_) {
-      peers_.try_emplace(member.id, Peer{member.id, Ways(tick_, p_.election_ticks)});
+      peers_.try_emplace(member.id, Peer{member.id, PathSelector(tick_, p_.election_ticks)});
     }
   }
 }
@@ -244,25 +245,25 @@ MonoTime Router::ActiveSince(MemberId id) const {
   }
   MutexLock lock(mu_);
   const auto peer = peers_.find(id);
-  return peer != peers_.end() ? peer->second.ways.detour_heard_since() : kNever;
+  return peer != peers_.end() ? peer->second.paths.detour_heard_since() : kNever;
 }
 
-Path Router::PathTo(MemberId id) const {
+PathStatus Router::PathTo(MemberId id) const {
   MutexLock lock(mu_);
   const auto peer = peers_.find(id);
-  return peer != peers_.end() ? peer->second.ways.path() : Path();
+  return peer != peers_.end() ? peer->second.paths.status() : PathStatus();
 }
 
 // ---- Sending
 
 // Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach.
-void Router::Pack(const Peer& to, Way way, EnvelopeHeader& header, Buffer payload, Output& out) {
-  const Peer* const hop = way.relayed() ? Find(way.via) : &to;
+void Router::Pack(const Peer& to, Path path, EnvelopeHeader& header, Buffer payload, Output& out) {
+  const Peer* const hop = path.relayed() ? Find(path.via) : &to;
   if (hop == nullptr) {
     return;
   }
-  const std::optional<Lane> lane = way.relayed() ? hop->ways.HopLane() : way.lane;
-  if (!lane) {
+  const std::optional<Channel> channel = path.relayed() ? hop->paths.HopChannel() : path.channel;
+  if (!channel) {
     return;
   }
   header.set_origin(self_.value());
@@ -272,7 +273,7 @@ void Router::Pack(const Peer& to, Way way, EnvelopeHeader& header, Buffer payloa
   out.envelopes.push_back({.type = kEnvelopeType,
                            .to = hop->id,
                            .from = self_,
-                           .index = Index(static_cast<uint64_t>(*lane)),
+                           .index = Index(static_cast<uint64_t>(*channel)),
                            .context = wire::Serialize(header)});
   if (!payload.empty()) {
     out.envelopes.back().entries.push_back({.data = std::move(payload)});
@@ -283,7 +284,7 @@ void Router::Emit(Output out) {
   if (!out.envelopes.empty()) {
     p_.network.SendEnvelopes(std::move(out.envelopes));
   }
-  // Let the member repeat what may be stuck on the previous way.
+  // Let the member repeat what may be stuck on the previous path.
   for (const MemberId id : out.rerouted) {
     host_->OnUnreachable(id);
     host_->OnConnected(id);
@@ -300,15 +301,15 @@ void Router::Send(std::vector<raft::Message> messages) {
       if (host_->Refuses(message.to)) {
         return false;  // The network drops the message and reports that.
       }
-      const Lane stream =
-          message.type == raft::MessageType::kApp ? Lane::kAppends : Lane::kMessages;
+      const Channel stream =
+          message.type == raft::MessageType::kApp ? Channel::kAppends : Channel::kMessages;
       MutexLock lock(mu_);
       const Peer* const peer = Find(message.to);
-      if (peer == nullptr || peer->ways.For(stream).is_stream()) {
+      if (peer == nullptr || peer->paths.For(stream).is_stream()) {
         return false;
       }
       EnvelopeHeader header;
-      Pack(*peer, peer->ways.For(stream), header, raft::EncodeMessage(message).Flatten(), out);
+      Pack(*peer, peer->paths.For(stream), header, raft::EncodeMessage(message).Flatten(), out);
       return true;
     });
     Emit(std::move(out));
@@ -316,7 +317,7 @@ void Router::Send(std::vector<raft::Message> messages) {
   p_.network.Send(std::move(messages));
 }
 
-// ---- Beacons
+// ---- Pings
 
 void Router::Tick() {
   const MonoTime now = p_.clock.Now();
@@ -331,24 +332,24 @@ void Router::Tick() {
     bool resting = tick_ - busy_at_ > kIdleElectionTimeouts * p_.election_ticks;
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
-      peer.ways.Tick();
+      peer.paths.Tick();
       Announce(peer, out);
-      bypassed += peer.ways.path().bypassed ? 1 : 0;
-      resting = resting && peer.ways.Calm();
+      bypassed += peer.paths.status().bypassed ? 1 : 0;
+      resting = resting && peer.paths.Calm();
     }
     for (auto& [id, peer] : peers_) {
-      if (!peer.ways.PlanBeacon(resting)) {
+      if (!peer.paths.PlanPing(resting)) {
         continue;
       }
-      EnvelopeHeader header = HeaderOf(peer.ways.NextBeacon(now));
-      for (const Lane lane : {Lane::kMessages, Lane::kAppends, Lane::kPosts}) {
-        if (lane != Lane::kPosts || peer.ways.Searches()) {
-          const size_t padding = peer.ways.Pads(lane) ? kBeaconPadding.size() : 0;
-          Pack(peer, Way::Direct(lane), header, Buffer::Static({kBeaconPadding.data(), padding}),
+      EnvelopeHeader header = HeaderOf(peer.paths.NextPing(now));
+      for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
+        if (channel != Channel::kPosts || peer.paths.Searches()) {
+          const size_t padding = peer.paths.Pads(channel) ? kPingPadding.size() : 0;
+          Pack(peer, Path::Direct(channel), header, Buffer::Static({kPingPadding.data(), padding}),
                out);
         }
       }
-      if (peer.ways.Searches()) {
+      if (peer.paths.Searches()) {
         sought.push_back(id);
       }
     }
@@ -361,7 +362,7 @@ void Router::Tick() {
   Emit(std::move(out));
 }
 
-// Sends a beacon to the member `id` through each other member.
+// Sends a ping to the member `id` through each other member.
 void Router::Search(MemberId id, MonoTime now, Output& out) {
   std::string claim = host_->LineageClaimFor(id);
   MutexLock lock(mu_);
@@ -369,23 +370,23 @@ void Router::Search(MemberId id, MonoTime now, Output& out) {
   if (peer == nullptr) {
     return;
   }
-  EnvelopeHeader header = HeaderOf(peer->ways.NextBeacon(now));
-  header.mutable_beacon()->set_lineage_claim(std::move(claim));
+  EnvelopeHeader header = HeaderOf(peer->paths.NextPing(now));
+  header.mutable_ping()->set_lineage_claim(std::move(claim));
   for (const auto& [relay, unused] : peers_) {
     if (relay != id) {
-      Pack(*peer, Way::Through(relay), header, {}, out);
+      Pack(*peer, Path::Through(relay), header, {}, out);
     }
   }
 }
 
-void Router::OnBeacon(const EnvelopeHeader& header, Way way) {
-  const EnvelopeHeader::Beacon& in = header.beacon();
-  Beacon beacon{.tick = in.tick(),
-                .sent = MonoTime(std::max<int64_t>(in.sent_ns(), 0)),
-                .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
-                .held = std::chrono::nanoseconds(std::max<int64_t>(in.held_ns(), 0)),
-                .lossy = in.lossy(),
-                .resting = in.resting()};
+void Router::OnPing(const EnvelopeHeader& header, Path path) {
+  const EnvelopeHeader::Ping& in = header.ping();
+  Ping ping{.tick = in.tick(),
+            .sent = MonoTime(std::max<int64_t>(in.sent_ns(), 0)),
+            .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
+            .held = std::chrono::nanoseconds(std::max<int64_t>(in.held_ns(), 0)),
+            .lossy = in.lossy(),
+            .resting = in.resting()};
   const MonoTime now = p_.clock.Now();
   Output out;
   {
@@ -394,41 +395,42 @@ void Router::OnBeacon(const EnvelopeHeader& header, Way way) {
     if (peer == nullptr) {
       return;
     }
-    for (const EnvelopeHeader::Way& working : in.working()) {
+    for (const EnvelopeHeader::Path& working : in.working()) {
       if (const MemberId via(working.via()); via == raft::kNoMember) {
-        beacon.working.push_back(Way::Direct(LaneOf(working.lane())));
+        ping.working.push_back(Path::Direct(ChannelOf(working.channel())));
       } else if (via != peer->id && peers_.contains(via)) {
-        beacon.working.push_back(Way::Through(via));
+        ping.working.push_back(Path::Through(via));
       }
     }
     if (std::exchange(peer->process, header.origin_process()) != header.origin_process()) {
-      peer->ways = Ways(tick_, p_.election_ticks);
+      peer->paths = PathSelector(tick_, p_.election_ticks);
     }
-    peer->ways.OnBeacon(way, beacon, now);
+    peer->paths.OnPing(path, ping, now);
     if (header.target_process() == process_) {
-      peer->ways.OnReport(beacon, now);
+      peer->paths.OnReport(ping, now);
     }
     Announce(*peer, out);
   }
   Emit(std::move(out));
 }
 
-// Puts a change of the ways to `peer` into effect.
+// Puts a change of the paths to `peer` into effect.
 void Router::Announce(Peer& peer, Output& out) {
-  const std::array<Way, 2> ways{peer.ways.For(Lane::kMessages), peer.ways.For(Lane::kAppends)};
-  if (std::exchange(peer.announced, ways) == ways) {
+  const std::array<Path, 2> paths{peer.paths.For(Channel::kMessages),
+                                  peer.paths.For(Channel::kAppends)};
+  if (std::exchange(peer.announced, paths) == paths) {
     return;
   }
   any_detour_.store(
-      std::ranges::any_of(peers_, [](const auto& entry) { return entry.second.ways.detoured(); }));
-  if (peer.ways.Responds()) {
+      std::ranges::any_of(peers_, [](const auto& entry) { return entry.second.paths.detoured(); }));
+  if (peer.paths.Responds()) {
     out.rerouted.push_back(peer.id);
   }
-  if (const MemberId via = peer.ways.path().via; via != raft::kNoMember) {
+  if (const MemberId via = peer.paths.status().via; via != raft::kNoMember) {
     MS_LOG(kWarn, "the link to a peer is broken; sending through another member")
         .Hex("remote-peer-id", peer.id.value())
         .Hex("relay-member-id", via.value());
-  } else if (peer.ways.detoured()) {
+  } else if (peer.paths.detoured()) {
     MS_LOG(kWarn, "a stream to a peer is broken; sending POST requests instead")
         .Hex("remote-peer-id", peer.id.value());
   } else {
@@ -456,14 +458,14 @@ bool Router::OnMessage(raft::Message message) {
     return true;
   }
   const MemberId origin(header.origin());
-  const Way way =
-      origin == message.from ? Way::Direct(LaneOf(message)) : Way::Through(message.from);
-  if (!Admit(header, way)) {
+  const Path path =
+      origin == message.from ? Path::Direct(ChannelOf(message)) : Path::Through(message.from);
+  if (!Admit(header, path)) {
     return true;
   }
   const Buffer payload = PayloadIn(message);
-  if (header.has_beacon()) {
-    OnBeacon(header, way);
+  if (header.has_ping()) {
+    OnPing(header, path);
   } else if (header.has_request()) {
     Serve(header, payload);
   } else if (header.has_response()) {
@@ -481,41 +483,42 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
   {
     MutexLock lock(mu_);
     const Peer* const target = Find(MemberId(header.target()));
-    const std::optional<Lane> lane = target != nullptr ? target->ways.HopLane() : std::nullopt;
+    const std::optional<Channel> channel =
+        target != nullptr ? target->paths.HopChannel() : std::nullopt;
     // Only the origin may ask for a relay (invariant I2).
-    if (!lane || MemberId(header.origin()) != envelope.from || !peers_.contains(envelope.from)) {
+    if (!channel || MemberId(header.origin()) != envelope.from || !peers_.contains(envelope.from)) {
       return;
     }
     relayed_bytes_.Add(static_cast<double>(PayloadIn(envelope).size()));
-    if (!header.has_beacon()) {
-      Find(envelope.from)->ways.OnRelayed();
+    if (!header.has_ping()) {
+      Find(envelope.from)->paths.OnRelayed();
     }
     envelope.from = self_;
     envelope.to = target->id;
-    envelope.index = Index(static_cast<uint64_t>(*lane));
+    envelope.index = Index(static_cast<uint64_t>(*channel));
     out.envelopes.push_back(std::move(envelope));
   }
   Emit(std::move(out));
 }
 
 // Checks the origin of an envelope (invariant I3). The network has checked only the last hop.
-bool Router::Admit(const EnvelopeHeader& header, Way way) {
+bool Router::Admit(const EnvelopeHeader& header, Path path) {
   const MemberId origin(header.origin());
   const bool refused = host_->Refuses(origin);
   {
     MutexLock lock(mu_);
     Peer* const peer = Find(origin);
     if (peer == nullptr || header.origin_process() == 0 ||
-        (way.relayed() && !peers_.contains(way.via))) {
+        (path.relayed() && !peers_.contains(path.via))) {
       return false;
     }
     if (!refused && header.origin_process() == peer->process) {
-      peer->ways.OnData(way);
-      return header.has_beacon() || header.target_process() == process_;
+      peer->paths.OnData(path);
+      return header.has_ping() || header.target_process() == process_;
     }
   }
-  return header.has_beacon() &&
-         (!way.relayed() || host_->AdmitLineage(origin, header.beacon().lineage_claim()).ok());
+  return header.has_ping() &&
+         (!path.relayed() || host_->AdmitLineage(origin, header.ping().lineage_claim()).ok());
 }
 
 bool Router::Deliver(MemberId origin, const Buffer& payload) {
@@ -545,12 +548,12 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
     const Peer* const peer = Find(to);
     if (peer != nullptr && peer->process != 0 && !refused && calls_.size() < kCallsMax &&
         call.body.size() <= kCallBytesMax &&
-        (renews || (peer->ways.Troubled() && peer->ways.Responds()))) {
+        (renews || (peer->paths.Troubled() && peer->paths.Responds()))) {
       const uint64_t id = ++last_call_;
       OpenCall& open =
           calls_[id] = {to, peer->process, call, p_.clock.Now() + timeout, 0, std::move(done)};
       done = [this, to, id](StatusOr<CallResponse> result) { Complete(to, id, std::move(result)); };
-      if (peer->ways.Responds()) {
+      if (peer->paths.Responds()) {
         PackCall(*peer, id, open, out);
       }
       open.dialed = out.envelopes.empty();
@@ -572,7 +575,7 @@ void Router::PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out) 
   request.set_content_type(open.call.content_type);
   request.set_authorization(open.call.authorization);
   const Buffer body = Buffer::Copy(open.call.body);
-  Pack(to, to.ways.For(StreamForBody(body)), header, body, out);
+  Pack(to, to.paths.For(StreamForBody(body)), header, body, out);
 }
 
 void Router::TickCalls(MonoTime now, Output& out) {
@@ -586,13 +589,13 @@ void Router::TickCalls(MonoTime now, Output& out) {
       if (open.deadline <= now) {
         failed.emplace_back(open.to, id, absl::DeadlineExceededError("timeout"));
       } else if (peer == nullptr || peer->process != open.process ||
-                 (!renews && peer->ways.Silent())) {
+                 (!renews && peer->paths.Silent())) {
         failed.emplace_back(open.to, id, Unavailable("the contact with the member was lost"));
-      } else if (renews && peer->ways.MayHaveLost() && tick_ - open.sent_at >= kRepeatTicks) {
-        if (peer->ways.Responds()) {
+      } else if (renews && peer->paths.MayHaveLost() && tick_ - open.sent_at >= kRepeatTicks) {
+        if (peer->paths.Responds()) {
           PackCall(*peer, id, open, out);
         }
-        // With a wrong MTU, all ways may be stuck behind entries while a small request passes.
+        // With a wrong MTU, all paths may be stuck behind entries while a small request passes.
         if (!std::exchange(open.dialed, true)) {
           to_dial.emplace_back(open.to, id, open.call, open.deadline - now);
         }
@@ -642,7 +645,7 @@ void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
       MutexLock lock(mu_);
       serving_.erase({process, id});
       if (const Peer* const peer = Find(origin); peer != nullptr && peer->process == process) {
-        Pack(*peer, peer->ways.For(StreamForBody(payload)), reply, payload, out);
+        Pack(*peer, peer->paths.For(StreamForBody(payload)), reply, payload, out);
       }
     }
     Emit(std::move(out));

@@ -1,8 +1,9 @@
 // The router lies between a member and its network, and bypasses broken links. While a stream to a
 // peer delivers nothing, Raft messages and calls travel in envelopes (envelope.h): on a connection
-// that this member dials, or through a third member. Ways (ways.h) makes that choice for each peer.
+// that this member dials, or through a third member. PathSelector (path_selector.h) makes that
+// choice for each peer.
 //
-// Invariants  I1 A Raft message is sent on one way only, so the router never duplicates it.
+// Invariants  I1 A Raft message is sent on one path only, so the router never duplicates it.
 //             I2 An envelope passes at most one relay.
 //             I3 An envelope's content is delivered only if its origin is a member of this lineage,
 //                and only to the process for which it was meant.

@@ -178,7 +178,7 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
   }
   std::vector<raft::Message> messages;
   const Status status = request.decoder->Feed(bytes, &messages);
-  reader_events_.OnMessages(type_ == StreamType::kMessage ? Lane::kMessages : Lane::kAppends,
+  reader_events_.OnMessages(type_ == StreamType::kMessage ? Channel::kMessages : Channel::kAppends,
                             std::move(messages), bytes.size());
   if (!status.ok()) {
     Lost(request, std::string(Message(status)));

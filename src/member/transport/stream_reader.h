@@ -28,7 +28,7 @@ class ReaderEvents {
   virtual ~ReaderEvents() = default;
   // Delivers the Raft messages that were decoded from the latest input. `bytes` is the size of that
   // input, for metrics.
-  virtual void OnMessages(Lane lane, std::vector<raft::Message> messages, size_t bytes) = 0;
+  virtual void OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) = 0;
   // Reports that the connection to `url` was refused.
   virtual void OnRefused(const net::Url& url) = 0;
 };

@@ -14,8 +14,8 @@ namespace {
 // bytes. Further messages for a slow peer then stay in the StreamWriter's queue, whose size is
 // limited.
 constexpr size_t kWindowBytes = 1 << 20;
-// Keepalive frames begin only when even the beacon of a resting member (ways.h) is overdue.
-constexpr int kIdleIntervalsWithBeacons = 4;
+// Keepalive frames begin only when even the ping of a resting member (path_selector.h) is overdue.
+constexpr int kIdleIntervalsWithPings = 4;
 
 }  // namespace
 
@@ -142,7 +142,7 @@ void StreamWriter::Flush() {
 }
 
 void StreamWriter::SendHeartbeat() {
-  if (idle_intervals_ < (takes_envelopes_ ? kIdleIntervalsWithBeacons : 1)) {
+  if (idle_intervals_ < (takes_envelopes_ ? kIdleIntervalsWithPings : 1)) {
     ++idle_intervals_;
   } else if (up() && stream_->unsent_bytes() == 0) {
     BufferChain out;

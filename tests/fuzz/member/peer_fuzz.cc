@@ -121,7 +121,7 @@ class PeerPort : private net::SessionHost,
   void OnSent(size_t) override {}
   void OnDropped(size_t) override {}
   void OnRefused(const net::Url&) override {}
-  void OnMessages(transport::Lane, std::vector<raft::Message> messages, size_t) override {
+  void OnMessages(transport::Channel, std::vector<raft::Message> messages, size_t) override {
     for (raft::Message& message : messages) {
       if (message.to == identity_.self) {  // transport::Link makes the same check.
         rig_.peers.host->OnMessage(std::move(message));

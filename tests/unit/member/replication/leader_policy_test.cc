@@ -16,8 +16,8 @@ using std::chrono::milliseconds;
 class PlacedPeers : public testing::SilentPeers {
  public:
   MonoTime ActiveSince(MemberId) const override { return MonoTime{0}; }
-  transport::Path PathTo(MemberId) const override { return path; }
-  transport::Path path{.round_trip = milliseconds(1)};
+  transport::PathStatus PathTo(MemberId) const override { return path; }
+  transport::PathStatus path{.round_trip = milliseconds(1)};
 };
 
 class LeaderPolicyTest : public ContextFixture<PlacedPeers> {
@@ -28,7 +28,7 @@ class LeaderPolicyTest : public ContextFixture<PlacedPeers> {
     Fitness fitness{.known = true, .independent = true, .round_trip = milliseconds(1)};
     bool up = true;
     bool gets_entries = true;
-    bool outranked = false;
+    bool low_priority = false;
   };
 
   void Step(const raft::Message& message) {
@@ -43,7 +43,7 @@ class LeaderPolicyTest : public ContextFixture<PlacedPeers> {
     } else if (message.type == Type::kVote) {
       response.type = Type::kVoteResp;
     } else if (message.type == Type::kHeartbeat) {
-      peer.outranked = message.reject;
+      peer.low_priority = message.reject;
       response.type = Type::kHeartbeatResp;
       response.context = message.context;
       peer.fitness.WriteTo(response);
@@ -221,9 +221,9 @@ TEST_F(LeaderPolicyTest, AConditionThatHasEndedSinceTheOperatorsChoiceCountsAsNe
 
 TEST_F(LeaderPolicyTest, LeavesLossyLinksOnlyForSoundOnes) {
   TakeOver(kRequested);
-  peers_.path.lossy = two_.fitness.impaired = three_.fitness.impaired = true;
+  peers_.path.lossy = two_.fitness.poor_links = three_.fitness.poor_links = true;
   EXPECT_EQ(Pass(100), kUnknown);
-  three_.fitness.impaired = false;
+  three_.fitness.poor_links = false;
   EXPECT_EQ(Pass(95), kUnknown);
   EXPECT_EQ(Pass(10), kLossy);
   EXPECT_TRUE(Leads());
@@ -250,12 +250,12 @@ TEST_F(LeaderPolicyTest, MovesToTheMemberThatNeedsNoRelay) {
 TEST_F(LeaderPolicyTest, ADistantFollowerIsToldSoAndIsTheLastResort) {
   two_.fitness.round_trip = milliseconds(100);
   TakeOver();
-  EXPECT_TRUE(two_.outranked);
-  EXPECT_FALSE(three_.outranked);
+  EXPECT_TRUE(two_.low_priority);
+  EXPECT_FALSE(three_.low_priority);
   EXPECT_EQ(policy_.BestSuccessor(), MemberId(3));
   three_.up = false;
   Pass(20);
-  EXPECT_FALSE(two_.outranked);
+  EXPECT_FALSE(two_.low_priority);
   EXPECT_EQ(policy_.BestSuccessor(), MemberId(2));
 }
 

@@ -152,14 +152,14 @@ TEST(NetworkTest, APauseOfThisMemberIsNotThePeersSilence) {
   EXPECT_EQ(a.network->ActiveSince(b.id), since);
 }
 
-TEST(NetworkTest, EachLaneCarriesEnvelopesInOrder) {
+TEST(NetworkTest, EachChannelCarriesEnvelopesInOrder) {
   Node a(1), b(2);
   StartAll({&a, &b});
   ASSERT_TRUE(AllConnected({&a, &b}));
-  for (const Lane lane : {Lane::kMessages, Lane::kAppends, Lane::kPosts}) {
+  for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
     std::vector<Message> sent;
     for (size_t i = 1; i <= 20; ++i) {
-      sent.push_back(Numbered(kEnvelopeType, a, b, static_cast<uint64_t>(lane)));
+      sent.push_back(Numbered(kEnvelopeType, a, b, static_cast<uint64_t>(channel)));
       sent.back().entries = {{.data = Buffer::Copy(std::string(i * 10'000, '\0'))}};
       a.network->SendEnvelopes({sent.back()});
     }

@@ -1,4 +1,4 @@
-// Tests three routers on a network in memory, in which a test can break each lane.
+// Tests three routers on a network in memory, in which a test can break each channel.
 #include "member/transport/router.h"
 
 #include <gtest/gtest.h>
@@ -26,14 +26,16 @@ constexpr MemberId kA{1}, kB{2}, kC{3};
 constexpr int kElection = 10;
 constexpr int kSwitch = 6;  // A detour must be in use after this many ticks.
 
-Lane LaneTakenBy(const Message& m) {
-  return IsEnvelope(m) ? LaneOf(m) : m.type == MessageType::kApp ? Lane::kAppends : Lane::kMessages;
+Channel ChannelTakenBy(const Message& m) {
+  return IsEnvelope(m)                 ? ChannelOf(m)
+         : m.type == MessageType::kApp ? Channel::kAppends
+                                       : Channel::kMessages;
 }
 bool BetweenAAndB(const Message& m) {
   return m.from != kC && m.to != kC;
 }
 bool AppendsToB(const Message& m) {
-  return m.from == kA && m.to == kB && LaneTakenBy(m) == Lane::kAppends;
+  return m.from == kA && m.to == kB && ChannelTakenBy(m) == Channel::kAppends;
 }
 
 class RouterTest : public ::testing::Test {
@@ -113,7 +115,7 @@ class RouterTest : public ::testing::Test {
                             });
     Deliver();
   }
-  Path PathToB() { return At(kA).router->PathTo(kB); }
+  PathStatus PathToB() { return At(kA).router->PathTo(kB); }
   void Heal() {
     drops_ = [](const Message&) { return false; };
   }
@@ -176,7 +178,7 @@ TEST_F(RouterTest, BypassesACutLinkUntilItIsSteady) {
   EXPECT_EQ(MetricValue(At(kA).metrics, "mainstay_peer_links_bypassed"), 0);
 }
 
-TEST_F(RouterTest, OnlyAnIdleMemberSkipsBeacons) {
+TEST_F(RouterTest, OnlyAnIdleMemberSkipsPings) {
   const int busy = SentByAIn(2 * kElection);
   Rest();
   EXPECT_EQ(SentByAIn(2 * kElection), busy / 4);
@@ -208,7 +210,9 @@ TEST_F(RouterTest, BypassesOnlyTheBrokenDirection) {
 }
 
 TEST_F(RouterTest, AMemberThatNobodyCanDialIsStillReached) {
-  drops_ = [](const Message& m) { return (LaneTakenBy(m) == Lane::kPosts ? m.to : m.from) == kB; };
+  drops_ = [](const Message& m) {
+    return (ChannelTakenBy(m) == Channel::kPosts ? m.to : m.from) == kB;
+  };
   Pass(kSwitch);
   EXPECT_TRUE(Reaches(kB, kA) && Reaches(kB, kC));
   Pass(10 * kElection);
@@ -221,7 +225,7 @@ TEST_F(RouterTest, AMemberThatNobodyCanDialIsStillReached) {
 TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
   drops_ = AppendsToB;
   for (int i = 0; i < 10 * kElection; ++i) {
-    At(kB).wire.router->OnData(kA, Lane::kAppends);
+    At(kB).wire.router->OnData(kA, Channel::kAppends);
     Pass(1);
   }
   EXPECT_FALSE(PathToB().bypassed || PathToB().lossy || PathToB().unsteady);
@@ -233,12 +237,12 @@ TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
 
 TEST_F(RouterTest, DoesNotReturnToALinkThatPassesOnlySmallPackets) {
   CutAndIntercept();
-  std::map<Lane, MonoTime> stuck_until;
+  std::map<Channel, MonoTime> stuck_until;
   drops_ = [&](const Message& m) {
     if (BetweenAAndB(m) && !m.entries.empty() && m.entries[0].data.size() > 9000) {
-      stuck_until[LaneTakenBy(m)] = clock_.Now() + std::chrono::milliseconds(800);
+      stuck_until[ChannelTakenBy(m)] = clock_.Now() + std::chrono::milliseconds(800);
     }
-    return BetweenAAndB(m) && clock_.Now() < stuck_until[LaneTakenBy(m)];
+    return BetweenAAndB(m) && clock_.Now() < stuck_until[ChannelTakenBy(m)];
   };
   Pass(10 * kElection);
   EXPECT_EQ(At(kA).CountOf(kB, "connected"), 1u);
@@ -325,7 +329,7 @@ TEST_F(RouterTest, ACallEndsAtItsDeadlineOrWithEitherProcess) {
   EXPECT_EQ(result_, "error");
 }
 
-TEST_F(RouterTest, OneLateBeaconMakesALinkUnsteadyButNotLossy) {
+TEST_F(RouterTest, OneLatePingMakesALinkUnsteadyButNotLossy) {
   drops_ = AppendsToB;
   Pass(1);
   Heal();

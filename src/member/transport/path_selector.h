@@ -1,10 +1,10 @@
-// Ways finds out which ways to one peer work, and chooses among them. A way is a direct Lane, or a
-// third member that relays. Both members send a beacon on each stream at every tick, and on all other
-// ways while they are in doubt. Each beacon lists the ways that work in the opposite direction.
-// An idle member rests, which means that it skips most beacons.
+// PathSelector finds out which paths to one peer work, and chooses among them. A path is a direct
+// Channel, or a third member that relays. Both members send a ping on each stream at every tick,
+// and on all other paths while they are in doubt. Each ping lists the paths that work in the
+// opposite direction. An idle member rests, which means that it skips most pings.
 //
-// Invariants  I1 A way counts as broken only if it is silent while another way delivers newer
-//                beacons. A peer that is dead, paused or flooded therefore causes no detour.
+// Invariants  I1 A path counts as broken only if it is silent while another path delivers newer
+//                pings. A peer that is dead, paused or flooded therefore causes no detour.
 //             I2 Waiting is counted in this member's ticks, so its own pause does not count.
 // Threads     Not thread-safe.
 // Sources     docs/internals/relay.md.
@@ -23,46 +23,46 @@
 
 namespace mainstay::transport {
 
-inline constexpr std::array<Lane, 2> kStreamLanes{Lane::kMessages, Lane::kAppends};
+inline constexpr std::array<Channel, 2> kStreamChannels{Channel::kMessages, Channel::kAppends};
 
-// Ways sort in order of preference.
-struct Way {
-  static Way Direct(Lane on) { return {.lane = on}; }
-  static Way Through(MemberId relay) { return {.via = relay}; }
+// Paths sort in order of preference.
+struct Path {
+  static Path Direct(Channel on) { return {.channel = on}; }
+  static Path Through(MemberId relay) { return {.via = relay}; }
   bool relayed() const { return via != raft::kNoMember; }
-  bool is_stream() const { return !relayed() && lane != Lane::kPosts; }
-  friend auto operator<=>(const Way&, const Way&) = default;
+  bool is_stream() const { return !relayed() && channel != Channel::kPosts; }
+  friend auto operator<=>(const Path&, const Path&) = default;
 
   MemberId via{};
-  Lane lane = Lane::kMessages;  // It has no meaning for a relayed way.
+  Channel channel = Channel::kMessages;  // It has no meaning for a relayed path.
 };
 
-// See mainstay.EnvelopeHeader.Beacon.
-struct Beacon {
+// See mainstay.EnvelopeHeader.Ping.
+struct Ping {
   int64_t tick = 0;
   MonoTime sent{};
   MonoTime echo{};
   std::chrono::nanoseconds held{};
-  std::vector<Way> working{};
+  std::vector<Path> working{};
   bool lossy = false;
   bool resting = false;
 };
 
-class Ways {
+class PathSelector {
  public:
   // `tick` is the owner's count of heartbeat intervals, which must outlive this object.
-  Ways(const int64_t& tick, int64_t election_ticks);
+  PathSelector(const int64_t& tick, int64_t election_ticks);
 
   // ---- Input
 
   // Must be called after each increase of the tick count.
   void Tick();
-  // Records that something from the peer has arrived on `way`.
-  void OnData(Way way);
-  // Records that a beacon has arrived on `way`.
-  void OnBeacon(Way way, const Beacon& beacon, MonoTime now);
-  // Takes in the report of a beacon that is meant for this process, and may choose other ways.
-  void OnReport(const Beacon& beacon, MonoTime now);
+  // Records that something from the peer has arrived on `path`.
+  void OnData(Path path);
+  // Records that a ping has arrived on `path`.
+  void OnPing(Path path, const Ping& ping, MonoTime now);
+  // Takes in the report of a ping that is meant for this process, and may choose other paths.
+  void OnReport(const Ping& ping, MonoTime now);
   // Records that this member has relayed a message or a call of the peer.
   void OnRelayed() { relayed_at_ = *tick_; }
   // Records that a connection was lost or replaced.
@@ -73,25 +73,25 @@ class Ways {
     reported_at_ = kLongAgo;
   }
 
-  // ---- Beacons to send
+  // ---- Pings to send
 
   // Returns true if nothing has been wrong with this link for some time.
   bool Calm() const;
-  // Returns true if this tick has a beacon. Must be called once after each Tick().
-  bool PlanBeacon(bool resting);
-  Beacon NextBeacon(MonoTime now) const;
-  // Returns true if this tick's beacon must be sent on all ways, and not only on the streams.
+  // Returns true if this tick has a ping. Must be called once after each Tick().
+  bool PlanPing(bool resting);
+  Ping NextPing(MonoTime now) const;
+  // Returns true if this tick's ping must be sent on all paths, and not only on the streams.
   bool Searches() const;
-  // Returns true if this tick's beacon on `lane` must be larger than a packet.
-  bool Pads(Lane lane) const;
+  // Returns true if this tick's ping on `channel` must be larger than a packet.
+  bool Pads(Channel channel) const;
 
   // ---- Results
 
-  // Returns the way for the traffic that normally uses the lane `stream`.
-  Way For(Lane stream) const { return chosen_.at(static_cast<size_t>(stream)); }
+  // Returns the path for the traffic that normally uses the channel `stream`.
+  Path For(Channel stream) const { return chosen_.at(static_cast<size_t>(stream)); }
   bool detoured() const { return !chosen_[0].is_stream() || !chosen_[1].is_stream(); }
-  // Returns the lane for one hop of relayed traffic, or nullopt if no direct lane works.
-  std::optional<Lane> HopLane() const;
+  // Returns the channel for one hop of relayed traffic, or nullopt if no direct channel works.
+  std::optional<Channel> HopChannel() const;
   // Returns true if the peer's reports are arriving right now.
   bool Responds() const { return Since(reported_at_) <= PatienceFor(peer_rests_); }
   // Returns true if the peer's router has not been heard for an election timeout.
@@ -100,38 +100,38 @@ class Ways {
   bool Troubled() const { return Since(troubled_at_) <= steady_; }
   // Returns true if envelopes may recently have been lost.
   bool MayHaveLost() const { return Troubled() || Since(interrupted_at_) <= election_; }
-  // Returns since when beacons have been arriving on other ways than the streams, or kNever.
+  // Returns since when pings have been arriving on other paths than the streams, or kNever.
   MonoTime detour_heard_since() const { return detour_heard_since_; }
-  Path path() const;
+  PathStatus status() const;
 
  private:
   static constexpr int64_t kLongAgo = INT64_MIN / 2;
   struct Incoming {
     int64_t data_at = kLongAgo;
-    int64_t peer_tick = 0;  // The tick of the newest beacon on this way.
-    bool resting = false;   // That beacon announced a rest.
-    // When the copy of a beacon that has arrived on another way becomes late.
+    int64_t peer_tick = 0;  // The tick of the newest ping on this path.
+    bool resting = false;   // That ping announced a rest.
+    // When the copy of a ping that has arrived on another path becomes late.
     MonoTime due = kNever;
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
   int64_t PatienceFor(bool resting) const { return resting ? rest_ + 1 : patience_; }
-  // Returns true if `way` is broken, or will be if it stays silent for `ahead` more ticks.
-  bool Lags(const Incoming& way, int64_t ahead) const;
+  // Returns true if `path` is broken, or will be if it stays silent for `ahead` more ticks.
+  bool Lags(const Incoming& path, int64_t ahead) const;
   bool InDoubt() const;
   void CountDelays();
-  Way Choose(Lane stream) const;
+  Path Choose(Channel stream) const;
 
   // Fields that end in `_at_` and the limits below are in this member's ticks.
   const int64_t* tick_;
   int64_t election_;
-  int64_t patience_;  // How long a way may be silent.
-  int64_t rest_;      // The time between the beacons of a resting member.
-  int64_t steady_;    // How long a better way must work before the traffic returns to it.
+  int64_t patience_;  // How long a path may be silent.
+  int64_t rest_;      // The time between the pings of a resting member.
+  int64_t steady_;    // How long a better path must work before the traffic returns to it.
   int64_t memory_;    // How long delays and a silent peer are of interest.
 
   // From the peer to this member.
-  std::map<Way, Incoming> incoming_;
+  std::map<Path, Incoming> incoming_;
   int64_t newest_tick_ = 0;
   MonoTime newest_sent_{}, newest_arrived_{};
   int64_t heard_at_;
@@ -144,14 +144,14 @@ class Ways {
   int64_t relayed_at_ = kLongAgo;
 
   // From this member to the peer.
-  std::map<Way, int64_t> working_;  // For each working way, the tick since which it works.
-  std::array<Way, 2> chosen_{Way::Direct(Lane::kMessages), Way::Direct(Lane::kAppends)};
+  std::map<Path, int64_t> working_;  // For each working path, the tick since which it works.
+  std::array<Path, 2> chosen_{Path::Direct(Channel::kMessages), Path::Direct(Channel::kAppends)};
   int64_t report_tick_ = 0;
   int64_t reported_at_ = kLongAgo;
   bool reported_lossy_ = false;
   bool peer_rests_ = false;
   int64_t rested_at_ = kLongAgo;
-  int64_t next_beacon_at_ = kLongAgo;
+  int64_t next_ping_at_ = kLongAgo;
   MonoTime echo_ = MonoTime::min();
   int64_t echoed_at_;
   std::deque<std::chrono::nanoseconds> round_trips_;

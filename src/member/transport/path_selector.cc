@@ -1,0 +1,249 @@
+#include "member/transport/path_selector.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace mainstay::transport {
+namespace {
+
+// The copies of one ping arrive at different times, so a lag of one ping means nothing.
+constexpr int64_t kLagPingsMin = 2;
+// A link is lossy after this many delays in a short time.
+constexpr size_t kLossyDelays = 4;
+// The round-trip time is the least of this many samples, which leaves out the time in queues.
+constexpr size_t kRoundTripSamples = 8;
+
+}  // namespace
+
+PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
+    : tick_(&tick),
+      election_(election_ticks),
+      patience_(std::max<int64_t>(2, election_ticks * 3 / 10)),
+      rest_(std::max<int64_t>(1, std::min(election_ticks * 4 / 10, election_ticks - 5))),
+      steady_(3 * election_ticks),
+      memory_(5 * election_ticks),
+      heard_at_(tick),
+      echoed_at_(tick),
+      direct_at_(tick) {
+  for (const Channel channel : kStreamChannels) {
+    // Give the streams time to open.
+    incoming_[Path::Direct(channel)].data_at = tick;
+    working_[Path::Direct(channel)] = tick;
+  }
+}
+
+// ---- From the peer to this member
+
+void PathSelector::OnData(Path path) {
+  incoming_[path].data_at = *tick_;
+  // A peer without a Router sends data too, but only on the streams.
+  if (!path.is_stream()) {
+    heard_at_ = detour_heard_at_ = *tick_;
+  }
+}
+
+void PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
+  OnData(path);
+  heard_at_ = *tick_;
+  Incoming& incoming = incoming_[path];
+  if (incoming.peer_tick != 0 && now > incoming.due) {
+    late_at_ = *tick_;
+  }
+  incoming.resting = ping.resting;
+  incoming.peer_tick = std::max(incoming.peer_tick, ping.tick);
+  if (!path.is_stream()) {
+    detour_heard_since_ = std::min(detour_heard_since_, now);
+  }
+  if (ping.tick > newest_tick_) {
+    const auto interval = (ping.sent - newest_sent_) / (ping.tick - newest_tick_);
+    for (const Channel channel : kStreamChannels) {
+      MonoTime& due = incoming_[Path::Direct(channel)].due;
+      due = std::min(due, now + interval / 2);
+    }
+    newest_tick_ = ping.tick;
+    newest_sent_ = ping.sent;
+    newest_arrived_ = now;
+  }
+  incoming.due = kNever;
+}
+
+bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
+  return Since(path.data_at) + ahead > PatienceFor(path.resting) &&
+         newest_tick_ - path.peer_tick >= kLagPingsMin;
+}
+
+// Counts a delay when a stream falls behind, and again for each election timeout that this lasts.
+void PathSelector::CountDelays() {
+  const bool delayed = Responds() && std::ranges::any_of(kStreamChannels, [this](Channel channel) {
+                         return Lags(incoming_.at(Path::Direct(channel)), /*ahead=*/1);
+                       });
+  const bool continues = std::exchange(delayed_, delayed);
+  if (!delayed || (continues && Since(delays_.back()) < election_)) {
+    return;
+  }
+  delays_.push_back(*tick_);
+  if (delays_.size() == kLossyDelays) {
+    if (Since(delays_.front()) <= memory_) {
+      lossy_at_ = *tick_;
+    }
+    delays_.pop_front();
+  }
+}
+
+bool PathSelector::Calm() const {
+  return !reported_lossy_ &&
+         Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_, relayed_at_})) >
+             steady_;
+}
+
+bool PathSelector::PlanPing(bool resting) {
+  if (resting) {
+    rested_at_ = *tick_;
+    if (*tick_ < next_ping_at_) {
+      return false;
+    }
+  }
+  next_ping_at_ = *tick_ + (resting ? rest_ : 1);
+  return true;
+}
+
+Ping PathSelector::NextPing(MonoTime now) const {
+  Ping ping{.tick = *tick_,
+            .sent = now,
+            .echo = newest_sent_,
+            .held = now - newest_arrived_,
+            .lossy = Since(lossy_at_) <= memory_,
+            .resting = rested_at_ == *tick_};
+  for (const auto& [path, incoming] : incoming_) {
+    if (!Lags(incoming, /*ahead=*/0)) {
+      ping.working.push_back(path);
+    }
+  }
+  return ping;
+}
+
+void PathSelector::Tick() {
+  CountDelays();
+  if (Since(detour_heard_at_) >= election_) {
+    detour_heard_since_ = kNever;
+  }
+  if (Silent()) {
+    // The peer may come back as a program that knows only the streams.
+    working_.clear();
+    chosen_ = {Path::Direct(Channel::kMessages), Path::Direct(Channel::kAppends)};
+    reported_lossy_ = false;
+  }
+  if (Since(echoed_at_) > election_) {
+    round_trips_.clear();
+  }
+  if (!detoured()) {
+    direct_at_ = *tick_;
+  }
+  if (InDoubt()) {
+    doubted_at_ = troubled_at_ = *tick_;
+  } else if (delayed_) {
+    troubled_at_ = *tick_;
+  }
+}
+
+// ---- From this member to the peer
+
+void PathSelector::OnReport(const Ping& ping, MonoTime now) {
+  if (ping.tick <= report_tick_) {
+    return;
+  }
+  report_tick_ = ping.tick;
+  reported_at_ = *tick_;
+  reported_lossy_ = ping.lossy;
+  peer_rests_ = ping.resting;
+  if (Since(rested_at_) <= patience_) {
+    // There may be no new ping to echo. If one was lost, the peer notices that and searches.
+    echoed_at_ = *tick_;
+  }
+  if (ping.echo > echo_ && ping.echo <= now) {
+    echo_ = ping.echo;
+    echoed_at_ = *tick_;
+    round_trips_.push_back(std::max(now - ping.echo, ping.held) - ping.held);
+    if (round_trips_.size() > kRoundTripSamples) {
+      round_trips_.pop_front();
+    }
+  }
+  std::erase_if(working_, [&ping](const auto& entry) {
+    return std::ranges::count(ping.working, entry.first) == 0;
+  });
+  for (const Path path : ping.working) {
+    working_.try_emplace(path, *tick_);
+  }
+  chosen_ = {Choose(Channel::kMessages), Choose(Channel::kAppends)};
+}
+
+// Keeps a working path until a better one has been steady. Replaces a broken path with the one that
+// has worked for the longest time.
+Path PathSelector::Choose(Channel stream) const {
+  const Path current = For(stream);
+  std::optional<Path> oldest;
+  for (const auto& [path, since] : working_) {
+    // The streams stay apart, so that appends cannot block the heartbeats.
+    if (path.is_stream() && path.channel != stream) {
+      continue;
+    }
+    if (path == current || (!path.relayed() && Since(since) >= steady_)) {
+      return path;
+    }
+    if (!oldest || since < working_.at(*oldest)) {
+      oldest = path;
+    }
+  }
+  return oldest.value_or(current);
+}
+
+bool PathSelector::InDoubt() const {
+  // A resting member learns of a lost ping from the peer's search.
+  const bool sought = Since(rested_at_) <= patience_ && Since(detour_heard_at_) <= 1;
+  return sought || Since(echoed_at_) > PatienceFor(peer_rests_) || detoured() ||
+         !working_.contains(chosen_[0]) || !working_.contains(chosen_[1]);
+}
+
+// The search outlasts the doubt, because the first report on a detour may predate the peer's
+// verdict.
+bool PathSelector::Searches() const {
+  return Since(doubted_at_) <= patience_ &&
+         (Since(heard_at_) <= memory_ || *tick_ % election_ == 0);
+}
+
+// A channel that passes only small packets must not look steady while it carries nothing but pings.
+bool PathSelector::Pads(Channel channel) const {
+  const Path path = Path::Direct(channel);
+  return detoured() && *tick_ % election_ == 0 && working_.contains(path) &&
+         std::ranges::count(chosen_, path) == 0;
+}
+
+std::optional<Channel> PathSelector::HopChannel() const {
+  if (report_tick_ == 0) {
+    return std::nullopt;
+  }
+  for (const Path path :
+       {For(Channel::kAppends), Path::Direct(Channel::kAppends), Path::Direct(Channel::kPosts)}) {
+    if (!path.relayed() && working_.contains(path)) {
+      return path.channel;
+    }
+  }
+  return std::nullopt;
+}
+
+PathStatus PathSelector::status() const {
+  PathStatus out{.lossy = reported_lossy_ || Since(lossy_at_) <= memory_,
+                 .via = std::max(chosen_[0].via, chosen_[1].via)};
+  out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
+  out.unsteady = delayed_ || Since(late_at_) <= steady_;
+  const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
+  out.busy =
+      Since(appends.data_at) <= 1 && newest_tick_ - appends.peer_tick > patience_ && !out.lossy;
+  out.dependent = Since(relayed_at_) <= memory_ + election_;
+  if (!round_trips_.empty()) {
+    out.round_trip = std::ranges::min(round_trips_);
+  }
+  return out;
+}
+
+}  // namespace mainstay::transport
