@@ -263,12 +263,6 @@ TxnParts EncodeDeleteParts(const ResponseHeader& header,
   return {size, std::move(w).FinishParts()};
 }
 
-BufferChain EncodeTxn(const ResponseHeader& header,
-                      const mvcc::TxnResult& result,
-                      BufferArena* arena) {
-  return std::move(EncodeTxnParts(header, result, arena).parts.front().bytes);
-}
-
 TxnParts EncodeTxnParts(const ResponseHeader& header,
                         const mvcc::TxnResult& result,
                         BufferArena* arena) {

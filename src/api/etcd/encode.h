@@ -34,12 +34,6 @@ BufferChain EncodePut(const ResponseHeader& header,
 BufferChain EncodeDelete(const ResponseHeader& header,
                          const mvcc::DeleteResult& result,
                          BufferArena* arena);
-// Encodes a TxnResponse. As in etcd, only the outer header is complete. The header of an operation
-// contains just the revision, and the header of a nested transaction is empty.
-// REQUIRES: all ranges in `result` have been read completely.
-BufferChain EncodeTxn(const ResponseHeader& header,
-                      const mvcc::TxnResult& result,
-                      BufferArena* arena);
 // One part of a TxnResponse that is too large to encode at once. The part consists of the encoded
 // `bytes`, followed by the key-values of one large range. The sender reads those key-values from
 // the cursor `rest`.
@@ -52,9 +46,11 @@ struct TxnParts {
   uint64_t size = 0;  // Size of the whole message in bytes.
   std::vector<TxnPart> parts;
 };
-// Like EncodeTxn(), but `result` may contain ranges whose key-values have not been read yet
-// (RangeResult::rest). The encoded message is split wherever such key-values belong, so that the
-// caller can read and insert them while it sends the parts.
+// Encodes a TxnResponse. As in etcd, only the outer header is complete. The header of an operation
+// contains just the revision, and the header of a nested transaction is empty.
+// `result` may contain ranges whose key-values have not been read yet (RangeResult::rest). The
+// encoded message is split wherever such key-values belong, so that the caller can read and insert
+// them while it sends the parts.
 TxnParts EncodeTxnParts(const ResponseHeader& header,
                         const mvcc::TxnResult& result,
                         BufferArena* arena);

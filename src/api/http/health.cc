@@ -13,7 +13,6 @@
 #include "api/rpc/errors.h"
 #include "base/common/http_status.h"
 #include "base/common/json_writer.h"
-#include "base/common/log.h"
 
 namespace mainstay::http {
 namespace {

@@ -5,7 +5,6 @@
 
 #include "api/rpc/auth_state.h"
 #include "api/rpc/handler_util.h"
-#include "base/common/check.h"
 #include "base/common/utf8.h"
 
 namespace mainstay::api {
@@ -41,9 +40,9 @@ void Services::MakeMetrics() {
                          {{"Type", std::string(type)}, {"API", std::string(api)}});
   };
   metrics_.watch_receive_failures = failures("receive", "watch");
-  metrics_.watch_send_failures = failures("send", "watch");
+  failures("send", "watch");  // Always 0. It exists because etcd has it.
   metrics_.keep_alive_receive_failures = failures("receive", "lease-keepalive");
-  metrics_.keep_alive_send_failures = failures("send", "lease-keepalive");
+  failures("send", "lease-keepalive");  // Always 0. It exists because etcd has it.
   metrics_.slow_readers_ended =
       &r.AddCounter("mainstay_readers_ended_total",
                     "Calls that were ended because the client read a large response so slowly "

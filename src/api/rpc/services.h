@@ -80,7 +80,6 @@ struct ServicesMetrics {
   Counter* sent_bytes = nullptr;
   Counter* received_bytes = nullptr;
   Counter* watch_receive_failures = nullptr;
-  Counter* watch_send_failures = nullptr;
   // Time to pass one batch of watch responses to the connection.
   Histogram* watch_send_events = nullptr;
   // Time to pass one batch of watch responses to the connection, divided by the number of responses
@@ -89,7 +88,6 @@ struct ServicesMetrics {
   // Duration of snapshot downloads, during which the store must keep the downloaded state.
   Histogram* snapshot_seconds = nullptr;
   Counter* keep_alive_receive_failures = nullptr;
-  Counter* keep_alive_send_failures = nullptr;
   Counter* slow_readers_ended = nullptr;
 };
 

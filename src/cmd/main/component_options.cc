@@ -4,7 +4,6 @@
 #include <chrono>
 #include <cstdint>
 
-#include "base/common/limits.h"
 #include "base/common/url.h"
 #include "net/grpc/grpc.h"
 

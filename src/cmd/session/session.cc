@@ -15,6 +15,7 @@
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "base/common/time_text.h"
+#include "base/common/variables.h"
 #include "base/env/file_system.h"
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
@@ -28,11 +29,7 @@ namespace {
 constexpr std::string_view kPrefix = "ETCDCTL_";
 
 std::string EnvironmentName(std::string_view flag) {
-  std::string name(kPrefix);
-  for (const char c : flag) {
-    name.push_back(c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c))));
-  }
-  return name;
+  return VariableWithPrefix(std::string(kPrefix), flag);
 }
 
 // Prints a JSON log line to stderr, in the format of etcdctl's logger. `fields` is a JSON object

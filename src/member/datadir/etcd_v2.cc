@@ -15,7 +15,6 @@
 #include "base/common/log.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
-#include "member/state/version.h"
 #include "proto/membershippb/membership.pb.h"
 
 namespace mainstay::member {

@@ -8,7 +8,6 @@
 #include "fmt/format.h"
 
 #include "base/common/fault_injection.h"
-#include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "store/membership/member.h"
 

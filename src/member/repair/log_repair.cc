@@ -7,7 +7,6 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
-#include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "member/datadir/data_dir.h"
 #include "store/membership/member.h"

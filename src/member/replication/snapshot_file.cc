@@ -9,7 +9,6 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/non_key_state.h"
-#include "member/state/version.h"
 #include "store/snapshot/export.h"
 #include "store/snapshot/import.h"
 

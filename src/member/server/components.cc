@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "base/common/coding.h"
-#include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/common/http_status.h"
 #include "base/common/json.h"
 #include "base/common/log.h"
 #include "member/datadir/etcd_v2.h"

@@ -91,7 +91,6 @@ class SpaceState {
   void SetSideBytes(size_t leases, int64_t auth_bytes);
   // Records the largest store for which enough other voters have the disk space to form a quorum.
   void SetQuorumDiskLimit(int64_t bytes) { quorum_disk_limit_.store(bytes); }
-  int64_t quorum_disk_limit() const { return quorum_disk_limit_.load(); }
 
   // ---- Emergency compaction
   CompactionPolicy compaction_policy() const;

@@ -35,10 +35,6 @@ constexpr char kStopControllersNote[] =
     "restored, because their namespace exists and it would duplicate them. Also stop the operators "
     "that manage them. Start them again afterward.";
 
-std::string KeyCountText(int64_t count) {
-  return fmt::format("{} key{}", count, count == 1 ? "" : "s");
-}
-
 int64_t CountRestored(const Plan& plan) {
   return std::ranges::count(plan.items, "", &Item::skip_reason);
 }
@@ -84,7 +80,7 @@ void PrintUndeletePlan(const Plan& plan, const Selection& selection, TextSink pr
   lines.emplace_back(
       "Plan",
       fmt::format(
-          "restore {} and skip {}{}", KeyCountText(restored), std::ssize(plan.items) - restored,
+          "restore {} and skip {}{}", Counted(restored, "key"), std::ssize(plan.items) - restored,
           plan.never_deleted == 0 ? "" : fmt::format("; {} more still exist", plan.never_deleted)));
   print((plan.items.empty() ? "" : "\n") + RenderSummary(lines));
   for (const std::string& note : plan.notes) {
@@ -186,7 +182,7 @@ Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
                      "the question instead, or choose the state with --revision {}",
                      plan.revision));
   }
-  return OperatorAgrees(fmt::format("Restore {}?", KeyCountText(CountRestored(plan))))
+  return OperatorAgrees(fmt::format("Restore {}?", Counted(CountRestored(plan), "key")))
              ? absl::OkStatus()
              : absl::CancelledError("canceled; nothing was restored");
 }
@@ -333,7 +329,7 @@ void PrintUndeleteResult(const Plan& plan,
     }
   }
   const int64_t restored = CountRestored(plan);
-  Out(fmt::format("Restored {} and skipped {}.\n", KeyCountText(restored),
+  Out(fmt::format("Restored {} and skipped {}.\n", Counted(restored, "key"),
                   std::ssize(plan.items) - restored));
   for (const std::string& key : deleted_again) {
     Out(fmt::format("Warning: Kubernetes has deleted {} again.\n", EscapedText(key)));
@@ -346,7 +342,7 @@ Status CheckUndeleteOutcome(const Plan& plan) {
       item != plan.items.end()) {
     return FailedPrecondition(
         fmt::format("{} cannot be restored yet, such as {}: {}",
-                    KeyCountText(std::ranges::count(plan.items, true, &Item::blocked)),
+                    Counted(std::ranges::count(plan.items, true, &Item::blocked), "key"),
                     EscapedText(item->key), item->skip_reason));
   }
   if (CountRestored(plan) == 0 &&

@@ -154,7 +154,8 @@ TEST_F(EncodeTest, TxnWithNestedTxnsEqualsProtobuf) {
     etcdserverpb::TxnResponse wanted;
     RandomTxn(3, &result, &wanted);
     const ResponseHeader header = RandomHeader(wanted.mutable_header());
-    ASSERT_EQ(EncodeTxn(header, result, &arena_).ToString(), wanted.SerializeAsString())
+    const TxnParts encoded = EncodeTxnParts(header, result, &arena_);
+    ASSERT_EQ(encoded.parts.front().bytes.ToString(), wanted.SerializeAsString())
         << "seed " << seed_;
   }
 }
