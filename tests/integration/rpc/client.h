@@ -141,18 +141,12 @@ class WatchStream {
     stream_->Finish();
   }
   // Sends a request to create a watch on `key` that starts at revision `start`.
-  void Create(const std::string& key,
-              int64_t start,
-              const std::string& range_end = "",
-              int64_t id = 0,
-              bool prev_kv = false) {
+  void Create(const std::string& key, int64_t start, const std::string& range_end = "") {
     pb::WatchRequest request;
     pb::WatchCreateRequest* create = request.mutable_create_request();
     create->set_key(key);
     create->set_range_end(range_end);
     create->set_start_revision(start);
-    create->set_watch_id(id);
-    create->set_prev_kv(prev_kv);
     ASSERT_TRUE(stream_->Write(request));
   }
   // Sends a request to cancel the watch `id`.
@@ -167,7 +161,6 @@ class WatchStream {
     request.mutable_progress_request();
     ASSERT_TRUE(stream_->Write(request));
   }
-  void HalfClose() { stream_->WritesDone(); }
   // Returns the next response. If the stream has ended, fails the test and returns an empty one.
   pb::WatchResponse Next() {
     pb::WatchResponse response;

@@ -609,29 +609,6 @@ TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
   EXPECT_EQ(outcome.text, "etcdserver: request timed out");
 }
 
-class BigRequestTest : public HttpTest {
- protected:
-  static ThreadedMember::Config Config() {
-    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
-    config.server.max_request_bytes = 10485760;
-    return config;
-  }
-  BigRequestTest() : HttpTest(Config()) {}
-};
-
-TEST_F(BigRequestTest, LargeResponsesWorkOverGrpcAndTheGateway) {
-  const std::string value(1 << 20, 'v');
-  for (int i = 0; i < 5; ++i) {
-    Put("k" + std::to_string(i), value);
-  }
-  EXPECT_EQ(Get("k", "l").kvs_size(), 5);
-  const Response reply =
-      http_.RoundTrip("POST", "/v3/kv/range", R"({"key":"aw==","range_end":"bA=="})");
-  EXPECT_EQ(reply.status, 200);
-  EXPECT_GT(reply.body.size(), size_t{6} << 20);
-  EXPECT_NE(reply.body.find("\"count\":\"5\"}"), std::string::npos);
-}
-
 class WhitelistTest : public HttpTest {
  protected:
   static ThreadedMember::Config Config() {

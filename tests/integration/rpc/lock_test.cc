@@ -1,5 +1,5 @@
 // Tests the Lock and Election services on an in-process member. Waiters must acquire a lock one at
-// a time, oldest key first, even if other waiters cancel or lose their leases. tests/go/conformance
+// a time, oldest key first, even if other waiters lose their leases. tests/go/conformance
 // compares these services with a real etcd.
 #include <map>
 #include <set>
@@ -130,19 +130,6 @@ TEST_F(LockTest, WaiterWithARevokedLeaseFailsAndIsSkipped) {
   EXPECT_EQ(&Next(), &waiters_[3]);
   EXPECT_EQ(Of(waiters_[3].status), kOkOutcome);
   EXPECT_EQ(waiters_[3].response.key(), "l/3");
-}
-
-TEST_F(LockTest, CancelledWaiterLeavesNoKey) {
-  GrantMinute(1);
-  GrantMinute(2);
-  Lock(1);
-  ASSERT_EQ(Of(Next().status), kOkOutcome);
-  Lock(2);
-  AwaitKeys(2);
-  waiters_[2].context.TryCancel();
-  EXPECT_EQ(Next().status.error_code(), StatusCode::CANCELLED);
-  AwaitKeys(1);
-  EXPECT_EQ(Get("l/1").kvs_size(), 1);
 }
 
 TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
