@@ -1,8 +1,6 @@
 // Tests that roles limit what each user can read and write while authentication is enabled. The
 // tests send gRPC requests with tokens to an in-process member. tests/go/conformance compares all
 // auth calls and errors with a real etcd.
-#include <grpcpp/generic/generic_stub.h>
-
 #include "proto/mainstay/admin.pb.h"
 #include "tests/integration/rpc/client.h"
 
@@ -26,19 +24,6 @@ class AuthTest : public RpcTest {
   }
   AuthTest() : RpcTest(Config()) {}
 
-  template <class Stub, class Request, class Response>
-  Outcome As(const std::string& token,
-             Stub& stub,
-             grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
-             const Request& request,
-             Response* response) {
-    grpc::ClientContext context;
-    SetDeadline(&context);
-    if (!token.empty()) {
-      context.AddMetadata("token", token);
-    }
-    return Of((stub.*method)(&context, request, response));
-  }
   std::string LogIn(const std::string& name) {
     pb::AuthenticateRequest request;
     request.set_name(name);
@@ -84,13 +69,13 @@ class AuthTest : public RpcTest {
     request.set_key(key);
     request.set_range_end(end);
     pb::RangeResponse response;
-    return As(token, *kv_, &pb::KV::Stub::Range, request, &response);
+    return Call(*kv_, &pb::KV::Stub::Range, request, &response, token);
   }
   Outcome Write(const std::string& token, const std::string& key) {
     pb::PutRequest request;
     request.set_key(key);
     pb::PutResponse response;
-    return As(token, *kv_, &pb::KV::Stub::Put, request, &response);
+    return Call(*kv_, &pb::KV::Stub::Put, request, &response, token);
   }
 
   std::string user_token_, root_token_;
@@ -110,31 +95,13 @@ TEST_F(AuthTest, RolesLimitReadsAndWrites) {
 }
 
 TEST_F(AuthTest, OnlyRootMayCallAnyAdminMethod) {
-  grpc::TemplatedGenericStub<AdminFile, AdminFile> stub(channel_);
-  const auto call = [&stub](const std::string& path, const std::string& token) {
-    grpc::ClientContext context;
-    SetDeadline(&context);
-    if (!token.empty()) {
-      context.AddMetadata("token", token);
-    }
-    // An empty message is a valid request of every type.
-    grpc::CompletionQueue queue;
-    const auto reader = stub.PrepareUnaryCall(&context, path, AdminFile(), &queue);
-    AdminFile response;
-    grpc::Status status;
-    reader->StartCall();
-    reader->Finish(&response, &status, &status);
-    void* tag = nullptr;
-    bool ok = false;
-    EXPECT_TRUE(queue.Next(&tag, &ok));
-    return Of(status);
-  };
   const google::protobuf::ServiceDescriptor& admin = *AdminFile::descriptor()->file()->service(0);
   for (int i = 0; i < admin.method_count(); ++i) {
     const std::string path = "/mainstay.Admin/" + std::string(admin.method(i)->name());
-    EXPECT_EQ(call(path, user_token_), kDenied) << path;
-    EXPECT_EQ(call(path, ""), kNoMember) << path;
-    EXPECT_NE(call(path, root_token_), kDenied) << path;
+    // An empty message is a valid request of every type.
+    EXPECT_EQ(CallWithBytes(path, "", user_token_), kDenied) << path;
+    EXPECT_EQ(CallWithBytes(path, ""), kNoMember) << path;
+    EXPECT_NE(CallWithBytes(path, "", root_token_), kDenied) << path;
   }
 }
 
@@ -144,8 +111,8 @@ TEST_F(AuthTest, TxnNeedsPermissionForBothBranches) {
   txn.add_failure()->mutable_request_txn()->add_failure()->mutable_request_delete_range()->set_key(
       "foreign");
   pb::TxnResponse response;
-  EXPECT_EQ(As(user_token_, *kv_, &pb::KV::Stub::Txn, txn, &response), kDenied);
-  EXPECT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Txn, txn, &response), kOkOutcome);
+  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, &response, user_token_), kDenied);
+  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, &response, root_token_), kOkOutcome);
 }
 
 TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
@@ -162,7 +129,7 @@ TEST_F(AuthTest, LeasesExpireWhileAuthIsEnabled) {
   pb::LeaseGrantRequest grant;
   grant.set_ttl(1);
   pb::LeaseGrantResponse lease;
-  ASSERT_EQ(As(root_token_, *lease_, &pb::Lease::Stub::LeaseGrant, grant, &lease), kOkOutcome);
+  ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseGrant, grant, &lease, root_token_), kOkOutcome);
   grpc::ClientContext context;
   SetDeadline(&context);
   context.AddMetadata("token", root_token_);
@@ -174,7 +141,7 @@ TEST_F(AuthTest, LeasesExpireWhileAuthIsEnabled) {
   put.set_key("foreign");
   put.set_lease(lease.id());
   pb::PutResponse done;
-  ASSERT_EQ(As(root_token_, *kv_, &pb::KV::Stub::Put, put, &done), kOkOutcome);
+  ASSERT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &done, root_token_), kOkOutcome);
   mvccpb::Event::EventType last = mvccpb::Event::PUT;
   pb::WatchResponse response;
   while (last == mvccpb::Event::PUT && watch->Read(&response)) {

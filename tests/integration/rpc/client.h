@@ -2,6 +2,7 @@
 // connected to it, and helpers for common requests.
 #pragma once
 
+#include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
@@ -9,6 +10,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/coding.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 #include "tests/harness/cpp/threaded_member.h"
 
@@ -59,13 +61,42 @@ class RpcTest : public ::testing::Test {
   static Outcome Call(Stub& stub,
                       grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
                       const Request& request,
-                      Response* response) {
+                      Response* response,
+                      const std::string& token = "") {
     grpc::ClientContext context;
     SetDeadline(&context);
+    SetToken(&context, token);
     return Of((stub.*method)(&context, request, response));
   }
   static void SetDeadline(grpc::ClientContext* context) {
     context->set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
+  }
+  // Authenticates a call with `token`, unless that is empty.
+  static void SetToken(grpc::ClientContext* context, const std::string& token) {
+    if (!token.empty()) {
+      context->AddMetadata("token", token);
+    }
+  }
+  // Calls the method at `path` with an encoded request, which is given in hexadecimal.
+  Outcome CallWithBytes(const std::string& path,
+                        std::string_view hex,
+                        const std::string& token = "") {
+    const grpc::Slice slice(Unhex(hex).value());
+    grpc::ByteBuffer request(&slice, 1);
+    grpc::ByteBuffer response;
+    grpc::GenericStub stub(channel_);
+    grpc::ClientContext context;
+    SetDeadline(&context);
+    SetToken(&context, token);
+    grpc::CompletionQueue queue;
+    auto call = stub.PrepareUnaryCall(&context, path, request, &queue);
+    call->StartCall();
+    grpc::Status status;
+    call->Finish(&response, &status, nullptr);
+    void* tag = nullptr;
+    bool ok = false;
+    EXPECT_TRUE(queue.Next(&tag, &ok));
+    return Of(status);
   }
 
   pb::PutResponse Put(const std::string& key, const std::string& value, int64_t lease = 0) {

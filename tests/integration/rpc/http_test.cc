@@ -8,7 +8,10 @@
 
 #include <thread>
 
+#include "absl/strings/ascii.h"
+
 #include "tests/integration/rpc/client.h"
+#include "tests/support/http2_frames.h"
 
 namespace mainstay::testing {
 namespace {
@@ -47,10 +50,7 @@ class Http {
   bool TryWrite(const std::string& text) {
     return ::send(fd_, text.data(), text.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(text.size());
   }
-  void Write(const std::string& text) {
-    EXPECT_EQ(::send(fd_, text.data(), text.size(), MSG_NOSIGNAL),
-              static_cast<ssize_t>(text.size()));
-  }
+  void Write(const std::string& text) { EXPECT_TRUE(TryWrite(text)); }
   void SendRequest(const std::string& method,
                    const std::string& target,
                    const std::string& body,
@@ -64,10 +64,11 @@ class Http {
                      const std::string& fields = "") {
     SendRequest(method, target, body, fields);
     Response reply = ReadHead();
-    const size_t at = Lower(reply.head).find("content-length: ");
+    const size_t at = absl::AsciiStrToLower(reply.head).find("content-length: ");
     if (at != std::string::npos) {
       reply.body = ReadBytes(std::stoul(reply.head.substr(at + 16)));
-    } else if (Lower(reply.head).find("transfer-encoding: chunked") != std::string::npos) {
+    } else if (absl::AsciiStrToLower(reply.head).find("transfer-encoding: chunked") !=
+               std::string::npos) {
       for (std::string chunk = ReadChunk(); !chunk.empty(); chunk = ReadChunk()) {
         reply.body += chunk;
       }
@@ -106,12 +107,6 @@ class Http {
   }
 
  private:
-  static std::string Lower(std::string text) {
-    for (char& c : text) {
-      c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-    }
-    return text;
-  }
   bool Fill() {
     char buffer[65536];
     const ssize_t n = ::recv(fd_, buffer, sizeof buffer, 0);
@@ -462,31 +457,14 @@ class SlowClientTest : public HttpTest {
       Put("big" + std::to_string(i), std::string(1 << 20, 'v'));
     }
   }
-  static std::string Frame(char type, char flags, char stream, const std::string& payload) {
-    return std::string{0,
-                       static_cast<char>(payload.size() >> 8),
-                       static_cast<char>(payload.size()),
-                       type,
-                       flags,
-                       0,
-                       0,
-                       0,
-                       stream} +
-           payload;
-  }
-  static std::string Field(const std::string& name, const std::string& value) {
-    return std::string{0, static_cast<char>(name.size())} + name +
-           std::string{static_cast<char>(value.size())} + value;
-  }
   // Requests all keys over HTTP/2, and never extends the initial window of 65,535 bytes.
   static void RequestAllKeys(Http& http, const std::string& path) {
     const std::string body{0, 0, 0, 0, 6, 0x0a, 1, 0, 0x12, 1, 0};
-    http.Write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Frame(4, 0, 0, "") +
-               Frame(1, 4, 1,
-                     Field(":method", "POST") + Field(":scheme", "http") + Field(":path", path) +
-                         Field(":authority", "localhost") +
-                         Field("content-type", "application/grpc") + Field("te", "trailers")) +
-               Frame(0, 1, 1, body));
+    const std::string fields =
+        HpackRequest("POST", path) +
+        HpackFields({{"content-type", "application/grpc"}, {"te", "trailers"}});
+    http.Write(Http2Preface() + Http2Frame(Http2Type::kHeaders, kEndHeaders, 1, fields) +
+               Http2Frame(Http2Type::kData, kEndStream, 1, body));
     EXPECT_EQ(http.ReadBytes(32768).size(), 32768u) << "the server must have begun to respond";
   }
 };
@@ -542,25 +520,22 @@ TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
   EXPECT_EQ(outcome, kOkOutcome);
 }
 
+class ResponseLimitTest : public RpcTest {
+ protected:
+  static ThreadedMember::Config Config() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
+    config.services.response_bytes_max = 5 << 20;
+    return config;
+  }
+  ResponseLimitTest() : RpcTest(Config()) {}
+};
+
 // Regression test: a transaction with 128 ranges over the whole store once crashed the server,
 // because its response exceeded the maximum length of a gRPC message.
-TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
-  ThreadedMember::Config config = ThreadedMember::DefaultConfig();
-  config.services.response_bytes_max = 5 << 20;
-  ThreadedMember member(config);
-  const std::shared_ptr<grpc::Channel> channel = Connect(member);
-  const auto kv = pb::KV::NewStub(channel);
-  const auto call = [](auto& stub, auto method, const auto& request, auto* response) {
-    grpc::ClientContext context;
-    context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
-    return Of((stub.*method)(&context, request, response));
-  };
-  pb::PutRequest put;
-  pb::PutResponse done;
-  put.set_value(std::string(1 << 20, 'v'));
+TEST_F(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
+  const std::string value(1 << 20, 'v');
   for (const char* key : {"a", "b", "c"}) {
-    put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
+    Put(key, value);
   }
   pb::TxnRequest txn;
   for (int i = 0; i < 2; ++i) {
@@ -573,39 +548,36 @@ TEST(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
     return o.code == grpc::StatusCode::RESOURCE_EXHAUSTED &&
            o.text.starts_with("grpc: trying to send message larger than max (");
   };
-  Outcome outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
+  Outcome outcome = Txn(txn, &reply);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   txn.add_success()->mutable_request_put()->set_key("written");
-  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
+  outcome = Txn(txn, &reply);
   EXPECT_EQ(outcome.text, "etcdserver: request timed out");
   txn.Clear();
   pb::DeleteRangeRequest* remove = txn.add_success()->mutable_request_delete_range();
   remove->set_key("x");
   remove->set_range_end("z");
   remove->set_prev_kv(true);
-  ASSERT_EQ(call(*kv, &pb::KV::Stub::Txn, txn, &reply), kOkOutcome);
+  ASSERT_EQ(Txn(txn, &reply), kOkOutcome);
+  EXPECT_EQ(Get("written").count(), 1)
+      << "as in etcd, the write is applied although the response fails";
+  for (const char* key : {"d", "e", "f"}) {
+    Put(key, value);
+  }
   pb::RangeRequest range;
   pb::RangeResponse found;
-  range.set_key("written");
-  ASSERT_EQ(call(*kv, &pb::KV::Stub::Range, range, &found), kOkOutcome);
-  EXPECT_EQ(found.count(), 1) << "as in etcd, the write is applied although the response fails";
-  for (const char* key : {"d", "e", "f"}) {
-    put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
-  }
   range.set_key("a");
   range.set_range_end("z");
-  outcome = call(*kv, &pb::KV::Stub::Range, range, &found);
+  outcome = Range(range, &found);
   EXPECT_TRUE(is_refused(outcome)) << outcome;
   remove->set_key("a");
-  outcome = call(*kv, &pb::KV::Stub::Txn, txn, &reply);
+  outcome = Txn(txn, &reply);
   EXPECT_EQ(outcome.text, "etcdserver: request timed out");
   for (const char* key : {"a", "b", "c", "d", "e", "f"}) {
-    put.set_key(key);
-    ASSERT_EQ(call(*kv, &pb::KV::Stub::Put, put, &done), kOkOutcome);
+    Put(key, value);
   }
   pb::DeleteRangeResponse removed;
-  outcome = call(*kv, &pb::KV::Stub::DeleteRange, *remove, &removed);
+  outcome = Call(*kv_, &pb::KV::Stub::DeleteRange, *remove, &removed);
   EXPECT_EQ(outcome.text, "etcdserver: request timed out");
 }
 

@@ -9,7 +9,6 @@
 #include <thread>
 
 #include "api/rpc/errors.h"
-#include "base/common/coding.h"
 #include "proto/grpc/health/v1/health.grpc.pb.h"
 #include "proto/grpc/reflection/v1/reflection.pb.h"
 #include "tests/integration/rpc/client.h"
@@ -238,37 +237,18 @@ TEST_F(MaintenanceTest, AlarmsAreRaisedListedAndCleared) {
   EXPECT_EQ(response.alarms_size(), 0);
 }
 
-Outcome CallWithBytes(const std::shared_ptr<grpc::Channel>& channel,
-                      const std::string& method,
-                      std::string_view hex) {
-  const grpc::Slice slice(Unhex(hex).value());
-  grpc::ByteBuffer request(&slice, 1);
-  grpc::ByteBuffer response;
-  grpc::GenericStub stub(channel);
-  grpc::ClientContext context;
-  context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
-  grpc::CompletionQueue queue;
-  auto call = stub.PrepareUnaryCall(&context, "/etcdserverpb." + method, request, &queue);
-  call->StartCall();
-  grpc::Status status;
-  call->Finish(&response, &status, nullptr);
-  void* tag = nullptr;
-  bool ok = false;
-  EXPECT_TRUE(queue.Next(&tag, &ok));
-  return Of(status);
-}
-
 TEST_F(MaintenanceTest, RequestsAreDecodedAsInGo) {
   for (const char* method : {"KV/Put", "KV/Compact", "KV/RangeStream", "Watch/Watch",
                              "Lease/LeaseKeepAlive", "Maintenance/Status", "Auth/RoleAdd"}) {
-    const Outcome outcome = CallWithBytes(channel_, method, "78ffffffffffffffffff7f");
+    const Outcome outcome =
+        CallWithBytes(std::string("/etcdserverpb.") + method, "78ffffffffffffffffff7f");
     EXPECT_EQ(outcome.code, StatusCode::INTERNAL) << method;
     EXPECT_TRUE(outcome.text.ends_with("cannot parse invalid wire-format data")) << outcome;
   }
-  EXPECT_EQ(CallWithBytes(channel_, "Auth/RoleAdd", "0a81808080800072"), kOkOutcome)
+  EXPECT_EQ(CallWithBytes("/etcdserverpb.Auth/RoleAdd", "0a81808080800072"), kOkOutcome)
       << "a padded length";
-  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016a1201767b7c"), kOkOutcome) << "a group";
-  EXPECT_EQ(CallWithBytes(channel_, "KV/Put", "0a016b1201761001"), kOkOutcome)
+  EXPECT_EQ(CallWithBytes("/etcdserverpb.KV/Put", "0a016a1201767b7c"), kOkOutcome) << "a group";
+  EXPECT_EQ(CallWithBytes("/etcdserverpb.KV/Put", "0a016b1201761001"), kOkOutcome)
       << "the value again, as a varint";
   EXPECT_EQ(Get("j").kvs().at(0).value(), "v");
   EXPECT_EQ(Get("k").kvs().at(0).value(), "v");
@@ -291,7 +271,8 @@ TEST_F(MaintenanceTest, UnusualAlarmRequestsAreRefusedOrHarmless) {
   // Send 2^32 + 1 as the value of both enum fields. The server must keep only the low 32 bits and
   // read 1 (ACTIVATE and NOSPACE). The request is sent as raw bytes, because a generated stub
   // cannot encode such a value.
-  EXPECT_EQ(CallWithBytes(channel_, "Maintenance/Alarm", "088180808010188180808010"), kOkOutcome);
+  EXPECT_EQ(CallWithBytes("/etcdserverpb.Maintenance/Alarm", "088180808010188180808010"),
+            kOkOutcome);
 
   pb::AlarmResponse alarms;
   ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, pb::AlarmRequest(), &alarms),
