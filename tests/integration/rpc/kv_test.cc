@@ -1,5 +1,7 @@
 // Tests the KV service, using gRPC C++ stubs and an in-process member. tests/go/conformance checks
 // the remaining options, edge cases and error messages.
+#include <thread>
+
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
@@ -208,6 +210,47 @@ TEST_F(KvTest, AcknowledgedWritesSurviveARestart) {
   ASSERT_EQ(response.kvs_size(), 1);
   EXPECT_EQ(response.kvs(0).value(), "2");
   EXPECT_EQ(Put("c", "").header().revision(), revision + 1);
+}
+
+class ServerIntegrationTest : public RpcTest {
+ protected:
+  static ThreadedMember::Config ShortLog() {
+    ThreadedMember::Config config = ThreadedMember::DefaultConfig();
+    config.server.snapshot_count = 100;
+    config.server.snapshot_catchup_entries = 10;
+    config.server.wal_segment_bytes = 256 << 10;
+    return config;
+  }
+  ServerIntegrationTest() : RpcTest(ShortLog()) {}
+};
+
+TEST_F(ServerIntegrationTest, RestartsAfterOldWalSegmentsAreReleased) {
+  for (int round = 0; round < 3; ++round) {
+    for (int i = 0; i < 200; ++i) {
+      Put("k", std::string(4000, 'v'));
+    }
+    member_.Stop();
+    member_.Start();
+    Reconnect();
+  }
+  EXPECT_EQ(Put("k", "last").header().revision(), 602);
+  EXPECT_EQ(Get("k").kvs().at(0).value(), "last");
+}
+
+TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
+  std::vector<std::jthread> writers;
+  for (const char* key : {"a", "b", "c", "d", "e", "f"}) {
+    writers.emplace_back([this, key] {
+      for (int i = 0; i < 300; ++i) {
+        const int64_t revision = Put(key, "v").header().revision();
+        EXPECT_GE(member_.server().View().revision(), revision)
+            << "a write must be visible before its reply is sent";
+        EXPECT_EQ(Get(key).kvs().at(0).mod_revision(), revision);
+      }
+    });
+  }
+  writers.clear();  // Joins the threads.
+  EXPECT_EQ(Get("a").header().revision(), 1 + 6 * 300);
 }
 
 TEST_F(KvTest, KeysOnlyKeepsTheLease) {
