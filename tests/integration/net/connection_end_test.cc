@@ -6,7 +6,6 @@
 #include <netinet/tcp.h>
 #include <openssl/ssl.h>
 
-#include <filesystem>
 #include <future>
 
 #include "fmt/format.h"
@@ -112,9 +111,6 @@ std::string BytesFor(const ConnectionState& state, bool http2) {
 class ConnectionEndTest : public NetTest {
  protected:
   ConnectionEndTest() {
-    std::string dir = std::filesystem::temp_directory_path() / "net-end-XXXXXX";
-    MS_CHECK(::mkdtemp(dir.data()) != nullptr);
-    dir_ = dir;
     TlsOptions files;
     files.cert_file = dir + "/cert";
     files.key_file = dir + "/key";
@@ -125,7 +121,6 @@ class ConnectionEndTest : public NetTest {
   ~ConnectionEndTest() override {
     server = nullptr;
     SSL_CTX_free(client_tls_);
-    std::filesystem::remove_all(dir_);
   }
   void Start(ServerOptions options, Protocols protocols = Protocols::kAll) {
     server = std::make_unique<Server>(std::move(options), still_);
@@ -244,7 +239,6 @@ class ConnectionEndTest : public NetTest {
   ConnectionLimit limit_{32};
 
  private:
-  std::string dir_;
   std::unique_ptr<TlsContext> tls_;
   SSL_CTX* const client_tls_ = SSL_CTX_new(TLS_client_method());
 };

@@ -18,6 +18,7 @@
 #include "net/grpc/grpc.h"
 #include "net/io/loop.h"
 #include "net/server/server.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::net {
 
@@ -164,6 +165,8 @@ class NetTest : public ::testing::Test {
     }
     return false;
   }
+  testing::TestDir test_dir;
+  const std::string dir = test_dir.path();
   ShiftClock clock;
   Pages pages;
   std::unique_ptr<Server> server;

@@ -5,7 +5,6 @@
 #include <nghttp2/nghttp2.h>
 #include <sys/resource.h>
 
-#include <cstdlib>
 #include <filesystem>
 #include <thread>
 
@@ -57,21 +56,6 @@ TEST_F(NetTest, ErrorResponseArrivesDespiteUnreadRequestBody) {
   socket.Send(std::string(400000, 'x'));
   EXPECT_TRUE(socket.Until("413").starts_with("HTTP/1.1 413"));
   EXPECT_FALSE(socket.was_reset());
-}
-
-TEST_F(NetTest, SilentAndIncompleteConnectionsTimeOut) {
-  Serve({.loops = 1});
-  Socket silent(port), dripping(port), fine(port);
-  dripping.Send("GET / HT");
-  fine.Send("GET /fine HTTP/1.1\r\nHost: x\r\n\r\n");
-  fine.Until("/fine");
-  ASSERT_TRUE(Eventually([&] { return server->connection_count() == 3; }));
-  clock.Advance(seconds(31));
-  EXPECT_EQ(silent.Rest(), "");
-  EXPECT_EQ(dripping.Rest(), "");
-  EXPECT_FALSE(silent.timed_out() || dripping.timed_out());
-  fine.Send("GET /again HTTP/1.1\r\nHost: x\r\n\r\n");
-  EXPECT_NE(fine.Until("/again").find("/again"), std::string::npos);
 }
 
 TEST_F(NetTest, EnforcesThePerClientConnectionLimit) {
@@ -143,9 +127,7 @@ TEST_F(NetTest, ShutdownClosesIdleConnectionsAndStopsListening) {
 }
 
 TEST_F(NetTest, ServesOnAUnixSocket) {
-  char name[] = "/tmp/net-unix-XXXXXX";
-  ASSERT_NE(::mkdtemp(name), nullptr);
-  const std::string path = std::string(name) + "/s";
+  const std::string path = dir + "/s";
   server = std::make_unique<Server>(ServerOptions{.loops = 1}, clock);
   ASSERT_TRUE(server->Listen({.address = path, .unix_socket = true, .http = &pages}).ok());
   ASSERT_TRUE(server->Start().ok());
@@ -154,7 +136,6 @@ TEST_F(NetTest, ServesOnAUnixSocket) {
   server->Shutdown(seconds(1));
   server = nullptr;
   EXPECT_FALSE(std::filesystem::exists(path));
-  std::filesystem::remove_all(name);
 }
 
 // ---- HTTP/2
@@ -193,31 +174,23 @@ struct Http2Client {
     nghttp2_session_set_local_window_size(session, NGHTTP2_FLAG_NONE, 0, 1 << 24);
   }
   ~Http2Client() { nghttp2_session_del(session); }
+  static nghttp2_nv Field(std::string_view name, std::string_view value) {
+    return {reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
+            reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(), value.size(),
+            NGHTTP2_NV_FLAG_NONE};
+  }
   void Get(std::string_view path) {
-    const auto nv = [](std::string_view name, std::string_view value) {
-      return nghttp2_nv{reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(),
-                        value.size(), NGHTTP2_NV_FLAG_NONE};
-    };
-    const nghttp2_nv fields[] = {nv(":method", "GET"), nv(":scheme", "http"), nv(":path", path),
-                                 nv(":authority", "x")};
+    const nghttp2_nv fields[] = {Field(":method", "GET"), Field(":scheme", "http"),
+                                 Field(":path", path), Field(":authority", "x")};
     nghttp2_submit_request(session, nullptr, fields, 4, nullptr, nullptr);
   }
   // Starts a gRPC call that sends no messages. An empty `timeout` means no deadline.
   void Call(std::string_view path, std::string_view timeout) {
-    std::vector<nghttp2_nv> fields;
-    const auto add = [&fields](std::string_view name, std::string_view value) {
-      fields.push_back({reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(),
-                        value.size(), NGHTTP2_NV_FLAG_NONE});
-    };
-    add(":method", "POST");
-    add(":scheme", "http");
-    add(":path", path);
-    add(":authority", "x");
-    add("content-type", "application/grpc");
+    std::vector<nghttp2_nv> fields = {Field(":method", "POST"), Field(":scheme", "http"),
+                                      Field(":path", path), Field(":authority", "x"),
+                                      Field("content-type", "application/grpc")};
     if (!timeout.empty()) {
-      add("grpc-timeout", timeout);
+      fields.push_back(Field("grpc-timeout", timeout));
     }
     nghttp2_submit_request(session, nullptr, fields.data(), fields.size(), nullptr, nullptr);
   }

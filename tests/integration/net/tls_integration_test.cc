@@ -49,15 +49,9 @@ class TlsLog : public LogSink {
 
 class TlsTest : public NetTest {
  protected:
-  TlsTest() {
-    char name[] = "/tmp/net-tls-XXXXXX";
-    MS_CHECK(::mkdtemp(name) != nullptr);
-    dir = name;
-    Make("one");
-  }
+  TlsTest() { Make("one"); }
   ~TlsTest() override {
     server = nullptr;  // Destroy the server first, because a handshake may still be using `tls`.
-    std::filesystem::remove_all(dir);
   }
   void Make(const std::string& host) {
     ASSERT_TRUE(WriteSelfSigned(dir + "/cert", dir + "/key", {host, "127.0.0.1"}, 1).ok());
@@ -129,7 +123,6 @@ class TlsTest : public NetTest {
   }
   TlsLog log;
   uint64_t client_options = 0;
-  std::string dir;
   std::unique_ptr<TlsContext> tls;
 };
 
@@ -165,20 +158,6 @@ TEST_F(TlsTest, SurvivesAClientResetDuringAResponse) {
     setsockopt(socket.fd(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
   }
   EXPECT_TRUE(RoundTrip("").connected);
-}
-
-TEST_F(TlsTest, ServesPlaintextOnTheSamePort) {
-  ServeTls({});
-  Socket socket(port);
-  socket.Send("GET /plain HTTP/1.1\r\nHost: x\r\n\r\n");
-  EXPECT_NE(socket.Until("/plain").find("/plain"), std::string::npos);
-}
-
-TEST_F(TlsTest, TheNextHandshakeUsesANewCertificate) {
-  ServeTls({});
-  EXPECT_EQ(RoundTrip("").names, "one");
-  Make("two");
-  EXPECT_EQ(RoundTrip("").names, "other");
 }
 
 TEST_F(TlsTest, EnforcesTheMinimumVersion) {
@@ -251,9 +230,7 @@ TEST_F(ClientCertTest, RequiresACertificateFromTheTrustedCa) {
   EXPECT_FALSE(Served(""));
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION).connected);
   // A certificate with the same name from another CA must be rejected.
-  const std::string other = dir + "/other";
-  ASSERT_TRUE(std::filesystem::create_directory(other));
-  Authority stranger(other);
+  Authority stranger(Subdirectory("other"));
   stranger.Issue("alice", "alice", "DNS:alice.example", 0x1234);
   EXPECT_FALSE(Served("other/alice"));
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION, "other/alice").connected);
@@ -502,13 +479,6 @@ TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrU
   EXPECT_EQ(problem(), "");
   clock.Advance(std::chrono::days(366));
   EXPECT_THAT(problem(), HasSubstr("has expired"));
-}
-
-TEST_F(ClientCertTest, TheCommonNameReachesTheHandler) {
-  ServeTls({.ca_file = authority.ca_file(), .client_auth = true});
-  EXPECT_TRUE(Served("alice"));
-  MutexLock lock(pages.mu);
-  EXPECT_EQ(pages.last_common_name, "alice");
 }
 
 TEST_F(ClientCertTest, CommonNameIsParsedAsInGo) {

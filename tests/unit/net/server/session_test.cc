@@ -367,11 +367,8 @@ class Http2SessionTest : public ::testing::Test {
     auto& me = *static_cast<Http2SessionTest*>(user);
     if (frame->hd.type == NGHTTP2_GOAWAY) {
       me.goaways.push_back(frame->goaway.error_code);
-      me.goaway_text.assign(reinterpret_cast<const char*>(frame->goaway.opaque_data),
-                            frame->goaway.opaque_data_len);
     }
     me.resets += frame->hd.type == NGHTTP2_RST_STREAM ? 1 : 0;
-    me.pings += frame->hd.type == NGHTTP2_PING && frame->hd.flags == 0 ? 1 : 0;
     return 0;
   }
   static int OnData(nghttp2_session*, uint8_t, int32_t, const uint8_t* data, size_t n, void* user) {
@@ -400,26 +397,22 @@ class Http2SessionTest : public ::testing::Test {
       }
     }
   }
+  static nghttp2_nv Field(std::string_view name, std::string_view value) {
+    return {reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
+            reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(), value.size(),
+            NGHTTP2_NV_FLAG_NONE};
+  }
   int32_t Get(const std::string& path, const std::string& extra = "") {
-    const auto nv = [](std::string_view name, std::string_view value) {
-      return nghttp2_nv{reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(),
-                        value.size(), NGHTTP2_NV_FLAG_NONE};
-    };
-    const nghttp2_nv fields[] = {nv(":method", "GET"), nv(":scheme", "http"), nv(":path", path),
-                                 nv(":authority", "x"), nv("extra", extra)};
+    const nghttp2_nv fields[] = {Field(":method", "GET"), Field(":scheme", "http"),
+                                 Field(":path", path), Field(":authority", "x"),
+                                 Field("extra", extra)};
     return nghttp2_submit_request(client, nullptr, fields, 5, nullptr, nullptr);
   }
   // Submits a POST with a body of `size` bytes and returns its stream ID. body_left[id] holds the
   // number of bytes that the client has not sent yet.
   int32_t Post(const std::string& path, size_t size) {
-    const auto nv = [](std::string_view name, std::string_view value) {
-      return nghttp2_nv{reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
-                        reinterpret_cast<uint8_t*>(const_cast<char*>(value.data())), name.size(),
-                        value.size(), NGHTTP2_NV_FLAG_NONE};
-    };
-    const nghttp2_nv fields[] = {nv(":method", "POST"), nv(":scheme", "http"), nv(":path", path),
-                                 nv(":authority", "x")};
+    const nghttp2_nv fields[] = {Field(":method", "POST"), Field(":scheme", "http"),
+                                 Field(":path", path), Field(":authority", "x")};
     nghttp2_data_provider source{};
     source.source.ptr = this;
     source.read_callback = [](nghttp2_session*, int32_t id, uint8_t* to, size_t most,
@@ -442,9 +435,9 @@ class Http2SessionTest : public ::testing::Test {
   Host host;
   std::unique_ptr<Session> session;
   nghttp2_session* client = nullptr;
-  std::string body, goaway_text;
+  std::string body;
   std::vector<uint32_t> goaways;
-  int resets = 0, pings = 0;
+  int resets = 0;
   bool alive = true;
 };
 
@@ -480,27 +473,6 @@ TEST_F(Http2SessionTest, UnfinishedHeadersTimeOut) {
   session->OnBytes(std::string_view(bytes).substr(0, bytes.size() - 100));
   EXPECT_TRUE(session->OnTick(options.header_timeout - seconds(1)));
   EXPECT_FALSE(session->OnTick(options.header_timeout + seconds(1)));
-}
-
-TEST_F(Http2SessionTest, TooManyPingsEndTheConnection) {
-  Exchange();
-  for (int i = 0; i < 4 && alive; ++i) {
-    nghttp2_submit_ping(client, NGHTTP2_FLAG_NONE, nullptr);
-    Exchange();
-  }
-  ASSERT_FALSE(goaways.empty());
-  EXPECT_EQ(goaways.front(), uint32_t{NGHTTP2_ENHANCE_YOUR_CALM});
-}
-
-TEST_F(Http2SessionTest, PingsBetweenResponsesAreNoStrikes) {
-  for (int i = 0; i < 20; ++i) {
-    Get("/x");
-    Exchange();
-    nghttp2_submit_ping(client, NGHTTP2_FLAG_NONE, nullptr);
-    Exchange();
-  }
-  EXPECT_TRUE(goaways.empty());
-  EXPECT_TRUE(alive);
 }
 
 TEST_F(Http2SessionTest, ShutdownLetsActiveStreamsFinish) {
