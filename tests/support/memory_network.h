@@ -98,7 +98,6 @@ class MemoryNetwork {
     }
     return next;
   }
-  int calls_completed() const { return calls_completed_; }
 
  private:
   class Endpoint;
@@ -215,7 +214,6 @@ class MemoryNetwork {
       return false;
     }
     if (call->response) {
-      ++calls_completed_;
       call->done(*std::move(call->response));
       return true;
     }
@@ -243,7 +241,6 @@ class MemoryNetwork {
   std::deque<std::shared_ptr<OpenCall>> calls_;
   int proposals_to_lose_ = 0;
   MemberId loses_appends_;
-  int calls_completed_ = 0;
 };
 
 }  // namespace mainstay::testing

@@ -77,7 +77,6 @@ class TestMember {
   std::vector<Entry> written;  // Log entries, in the order in which raft::Core asked to write them.
   std::vector<Entry> applied;
   std::vector<SoftState> soft_states;
-  bool writes_pending() const { return !writes_.empty(); }
   bool applies_pending() const { return !apply_queue_.empty(); }
   size_t writes_in_flight() const { return writes_.size(); }
 
