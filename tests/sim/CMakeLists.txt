@@ -26,12 +26,10 @@ endif()
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 
-mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc DEPS sim admin TIMEOUT 900)
+mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc undelete_test.cc DEPS sim admin undelete TIMEOUT 900)
 # The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
-
-mainstay_test(sim_undelete_test SRCS undelete_test.cc DEPS sim undelete)
 
 # Adds a test that runs the simulator on `seeds` seeds, which swarm.sh chooses.
 # Builds with a sanitizer or with coverage run only a few seeds, because they are much slower.
