@@ -1,6 +1,9 @@
 package client
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,137 +13,11 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-func TestPutGetDelete(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	first := mustPut(t, c, p+"a", "1")
-	second := mustPut(t, c, p+"a", "2", clientv3.WithPrevKV())
-	want(t, "revision step", second.Header.Revision, first.Header.Revision+1)
-	want(t, "prev value", string(second.PrevKv.Value), "1")
-	got := mustGet(t, c, p+"a")
-	kv := got.Kvs[0]
-	want(t, "value", string(kv.Value), "2")
-	want(t, "version", kv.Version, int64(2))
-	want(t, "create", kv.CreateRevision, first.Header.Revision)
-	want(t, "mod", kv.ModRevision, second.Header.Revision)
-	old := mustGet(t, c, p+"a", clientv3.WithRev(first.Header.Revision))
-	want(t, "old value", string(old.Kvs[0].Value), "1")
-	want(t, "header of an old read", old.Header.Revision, second.Header.Revision)
-	del, err := c.Delete(ctx(t), p+"a", clientv3.WithPrevKV())
-	if err != nil {
-		t.Fatal(err)
-	}
-	want(t, "deleted", del.Deleted, int64(1))
-	want(t, "prev of delete", string(del.PrevKvs[0].Value), "2")
-	again, err := c.Delete(ctx(t), p+"a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want(t, "deleting nothing takes no revision", again.Header.Revision, del.Header.Revision)
-	mustPut(t, c, p+"a", "3")
-	want(t, "a recreated key starts at version 1", mustGet(t, c, p+"a").Kvs[0].Version, int64(1))
-}
-
-func TestRangeBoundaries(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	for _, k := range []string{"a", "a\xff", "b", "\xff", "\xff\xff"} {
-		mustPut(t, c, p+k, k)
-	}
-	get := func(from, end string) string {
-		return keysOf(mustGet(t, c, p+from, clientv3.WithRange(p+end)), p)
-	}
-	want(t, "[a\\xff, b)", get("a\xff", "b"), "a\xff")
-	want(t, "[b, a)", get("b", "a"), "")
-	want(t, "[a, a)", get("a", "a"), "")
-	want(t, "prefix", keysOf(mustGet(t, c, p, clientv3.WithPrefix()), p), "a a\xff b \xff \xff\xff")
-	all := mustGet(t, c, p+"\xff", clientv3.WithFromKey(), clientv3.WithCountOnly())
-	if all.Count < 2 {
-		t.Fatalf("from key: %d", all.Count)
-	}
-	kv := kvClient(t)
-	_, err := kv.Range(ctx(t), &pb.RangeRequest{})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key is not provided")
-	_, err = kv.Put(ctx(t), &pb.PutRequest{})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key is not provided")
-	_, err = kv.DeleteRange(ctx(t), &pb.DeleteRangeRequest{})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key is not provided")
-	_, err = kv.Txn(ctx(t), &pb.TxnRequest{Compare: []*pb.Compare{{}}})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key is not provided")
-	whole, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true})
-	if err != nil || whole.Count < 5 {
-		t.Fatalf("whole key space: %v %v", whole, err)
-	}
-	none, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0, 1}})
-	if err != nil || none.Count != 0 {
-		t.Fatalf("[\\0, \\0\\1): %v %v", none, err)
-	}
-}
-
-func TestRangeOptions(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	var revs []int64
-	for _, k := range []string{"c", "a", "b", "d"} {
-		revs = append(revs, mustPut(t, c, p+k, "v"+k).Header.Revision)
-	}
-	mustPut(t, c, p+"a", "va2")
-	get := func(opts ...clientv3.OpOption) *clientv3.GetResponse {
-		return mustGet(t, c, p, append([]clientv3.OpOption{clientv3.WithPrefix()}, opts...)...)
-	}
-	r := get(clientv3.WithLimit(2))
-	want(t, "limit", keysOf(r, p), "a b")
-	want(t, "more", r.More, true)
-	want(t, "count is not limited", r.Count, int64(4))
-	want(t, "descend", keysOf(get(clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend)), p), "d c b a")
-	want(t, "by create", keysOf(get(clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend)), p), "c a b d")
-	want(t, "by mod", keysOf(get(clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend)), p), "a d b c")
-	want(t, "by version, descending, limit 1",
-		keysOf(get(clientv3.WithSort(clientv3.SortByVersion, clientv3.SortDescend), clientv3.WithLimit(1)), p), "a")
-	want(t, "by value", keysOf(get(clientv3.WithSort(clientv3.SortByValue, clientv3.SortDescend)), p), "d c b a")
-	// etcd sorts only the first limit+1 keys if the request has no order. Mainstay sorts all keys.
-	oldest := "a"
-	if isMainstay(t) {
-		oldest = "c"
-	}
-	want(t, "by create, no order, limit 1",
-		keysOf(get(clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortNone), clientv3.WithLimit(1)), p), oldest)
-	filtered := get(clientv3.WithMinModRev(revs[2]))
-	want(t, "min mod", keysOf(filtered, p), "a b d")
-	want(t, "count ignores filters", filtered.Count, int64(4))
-	want(t, "max create", keysOf(get(clientv3.WithMaxCreateRev(revs[1])), p), "a c")
-	keys := get(clientv3.WithKeysOnly())
-	want(t, "keys only", len(keys.Kvs[0].Value), 0)
-	want(t, "keys only keeps revisions", keys.Kvs[2].ModRevision, revs[0])
-	count := get(clientv3.WithCountOnly(), clientv3.WithLimit(1))
-	want(t, "count only", count.Count, int64(4))
-	want(t, "count only has no kvs", len(count.Kvs), 0)
-	want(t, "serializable", keysOf(get(clientv3.WithSerializable()), p), "a b c d")
-	kv := kvClient(t)
-	_, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), SortOrder: 7})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: invalid sort option")
-	_, err = kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), Revision: 1 << 60})
-	wantStatus(t, err, codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision")
-}
-
-func TestPutOptions(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	kv := kvClient(t)
-	_, err := kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), IgnoreValue: true})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key not found")
-	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), Value: []byte("x"), IgnoreValue: true})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: value is provided")
-	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), Lease: 5, IgnoreLease: true})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: lease is provided")
-	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), Lease: 12345})
-	wantStatus(t, err, codes.NotFound, "etcdserver: requested lease not found")
-	mustPut(t, c, p, "v")
-	if _, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), IgnoreValue: true}); err != nil {
-		t.Fatal(err)
-	}
-	got := mustGet(t, c, p).Kvs[0]
-	want(t, "ignore_value keeps the value", string(got.Value), "v")
-	want(t, "and is a put", got.Version, int64(2))
-	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte(p), Value: make([]byte, 1600000)})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: request is too large")
-}
+const (
+	duplicateKey = "etcdserver: duplicate key given in txn request"
+	compacted    = "etcdserver: mvcc: required revision has been compacted"
+	future       = "etcdserver: mvcc: required revision is a future revision"
+)
 
 func put(k, v string) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(k), Value: []byte(v)}}}
@@ -154,79 +31,6 @@ func rng(k string, rev int64) *pb.RequestOp {
 }
 func txn(success ...*pb.RequestOp) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: success}}}
-}
-
-func TestTxnBranchesAndHeaders(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	k := p + "k"
-	r, err := c.Txn(ctx(t)).If(clientv3.Compare(clientv3.CreateRevision(k), "=", 0)).
-		Then(clientv3.OpPut(k, "2"), clientv3.OpGet(k), clientv3.OpPut(p+"l", "x")).
-		Else(clientv3.OpGet(k)).Commit()
-	if err != nil {
-		t.Fatal(err)
-	}
-	want(t, "succeeded", r.Succeeded, true)
-	want(t, "later ops see earlier ones", string(r.Responses[1].GetResponseRange().Kvs[0].Value), "2")
-	want(t, "op header has the revision", r.Responses[0].GetResponsePut().Header.Revision, r.Header.Revision)
-	want(t, "op header has no cluster id", r.Responses[0].GetResponsePut().Header.ClusterId, uint64(0))
-	got := mustGet(t, c, k).Kvs[0]
-	want(t, "created once", got.Version, int64(1))
-	failed, err := c.Txn(ctx(t)).If(clientv3.Compare(clientv3.Version(k), ">", 5)).
-		Then(clientv3.OpPut(k, "no")).Else(clientv3.OpGet(k)).Commit()
-	if err != nil {
-		t.Fatal(err)
-	}
-	want(t, "failed", failed.Succeeded, false)
-	want(t, "a failed txn takes no revision", failed.Header.Revision, r.Header.Revision)
-	want(t, "failure branch ran", string(failed.Responses[0].GetResponseRange().Kvs[0].Value), "2")
-}
-
-func TestTxnRejectsDuplicateKeysAndInvalidOperations(t *testing.T) {
-	p := prefix(t)
-	kv := kvClient(t)
-	a, b, z := p+"a", p+"b", p+"c"
-	dup := "etcdserver: duplicate key given in txn request"
-	bad := map[string][]*pb.RequestOp{
-		"put twice":                {put(a, "1"), put(a, "2")},
-		"range over put":           {del(a, z), put(b, "1")},
-		"same key":                 {del(b, ""), put(b, "1")},
-		"nested":                   {txn(put(a, "1")), put(a, "2")},
-		"nested delete before put": {txn(del(a, "")), txn(put(a, "1"))},
-	}
-	for name, ops := range bad {
-		_, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: ops})
-		t.Log(name)
-		wantStatus(t, err, codes.InvalidArgument, dup)
-	}
-	good := map[string][]*pb.RequestOp{
-		"open-ended delete":        {del(a, "\x00"), put(b, "1")},
-		"deletes may overlap":      {del(a, z), del(a, z)},
-		"nested put before delete": {txn(put(a, "1")), txn(del(a, ""))},
-	}
-	for name, ops := range good {
-		if _, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: ops}); err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-	}
-	_, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: []*pb.RequestOp{{}}})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: key not found")
-	var many []*pb.RequestOp
-	for i := 0; i < 129; i++ {
-		many = append(many, rng(a, 0))
-	}
-	_, err = kv.Txn(ctx(t), &pb.TxnRequest{Success: many})
-	wantStatus(t, err, codes.InvalidArgument, "etcdserver: too many operations in txn request")
-}
-
-func TestTxnIsAtomic(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	kv := kvClient(t)
-	before := mustPut(t, c, p+"k", "1").Header.Revision
-	for _, rev := range []int64{before + 100, 1 << 40} {
-		_, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: []*pb.RequestOp{put(p+"m", "x"), rng(p+"k", rev)}})
-		wantStatus(t, err, codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision")
-	}
-	want(t, "nothing written", mustGet(t, c, p+"m").Count, int64(0))
 }
 
 func TestTxnNestedSeesThePreState(t *testing.T) {
@@ -278,54 +82,6 @@ func TestTxnCompareRules(t *testing.T) {
 	want(t, "missing operand is 0", holds(&pb.Compare{Key: missing, Target: pb.Compare_LEASE}), true)
 }
 
-func TestPaging(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	for _, k := range strings.Split("0123456789", "") {
-		mustPut(t, c, p+k, "v")
-	}
-	first := mustGet(t, c, p, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p)), clientv3.WithLimit(3))
-	rev := first.Header.Revision
-	seen := keysOf(first, p)
-	last := first
-	for last.More {
-		mustPut(t, c, p+"9x", "later")
-		c.Delete(ctx(t), p+"7")
-		next := string(last.Kvs[len(last.Kvs)-1].Key) + "\x00"
-		last = mustGet(t, c, next, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p)), clientv3.WithLimit(3),
-			clientv3.WithRev(rev))
-		if last.Header.Revision <= rev {
-			t.Fatal("the header carries the current revision")
-		}
-		seen += " " + keysOf(last, p)
-	}
-	want(t, "pages", seen, "0 1 2 3 4 5 6 7 8 9")
-	from := mustGet(t, c, p+"4", clientv3.WithRange(clientv3.GetPrefixRangeEnd(p)), clientv3.WithLimit(1), clientv3.WithRev(rev))
-	want(t, "count from the start key at that revision", from.Count, int64(6))
-}
-
-func TestCompaction(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	var rev int64
-	for i := 0; i < 5; i++ {
-		rev = mustPut(t, c, p+"k", "v").Header.Revision
-	}
-	if _, err := c.Compact(ctx(t), rev-1, clientv3.WithCompactPhysical()); err != nil {
-		t.Fatal(err)
-	}
-	want(t, "reading at the compact revision works", mustGet(t, c, p+"k", clientv3.WithRev(rev-1)).Count, int64(1))
-	kv := kvClient(t)
-	compacted := "etcdserver: mvcc: required revision has been compacted"
-	_, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte(p + "k"), Revision: rev - 2})
-	wantStatus(t, err, codes.OutOfRange, compacted)
-	_, err = kv.Compact(ctx(t), &pb.CompactionRequest{Revision: rev - 1})
-	wantStatus(t, err, codes.OutOfRange, compacted)
-	_, err = kv.Compact(ctx(t), &pb.CompactionRequest{Revision: rev + 1000})
-	wantStatus(t, err, codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision")
-	_, err = kv.Txn(ctx(t), &pb.TxnRequest{Success: []*pb.RequestOp{put(p+"m", "x"), rng(p+"k", rev-2)}})
-	wantStatus(t, err, codes.OutOfRange, compacted)
-	want(t, "nothing written", mustGet(t, c, p+"m").Count, int64(0))
-}
-
 func TestRangeStream(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	for i := 0; i < 300; i++ {
@@ -360,10 +116,251 @@ func TestRangeStream(t *testing.T) {
 	if last.Header.GetRevision() == 0 {
 		t.Fatal("header on the last chunk")
 	}
-	bad, _ := kv.RangeStream(ctx(t), &pb.RangeRequest{Key: []byte(p), SortOrder: pb.RangeRequest_DESCEND})
-	_, err = bad.Recv()
-	wantStatus(t, err, codes.Unimplemented, "RangeStream does not support custom sort orders")
-	bad, _ = kv.RangeStream(ctx(t), &pb.RangeRequest{Key: []byte(p), MinModRevision: 1})
-	_, err = bad.Recv()
-	wantStatus(t, err, codes.Unimplemented, "RangeStream does not support revision filters")
+}
+
+// If a range has a sort target but no order, etcd sorts only the first limit+1 keys. Mainstay sorts all keys.
+func TestSortTargetWithoutAnOrder(t *testing.T) {
+	c, p := newClient(t), prefix(t)
+	for _, k := range []string{"c", "a", "b", "d"} {
+		mustPut(t, c, p+k, "v")
+	}
+	oldest := "a"
+	if isMainstay(t) {
+		oldest = "c"
+	}
+	byCreation := clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortNone)
+	want(t, "first key", keysOf(mustGet(t, c, p, clientv3.WithPrefix(), byCreation, clientv3.WithLimit(1)), p), oldest)
+}
+
+// The differential test lowers the limits, so their defaults are tested here.
+func TestDefaultRequestLimits(t *testing.T) {
+	kv := kvClient(t)
+	_, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{rng("a", 0)}, 129)})
+	wantStatus(t, err, codes.InvalidArgument, "etcdserver: too many operations in txn request")
+	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1600000)})
+	wantStatus(t, err, codes.InvalidArgument, "etcdserver: request is too large")
+	_, err = kv.Put(ctx(t), &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 3<<20)})
+	if err == nil || !strings.Contains(err.Error(), "grpc: received message larger than max (") {
+		t.Fatal(err)
+	}
+}
+
+// A txn is rejected if it puts a key that it also deletes. As in etcd, an open-ended delete (range
+// end "\x00") is exempt. A txn with such a delete is accepted, and its operations are applied in
+// order.
+func TestOverlappingWritesInATxn(t *testing.T) {
+	c, p := newClient(t), prefix(t)
+	kv := kvClient(t)
+	a, b := p+"a", p+"b"
+	// The open-ended deletes below reach beyond this test's prefix and remove keys that other tests
+	// left on the shared server. That is harmless, because no test needs those keys again.
+	forms := []struct {
+		name    string
+		ops     []*pb.RequestOp
+		refused bool
+		stays   string
+	}{
+		{"open-ended delete, then put", []*pb.RequestOp{del(a, "\x00"), put(b, "new")}, false, "b"},
+		{"finite delete over put", []*pb.RequestOp{del(a, p+"c"), put(b, "new")}, true, "a b"},
+		{"delete of the put key", []*pb.RequestOp{del(b, ""), put(b, "new")}, true, "a b"},
+		{"open-ended delete from the put key", []*pb.RequestOp{del(a, "\x00"), put(a, "new")}, false, "a"},
+		{"put, then finite delete", []*pb.RequestOp{put(b, "new"), del(a, p+"c")}, true, "a b"},
+		{"put, then open-ended delete", []*pb.RequestOp{put(b, "new"), del(a, "\x00")}, false, ""},
+		{"delete twice", []*pb.RequestOp{del(a, p+"c"), del(a, p+"c")}, false, ""},
+		{"nested delete, then nested put", []*pb.RequestOp{txn(del(a, "")), txn(put(a, "1"))}, true, "a b"},
+		{"nested put, then nested delete", []*pb.RequestOp{txn(put(a, "1")), txn(del(a, ""))}, false, "b"},
+		{"nested put, then put", []*pb.RequestOp{txn(put(b, "1")), put(b, "2")}, true, "a b"},
+		{"put, then nested put", []*pb.RequestOp{put(b, "1"), txn(put(b, "2"))}, true, "a b"},
+		{"delete, then nested put", []*pb.RequestOp{del(a, p+"c"), txn(put(b, "2"))}, true, "a b"},
+		{"nested delete, then put", []*pb.RequestOp{txn(del(a, p+"c")), put(b, "2")}, true, "a b"},
+		{"put twice", []*pb.RequestOp{put(b, "1"), put(b, "2")}, true, "a b"},
+	}
+	for _, f := range forms {
+		for _, nested := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, nested %v", f.name, nested), func(t *testing.T) {
+				mustPut(t, c, a, "old")
+				before := mustPut(t, c, b, "old").Header.Revision
+				ops := f.ops
+				if nested {
+					ops = []*pb.RequestOp{txn(f.ops...)}
+				}
+				r, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: ops})
+				after := mustGet(t, c, p, clientv3.WithPrefix())
+				if f.refused {
+					wantStatus(t, err, codes.InvalidArgument, duplicateKey)
+					want(t, "revision", after.Header.Revision, before)
+				} else {
+					if err != nil {
+						t.Fatal(err)
+					}
+					want(t, "one revision", r.Header.Revision, before+1)
+					want(t, "and no more", after.Header.Revision, before+1)
+				}
+				want(t, "keys", keysOf(after, p), f.stays)
+			})
+		}
+	}
+}
+
+// A txn that contains a failing operation writes nothing, regardless of the position of that operation.
+func TestFailedTxnWritesNothing(t *testing.T) {
+	t.Parallel()
+	m := startMember(t)
+	c := m.newClient()
+	kv := pb.NewKVClient(m.rawConn())
+	for i := 0; i < 20; i++ {
+		mustPut(t, c, "k", "v")
+	}
+	if _, err := c.Compact(ctx(t), 10); err != nil {
+		t.Fatal(err)
+	}
+	head := mustGet(t, c, "k").Header.Revision
+	hash, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, bad := range []struct {
+		rev  int64
+		text string
+	}{{-1, compacted}, {5, compacted}, {head + 1, future}, {head + 100, future}} {
+		for name, ops := range map[string][]*pb.RequestOp{
+			"range first":  {rng("k", bad.rev), put("m", "x")},
+			"put first":    {put("m", "x"), rng("k", bad.rev)},
+			"nested range": {put("m", "x"), txn(rng("k", bad.rev))},
+			"nested put":   {txn(put("m", "x")), rng("k", bad.rev)},
+			"after delete": {del("k", ""), put("m", "x"), rng("k", bad.rev)},
+		} {
+			_, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: ops})
+			t.Log(name, bad.rev)
+			wantStatus(t, err, codes.OutOfRange, bad.text)
+			r := mustGet(t, c, "m")
+			want(t, "m", r.Count, int64(0))
+			want(t, "revision", r.Header.Revision, head)
+		}
+	}
+	after, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want(t, "hash", after.Hash, hash.Hash)
+	m.restart()
+	c = m.newClient()
+	want(t, "after a restart", mustGet(t, c, "m").Header.Revision, head)
+}
+
+// Pages that are read at one revision contain every key exactly once, despite concurrent writes.
+func TestPagingAtOneRevisionIgnoresConcurrentWrites(t *testing.T) {
+	c, p := newClient(t), prefix(t)
+	for i := 0; i < 10; i++ {
+		mustPut(t, c, fmt.Sprintf("%s%02d", p, i), "v")
+	}
+	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(p))
+	page := mustGet(t, c, p, end, clientv3.WithLimit(3))
+	rev := page.Header.Revision
+	want(t, "count of all", page.Count, int64(10))
+	quit, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		for i := 0; ; i++ {
+			select {
+			case <-quit:
+				return
+			default:
+			}
+			c.Put(context.Background(), fmt.Sprintf("%s%02dx", p, i%10), "later")
+			c.Delete(context.Background(), fmt.Sprintf("%s%02d", p, i%10))
+			c.Put(context.Background(), fmt.Sprintf("%s%02d", p, (i+5)%10), "changed")
+		}
+	}()
+	eventually(t, "another writer is at work", func() bool { return mustGet(t, c, p).Header.Revision > rev+5 })
+	left := page.Count
+	var keys []string
+	for {
+		for _, kv := range page.Kvs {
+			keys = append(keys, strings.TrimPrefix(string(kv.Key), p))
+			if kv.ModRevision > rev {
+				t.Errorf("%q was written at %d, read at %d", kv.Key, kv.ModRevision, rev)
+			}
+		}
+		want(t, "count from the start key", page.Count, left)
+		if !page.More {
+			break
+		}
+		left -= int64(len(page.Kvs))
+		page = mustGet(t, c, string(page.Kvs[len(page.Kvs)-1].Key)+"\x00", end, clientv3.WithLimit(3), clientv3.WithRev(rev))
+		if page.Header.Revision <= rev {
+			t.Errorf("the header has revision %d, which is not the current one", page.Header.Revision)
+		}
+	}
+	close(quit)
+	<-done
+	want(t, "keys", strings.Join(keys, " "), "00 01 02 03 04 05 06 07 08 09")
+	from := mustGet(t, c, p+"04", end, clientv3.WithLimit(1), clientv3.WithRev(rev))
+	want(t, "a start key without a zero byte is included", keysOf(from, p), "04")
+	want(t, "count from it", from.Count, int64(6))
+	want(t, "count only at that revision", mustGet(t, c, p+"04", end, clientv3.WithCountOnly(), clientv3.WithRev(rev)).Count, int64(6))
+}
+
+// Tests half-open, open-ended and inverted ranges, and watches with an empty key, on a store that holds nothing else.
+func TestRangeBoundariesOnAFreshStore(t *testing.T) {
+	t.Parallel()
+	m := startMember(t)
+	c := m.newClient()
+	kv := pb.NewKVClient(m.rawConn())
+	for _, k := range []string{"a", "a\xff", "b", "\xff", "\xff\xff"} {
+		mustPut(t, c, k, "v")
+	}
+	for _, r := range []struct{ from, end, keys string }{
+		{"a\xff", "b", "a\xff"}, {"\xff", "\x00", "\xff \xff\xff"}, {"\x00", "\x00", "a a\xff b \xff \xff\xff"},
+		{"b", "a", ""}, {"a", "a", ""}, {"a", "b", "a a\xff"}, {"a", "", "a"}, {"\xff\xff", "\x00", "\xff\xff"},
+		{"\xff", "\xff\xff", "\xff"}, {"a", "\x00\x01", ""}, {"\x00", "\x00\x01", ""}, {"a", "\x00\x00", ""},
+	} {
+		var out []string
+		got, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, k := range got.Kvs {
+			out = append(out, string(k.Key))
+		}
+		what := fmt.Sprintf("[%q, %q)", r.from, r.end)
+		want(t, what, strings.Join(out, " "), r.keys)
+		want(t, "count of "+what, got.Count, int64(len(out)))
+		got, err = kv.Range(ctx(t), &pb.RangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end), CountOnly: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want(t, "count only of "+what, got.Count, int64(len(out)))
+		if r.keys == "" {
+			d, err := kv.DeleteRange(ctx(t), &pb.DeleteRangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			want(t, "deleted from "+what, d.Deleted, int64(0))
+			want(t, "revision", d.Header.Revision, int64(6))
+		}
+	}
+	w := openWatchOn(t, m.rawConn())
+	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 1}) // An empty key means the single key "\0".
+	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 2, RangeEnd: []byte{0}})
+	w.create(&pb.WatchCreateRequest{StartRevision: 2, WatchId: 3, Key: []byte("b"), RangeEnd: []byte{0, 1}})
+	mustPut(t, c, "\x00", "zero")
+	var one, all string
+	refused := false
+	for !strings.HasSuffix(all, "|\x00") || one == "" || !refused {
+		r := w.recv()
+		if r.Canceled {
+			want(t, "reason of an empty range", r.CancelReason, "mvcc: watcher range is empty")
+			refused = true
+		}
+		for _, e := range r.Events {
+			if r.WatchId == 1 {
+				one += string(e.Kv.Key)
+			} else {
+				all += "|" + string(e.Kv.Key)
+			}
+		}
+	}
+	want(t, "an empty key is the first key", one, "\x00")
+	want(t, "an open end is all of it", all, "|a|a\xff|b|\xff|\xff\xff|\x00")
 }

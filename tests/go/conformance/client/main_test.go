@@ -4,6 +4,9 @@
 // CONFORMANCE_SERVER names the server binary, and CONFORMANCE_CTL names etcdctl or mainstayctl. The
 // tests that share one server run one at a time. The tests that start their own members run in
 // parallel. Run a new test against etcd 3.7 first: a failure there means that the expectation is wrong.
+//
+// The package differential covers ordinary requests and their errors. The tests here cover what its random
+// requests reach rarely or never, such as restarts, timing, large messages and the default limits.
 package client
 
 import (

@@ -110,20 +110,6 @@ func TestHealthService(t *testing.T) {
 	wantStatus(t, err, codes.NotFound, "unknown service")
 }
 
-func TestUnknownMethod(t *testing.T) {
-	err := rawConn(t).Invoke(ctx(t), "/etcdserverpb.KV/Nope", &pb.RangeRequest{}, &pb.RangeResponse{})
-	wantStatus(t, err, codes.Unimplemented, "unknown method Nope for service etcdserverpb.KV")
-	err = rawConn(t).Invoke(ctx(t), "/no.Such/Thing", &pb.RangeRequest{}, &pb.RangeResponse{})
-	wantStatus(t, err, codes.Unimplemented, "unknown service no.Such")
-}
-
-func TestReceiveLimit(t *testing.T) {
-	_, err := kvClient(t).Put(ctx(t), &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 3<<20)})
-	if err == nil || !strings.Contains(err.Error(), "grpc: received message larger than max (") {
-		t.Fatal(err)
-	}
-}
-
 func TestMetadata(t *testing.T) {
 	c := metadata.AppendToOutgoingContext(ctx(t), "hasleader", "true", "client-api-version", "3.7", "x-unknown", "1")
 	if _, err := kvClient(t).Range(c, &pb.RangeRequest{Key: []byte("a")}); err != nil {
