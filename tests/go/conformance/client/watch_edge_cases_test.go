@@ -72,9 +72,13 @@ func writeUntil(c *clientv3.Client, p string) (stop func() int64) {
 // A progress notification for revision N arrives only after every event up to N, for all watches on the stream.
 func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 	t.Parallel()
-	m := startMember(t)
+	m := startMember(t, "--unsafe-no-fsync")
 	mainstay := isMainstay(t)
 	c, p := m.newClient(), "p/"
+	// etcd sends at most 1,000 revisions at once, so a watch needs several batches for this history.
+	for i := range 3000 {
+		mustPut(t, c, p+fmt.Sprint(i%50), "v")
+	}
 	const n = 5000
 	first, last := int64(1), int64(0)
 	for i := 0; i < n/100; i++ {
@@ -112,6 +116,9 @@ func TestProgressNeverOvertakesEventsOfAnyWatch(t *testing.T) {
 			}
 			if m.Header.Revision < promised {
 				t.Fatalf("progress goes back from %d to %d", promised, m.Header.Revision)
+			}
+			if delivered := max(reach[1], reach[2]); m.Header.Revision < delivered {
+				t.Fatalf("progress %d after event %d", m.Header.Revision, delivered)
 			}
 			promised = m.Header.Revision
 			responses++
@@ -379,6 +386,7 @@ func TestWatchBelowTheCompactRevision(t *testing.T) {
 	want(t, "id", r.WatchId, int64(3))
 	want(t, "compact revision", r.CompactRevision, int64(50))
 	want(t, "events", len(r.Events), 0)
+	want(t, "header revision", r.Header.Revision, int64(0))
 	// etcd 3.7.1 sends no cancel reason here, so Mainstay sends none either.
 	want(t, "reason", r.CancelReason, "")
 	w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 50, WatchId: 4})
@@ -391,6 +399,8 @@ func TestWatchBelowTheCompactRevision(t *testing.T) {
 			next++
 		}
 	}
+	mustPut(t, c, "k", "live")
+	want(t, "a live event", string(w.recv().Events[0].Kv.Value), "live")
 	ch := c.Watch(ctx(t), "k", clientv3.WithRev(10))
 	got := <-ch
 	want(t, "the client's compact revision", got.CompactRevision, int64(50))

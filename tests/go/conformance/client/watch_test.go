@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -124,56 +123,6 @@ func TestWatchIDsAndRejections(t *testing.T) {
 	want(t, "empty key", w.recv().Canceled, false)
 }
 
-func TestWatchDeliversADeleteAtTheCompactRevision(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	k := p + "k"
-	for i := 0; i < 3; i++ {
-		mustPut(t, c, k, "v")
-	}
-	d, _ := c.Delete(ctx(t), k)
-	r5 := d.Header.Revision
-	mustPut(t, c, k, "again")
-	if _, err := c.Compact(ctx(t), r5, clientv3.WithCompactPhysical()); err != nil {
-		t.Fatal(err)
-	}
-	w := openWatch(t)
-	w.create(&pb.WatchCreateRequest{Key: []byte(k), StartRevision: r5})
-	w.recv()
-	var events []*mvccpb.Event
-	for len(events) < 2 {
-		events = append(events, w.recv().Events...)
-	}
-	want(t, "delete first", events[0].Type, mvccpb.Event_DELETE)
-	want(t, "at its revision", events[0].Kv.ModRevision, r5)
-	want(t, "then put", string(events[1].Kv.Value), "again")
-}
-
-func TestWatchOnACompactedRevisionIsCanceled(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	var rev int64
-	for i := 0; i < 20; i++ {
-		rev = mustPut(t, c, p+"k", "v").Header.Revision
-	}
-	if _, err := c.Compact(ctx(t), rev-5); err != nil {
-		t.Fatal(err)
-	}
-	w := openWatch(t)
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "k"), StartRevision: rev - 10})
-	m := w.recv()
-	want(t, "created first", m.Created, true)
-	want(t, "not canceled yet", m.Canceled, false)
-	m = w.recv()
-	want(t, "then canceled", m.Canceled, true)
-	want(t, "compact revision", m.CompactRevision, rev-5)
-	want(t, "no events", len(m.Events), 0)
-	want(t, "header revision 0", m.Header.Revision, int64(0))
-	want(t, "empty reason", m.CancelReason, "")
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "k"), WatchId: 9})
-	want(t, "the stream lives on", w.recv().Created, true)
-	mustPut(t, c, p+"k", "live")
-	want(t, "and delivers", string(w.recv().Events[0].Kv.Value), "live")
-}
-
 func TestWatchFilters(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	w := openWatch(t)
@@ -202,131 +151,6 @@ func TestWatchFuture(t *testing.T) {
 	}
 	m := w.recv()
 	want(t, "first event at the start revision", m.Events[0].Kv.ModRevision, now+3)
-}
-
-func TestProgressRequestWhileCatchingUp(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	const n = 3000
-	first := int64(0)
-	for i := 0; i < n; i++ {
-		r := mustPut(t, c, p+fmt.Sprint(i%50), "v").Header.Revision
-		if first == 0 {
-			first = r
-		}
-	}
-	w := openWatch(t)
-	w.create(&pb.WatchCreateRequest{Key: []byte(p), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(p)), StartRevision: first})
-	stop := make(chan struct{})
-	var writer sync.WaitGroup
-	writer.Add(1)
-	go func() {
-		defer writer.Done()
-		for i := 0; ; i++ {
-			select {
-			case <-stop:
-				return
-			default:
-				c.Put(context.Background(), p+fmt.Sprint(i%50), "w")
-			}
-		}
-	}()
-	for i := 0; i < 50; i++ {
-		w.progress()
-	}
-	last, answered := int64(0), false
-	asked := time.Now()
-	deadline := time.After(patience)
-	for !answered {
-		if time.Since(asked) > 200*time.Millisecond {
-			w.progress() // etcd drops progress requests while a watcher is catching up.
-			asked = time.Now()
-		}
-		select {
-		case m := <-w.in:
-			for _, e := range m.Events {
-				if e.Kv.ModRevision < last {
-					t.Fatalf("event %d after %d", e.Kv.ModRevision, last)
-				}
-				last = e.Kv.ModRevision
-			}
-			if !m.Created && len(m.Events) == 0 {
-				want(t, "progress id", m.WatchId, int64(-1))
-				if m.Header.Revision == 0 {
-					t.Fatal("progress with revision 0")
-				}
-				if m.Header.Revision > last+1000000 || m.Header.Revision < first+n-1 {
-					t.Fatalf("progress %d overtakes events (last %d)", m.Header.Revision, last)
-				}
-				answered = true
-				bookmark := m.Header.Revision
-				close(stop)
-				writer.Wait()
-				if bookmark < last {
-					t.Fatalf("bookmark %d below a delivered event %d", bookmark, last)
-				}
-				for drained := false; !drained; {
-					select {
-					case m := <-w.in:
-						for _, e := range m.Events {
-							if e.Kv.ModRevision <= bookmark {
-								t.Fatalf("event %d after bookmark %d", e.Kv.ModRevision, bookmark)
-							}
-						}
-					case <-time.After(300 * time.Millisecond):
-						drained = true
-					}
-				}
-			}
-		case <-time.After(50 * time.Millisecond):
-		case <-deadline:
-			t.Fatal("no progress response")
-		}
-	}
-}
-
-func TestProgressRequestOnAnIdleWatch(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	now := mustPut(t, c, p+"other", "v").Header.Revision
-	w := openWatch(t)
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "idle"), StartRevision: now})
-	w.recv()
-	for tries := 0; tries < 50; tries++ {
-		w.progress()
-		mustPut(t, c, p+"other", "w")
-		select {
-		case m := <-w.in:
-			want(t, "response", m.WatchId, int64(-1))
-			return
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
-	t.Fatal("no response on an idle watch")
-}
-
-func TestNegativeStartRevisionDoesNotAffectOtherWatches(t *testing.T) {
-	c, p := newClient(t), prefix(t)
-	var first int64
-	for i := 0; i < 500; i++ {
-		r := mustPut(t, c, p+"k", "v").Header.Revision
-		if first == 0 {
-			first = r
-		}
-	}
-	w := openWatch(t)
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "k"), StartRevision: first})
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "k"), StartRevision: -1})
-	w.create(&pb.WatchCreateRequest{Key: []byte(p + "k"), StartRevision: -2})
-	next, refusals := first, 0
-	for next < first+500 || refusals < 2 {
-		m := w.recv()
-		if m.Canceled {
-			refusals++
-		}
-		for _, e := range m.Events {
-			want(t, "gap-free", e.Kv.ModRevision, next)
-			next++
-		}
-	}
 }
 
 func TestWatchFragments(t *testing.T) {
