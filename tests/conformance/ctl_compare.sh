@@ -401,6 +401,23 @@ auth() {
   t auth status
 }
 
+# hex NAME: appends the commands that print IDs and the Raft term to the transcript of the run NAME.
+hex() {
+  local w flag id
+  client=$work/bin.$1/etcdctl out=$work/$1
+  id=$("$client" member list | cut -d, -f1)
+  for flag in --hex=false --hex; do
+    for w in $formats; do
+      t member list "$flag" -w "$w"
+      [ "$w" != fields ] && t endpoint status "$flag" -w "$w"
+      t endpoint hashkv "$flag" -w "$w"
+      t move-leader "$id" "$flag" -w "$w"
+    done
+    # etcdctl prints the field RaftTerm twice.
+    "$client" endpoint status "$flag" -w fields | grep -v DBSize | sort -u >>"$out"
+  done
+}
+
 # run NAME CTL SERVER: starts the binary SERVER and runs all test commands through the client CTL.
 # Records each command with its output and exit status in the file $work/NAME.
 run() {
@@ -421,4 +438,13 @@ run() {
 }
 run a "$ctl_a" "$server_a"
 run b "$ctl_b" "$server_b"
+# Each start raises the Raft term. From 10 on, a term that is wrongly printed in hexadecimal differs.
+for _ in {1..8}; do
+  start_member 1
+  stop m1
+done
+start_member 1
+hex a
+hex b
+grep -aq '^"RaftTerm" : [0-9][0-9]' "$work/a" || fail "the Raft term is below 10"
 diff -a -U4 "$work/a" "$work/b" && echo "equal: $(grep -ac '^exit ' "$work/a") commands"

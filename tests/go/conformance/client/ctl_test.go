@@ -1,11 +1,9 @@
 package client
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -50,170 +48,18 @@ func (m *member) ctl(input string, args ...string) ctlResult {
 	return ctlResult{out, strings.Join(lines, ""), code}
 }
 
-var hexID = regexp.MustCompile(`^[0-9a-f]{1,16}$`)
-
-// fieldsNamed returns every field with this name anywhere in a decoded JSON value.
-func fieldsNamed(v any, name string) (out []any) {
-	switch v := v.(type) {
-	case map[string]any:
-		for k, inner := range v {
-			if k == name {
-				out = append(out, inner)
-			}
-			out = append(out, fieldsNamed(inner, name)...)
-		}
-	case []any:
-		for _, inner := range v {
-			out = append(out, fieldsNamed(inner, name)...)
-		}
-	}
-	return out
-}
-
-// With --hex, every output format must stay valid and must print the Raft term in decimal. The test
-// needs a term of at least 10, where decimal and hexadecimal differ.
-func TestHexOutputIsValidInEveryFormat(t *testing.T) {
+// etcdctl 3.7.1 prints "RaftTerm" twice, and mainstayctl does not. ctl_compare.sh compares the values.
+func TestEndpointStatusPrintsEachFieldOnce(t *testing.T) {
 	t.Parallel()
-	needCtl(t)
-	m := startMember(t)
-	c := m.newClient()
-	term := func() uint64 {
-		s, err := c.Status(ctx(t), m.ClientAddr())
-		if err != nil {
-			t.Fatal(err)
+	r := startMember(t).ctl("", "endpoint", "status", "-w", "fields")
+	want(t, "exit", r.code, 0)
+	seen := map[string]bool{}
+	for line := range strings.Lines(strings.TrimSpace(r.out)) {
+		name, _, _ := strings.Cut(line, " : ")
+		if seen[name] && (name != `"RaftTerm"` || ctlIsMainstay(t)) {
+			t.Fatalf("%s twice in %q", name, r.out)
 		}
-		return s.RaftTerm
-	}
-	for i := 0; i < 20 && term() < 10; i++ {
-		m.Kill()
-		m.start()
-	}
-	now := term()
-	if now < 10 {
-		t.Fatalf("term %d after 20 restarts", now)
-	}
-	members, err := c.MemberList(ctx(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	id := members.Members[0].ID
-	hex := fmt.Sprintf("%x", id)
-	commands := [][]string{{"member", "list"}, {"endpoint", "status"}, {"endpoint", "hashkv"}, {"move-leader", hex}}
-	for _, command := range commands {
-		name := command[0] + " " + command[1]
-		if command[0] == "move-leader" {
-			name = command[0]
-		}
-		for _, format := range []string{"simple", "json", "fields", "table", "protobuf"} {
-			for _, asHex := range []bool{false, true} {
-				args := append(append([]string{}, command...), "-w", format)
-				if asHex {
-					args = append(args, "--hex")
-				}
-				t.Run(strings.Join(args[:len(args)-1], " ")+fmt.Sprint(" hex=", asHex), func(t *testing.T) {
-					r := m.ctl("", args...)
-					if strings.Contains(r.out+r.err, "panic") || strings.Contains(r.err, "goroutine") {
-						t.Fatal(r.out + r.err)
-					}
-					unsupported := format == "protobuf" && command[0] == "endpoint" ||
-						(format == "fields" || format == "table") && name == "move-leader"
-					if unsupported {
-						want(t, "text", r.err, "Error: "+format+" not supported as output format\n")
-						return
-					}
-					want(t, "exit", r.code, 0)
-					switch format {
-					case "json":
-						checkHexJSON(t, r.out, name, asHex, now, id)
-					case "fields":
-						checkFields(t, r.out, now, ctlIsMainstay(t))
-					case "simple", "table":
-						if name != "endpoint hashkv" && !strings.Contains(r.out, hex) {
-							t.Fatalf("no %s in %q", hex, r.out)
-						}
-						if name == "endpoint status" && !regexp.MustCompile(fmt.Sprintf(`[ ,]%d[ ,]`, now)).MatchString(r.out) {
-							t.Fatalf("no term %d in %q", now, r.out)
-						}
-					}
-				})
-			}
-		}
-	}
-}
-
-func checkHexJSON(t *testing.T, text, name string, asHex bool, term, id uint64) {
-	t.Helper()
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	var v any
-	if err := d.Decode(&v); err != nil {
-		t.Fatalf("%v in %q", err, text)
-	}
-	if d.More() {
-		t.Fatalf("more than one value in %q", text)
-	}
-	if name == "move-leader" {
-		return
-	}
-	for _, field := range []string{"raft_term", "raftTerm"} {
-		for _, got := range fieldsNamed(v, field) {
-			n, ok := got.(json.Number)
-			if !ok {
-				t.Fatalf("%s is %v in %q", field, got, text)
-			}
-			want(t, field, n.String(), fmt.Sprint(term))
-		}
-	}
-	ids := append(fieldsNamed(v, "member_id"), fieldsNamed(v, "ID")...)
-	if len(ids) == 0 {
-		t.Fatalf("no identity in %q", text)
-	}
-	for _, got := range append(ids, fieldsNamed(v, "cluster_id")...) {
-		// In JSON, etcdctl 3.7.1 prints hexadecimal IDs only for `member list`. The other commands ignore --hex.
-		if asHex && name == "member list" {
-			s, ok := got.(string)
-			if !ok || !hexID.MatchString(s) {
-				t.Fatalf("%v is no hexadecimal string in %q", got, text)
-			}
-		} else if _, ok := got.(json.Number); !ok {
-			t.Fatalf("%v is no number in %q", got, text)
-		}
-	}
-	wanted := fmt.Sprint(id)
-	if asHex && name == "member list" {
-		wanted = fmt.Sprintf("%x", id)
-	}
-	for _, got := range ids {
-		want(t, "identity", fmt.Sprint(got), wanted)
-	}
-	// Check that no field is printed twice. Search the raw text, because the JSON decoder silently
-	// drops duplicate fields.
-	for _, field := range []string{`"raftTerm"`, `"raft_term"`, `"dbSize"`, `"members"`, `"hash"`} {
-		if strings.Count(text, field+":") > 1 {
-			t.Fatalf("%s twice in %q", field, text)
-		}
-	}
-}
-
-func checkFields(t *testing.T, text string, term uint64, once bool) {
-	t.Helper()
-	seen := map[string]int{}
-	for _, line := range strings.Split(strings.TrimSpace(text), "\n") {
-		name, value, ok := strings.Cut(line, " : ")
-		if !ok {
-			t.Fatalf("no field: %q", line)
-		}
-		seen[name]++
-		if name == `"RaftTerm"` {
-			want(t, "term", value, fmt.Sprint(term))
-		}
-	}
-	for name, n := range seen {
-		// Fail if a field is printed twice. "RaftTerm" is exempt unless `once` is set, because etcdctl
-		// 3.7.1 prints it twice in `endpoint status`.
-		if n > 1 && (once || name != `"RaftTerm"`) {
-			t.Fatalf("%s %d times in %q", name, n, text)
-		}
+		seen[name] = true
 	}
 }
 
@@ -221,7 +67,6 @@ func checkFields(t *testing.T, text string, term uint64, once bool) {
 // panic.
 func TestTxnCommandParsesItsInput(t *testing.T) {
 	t.Parallel()
-	needCtl(t)
 	m := startMember(t)
 	c := m.newClient()
 	l, err := c.Grant(ctx(t), 600)
@@ -254,12 +99,6 @@ func TestTxnCommandParsesItsInput(t *testing.T) {
 		{"\r\nput a crlf\r\nget a\r\n\r\n\r\n", "SUCCESS\n\nOK\n\na\ncrlf\n"},
 		{"\ndel a\nget a\n\n\n", "SUCCESS\n\n1\n\n"},
 	}
-	for _, g := range good {
-		r := m.ctl(g.in, "txn")
-		if r.out != g.out || r.code != 0 || r.err != "" {
-			t.Errorf("%q: %q %q, exit %d; want %q", g.in, r.out, r.err, r.code, g.out)
-		}
-	}
 	leases := []struct{ in, out string }{
 		{`lease("k") > "0"` + branches, failure}, {`lease("k") = "0"` + branches, success},
 		{`lease("leased") > "0"` + branches, success}, {`lease("leased") = "` + lease + `"` + branches, success},
@@ -276,17 +115,18 @@ func TestTxnCommandParsesItsInput(t *testing.T) {
 	}
 	// Run the following cases only with mainstayctl, because they make etcdctl 3.7.1 panic.
 	if ctlIsMainstay(t) {
-		for _, g := range leases {
-			r := m.ctl(g.in, "txn")
-			if r.out != g.out || r.code != 0 || r.err != "" {
-				t.Errorf("%q: %q %q, exit %d; want %q", g.in, r.out, r.err, r.code, g.out)
-			}
-		}
+		good = append(good, leases...)
 		bad = append(bad, []struct{ in, err string }{
 			{"lease(\"k\") = \"zz\"\n\n\n\n", "Error: invalid txn compare request: lease(\"k\") = \"zz\"\n"},
 			{"lease(\"k\") = \"\"\n\n\n\n", "Error: invalid txn compare request: lease(\"k\") = \"\"\n"},
 			{"mod(\"k\") ~ \"1\"\n\n\n\n", "Error: malformed comparison: mod(\"k\") ~ \"1\" (unknown operator ~)\n"},
 		}...)
+	}
+	for _, g := range good {
+		r := m.ctl(g.in, "txn")
+		if r.out != g.out || r.code != 0 || r.err != "" {
+			t.Errorf("%q: %q %q, exit %d; want %q", g.in, r.out, r.err, r.code, g.out)
+		}
 	}
 	for _, b := range bad {
 		r := m.ctl(b.in, "txn")
