@@ -46,19 +46,11 @@ const (
 // need. These users are root and "u", who has the role "r".
 type authServer struct {
 	*member
-	kv    pb.KVClient
-	auth  pb.AuthClient
-	conn  *grpc.ClientConn
-	root  string               // The auth token of root.
-	user  string               // The auth token of the user "u".
-	perms []*authpb.Permission // The permissions of role r.
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kv   pb.KVClient
+	auth pb.AuthClient
+	conn *grpc.ClientConn
+	root string // The auth token of root.
+	user string // The auth token of the user "u".
 }
 
 func as(t *testing.T, token string) context.Context {
@@ -294,15 +286,10 @@ func TestPermissionsDoNotCoverLargerRanges(t *testing.T) {
 func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
-	put := func(key string) *pb.RequestOp {
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
-	}
 	foreign := map[string]*pb.TxnRequest{
-		"put": {Success: []*pb.RequestOp{put("foreign")}},
-		"range": {Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{
-			RequestRange: &pb.RangeRequest{Key: []byte("foreign")}}}}},
-		"delete": {Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{
-			RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("foreign")}}}}},
+		"put":     {Success: []*pb.RequestOp{put("foreign", "")}},
+		"range":   {Success: []*pb.RequestOp{rng("foreign", 0)}},
+		"delete":  {Success: []*pb.RequestOp{del("foreign", "")}},
 		"compare": {Compare: []*pb.Compare{{Key: []byte("foreign")}}},
 		"lease":   nil,
 	}
@@ -312,7 +299,7 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 	must(t, err)
 	_, err = s.kv.Put(as(t, s.root), &pb.PutRequest{Key: []byte("foreign"), Lease: lease.ID})
 	must(t, err)
-	joined := put("own")
+	joined := put("own", "")
 	joined.GetRequestPut().Lease = lease.ID
 	foreign["lease"] = &pb.TxnRequest{Success: []*pb.RequestOp{joined}}
 	for name, txn := range foreign {
@@ -332,7 +319,7 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 				for _, writes := range []bool{false, true} {
 					whole := &pb.TxnRequest{Compare: request.Compare, Success: request.Success, Failure: request.Failure}
 					if writes && name != "lease" {
-						whole.Success = append([]*pb.RequestOp{put("own")}, whole.Success...)
+						whole.Success = append([]*pb.RequestOp{put("own", "")}, whole.Success...)
 					}
 					what := fmt.Sprintf("%s, depth %d, taken %v, writes %v", name, depth, taken, writes)
 					_, err := s.kv.Txn(as(t, s.user), whole)
@@ -345,7 +332,7 @@ func TestPermissionsAreCheckedInNestedTxns(t *testing.T) {
 	r, err := s.kv.Range(as(t, s.root), &pb.RangeRequest{Key: []byte("own")})
 	must(t, err)
 	want(t, "nothing was written", len(r.Kvs), 0)
-	_, err = s.kv.Txn(as(t, s.user), &pb.TxnRequest{Success: []*pb.RequestOp{put("own")}})
+	_, err = s.kv.Txn(as(t, s.user), &pb.TxnRequest{Success: []*pb.RequestOp{put("own", "")}})
 	must(t, err)
 }
 
@@ -578,14 +565,8 @@ func TestTokensOnTheGateway(t *testing.T) {
 		}
 		want(t, "the connection stays", reused, i > 0)
 	}
-	login, err := http.Post("http://"+s.ClientAddr()+"/v3/auth/authenticate", "application/json",
-		strings.NewReader(`{"name":"u","password":"u-pw"}`))
-	must(t, err)
-	text, _ := io.ReadAll(login.Body)
-	login.Body.Close()
-	if !strings.Contains(string(text), `"token":"`) {
-		t.Fatalf("login: %s", text)
-	}
+	login := s.postJSON("/v3/auth/authenticate", `{"name":"u","password":"u-pw"}`)
+	want(t, "the login returns a token", login["token"] != nil, true)
 }
 
 // A simple token becomes invalid after its TTL, a password change, a restart, the deletion of its user, and when

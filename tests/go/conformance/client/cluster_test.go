@@ -16,7 +16,7 @@ import (
 	"mainstay/tests/harness"
 )
 
-// cluster is a set of member processes. If CONFORMANCE_OTHER_SERVER is set, every second member runs that binary.
+// cluster is a set of member processes.
 type cluster struct {
 	t       *testing.T
 	flags   []string
@@ -26,9 +26,6 @@ type cluster struct {
 func (c *cluster) newMember() *member {
 	m := newMember(c.t, c.flags...)
 	m.Name = fmt.Sprint("m", len(c.members))
-	if other := os.Getenv("CONFORMANCE_OTHER_SERVER"); other != "" && len(c.members)%2 == 1 {
-		m.Binary = other
-	}
 	c.members = append(c.members, m)
 	return m
 }
@@ -202,7 +199,7 @@ func authAcrossMembers(t *testing.T, flags ...string) {
 				return textOf(err)
 			}
 			got := put()
-			if got == invalidToken && !binaryIsMainstay(t, other.Binary) {
+			if got == invalidToken && !isMainstay(t) {
 				eventually(t, "an etcd knows the token", func() bool { got = put(); return got == "" })
 			}
 			want(t, fmt.Sprintf("put at %d with a token of %d", j, i), got, "")

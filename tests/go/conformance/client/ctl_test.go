@@ -23,9 +23,7 @@ func needCtl(t *testing.T) string {
 func ctlIsMainstay(t *testing.T) bool {
 	t.Helper()
 	out, err := exec.Command(needCtl(t), "version").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return !strings.HasPrefix(string(out), "etcdctl version")
 }
 
@@ -70,9 +68,7 @@ func TestTxnCommandParsesItsInput(t *testing.T) {
 	m := startMember(t)
 	c := m.newClient()
 	l, err := c.Grant(ctx(t), 600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	lease := fmt.Sprintf("%x", int64(l.ID))
 	mustPut(t, c, "k", "v")
 	mustPut(t, c, "k", "v")

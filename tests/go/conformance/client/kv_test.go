@@ -43,9 +43,7 @@ func TestTxnNestedSeesThePreState(t *testing.T) {
 		Failure: []*pb.RequestOp{put(p+"b", "post")},
 	}}}
 	r, err := kv.Txn(ctx(t), &pb.TxnRequest{Success: []*pb.RequestOp{put(p+"a", "1"), nested}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "compare ran before the outer put", string(mustGet(t, c, p+"b").Kvs[0].Value), "pre")
 	want(t, "nested header is zero", r.Responses[1].GetResponseTxn().Header.Revision, int64(0))
 	a, b := mustGet(t, c, p+"a").Kvs[0], mustGet(t, c, p+"b").Kvs[0]
@@ -59,9 +57,7 @@ func TestTxnCompareRules(t *testing.T) {
 	mustPut(t, c, p+"2", "y")
 	holds := func(cmp *pb.Compare) bool {
 		r, err := kv.Txn(ctx(t), &pb.TxnRequest{Compare: []*pb.Compare{cmp}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.Succeeded
 	}
 	missing := []byte(p + "none")
@@ -90,13 +86,9 @@ func TestRangeStream(t *testing.T) {
 	kv := kvClient(t)
 	req := &pb.RangeRequest{Key: []byte(p), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(p))}
 	whole, err := kv.Range(ctx(t), req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	stream, err := kv.RangeStream(ctx(t), req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var kvs []*mvccpb.KeyValue
 	var last *pb.RangeResponse
 	for {
@@ -190,9 +182,7 @@ func TestOverlappingWritesInATxn(t *testing.T) {
 					wantStatus(t, err, codes.InvalidArgument, duplicateKey)
 					want(t, "revision", after.Header.Revision, before)
 				} else {
-					if err != nil {
-						t.Fatal(err)
-					}
+					must(t, err)
 					want(t, "one revision", r.Header.Revision, before+1)
 					want(t, "and no more", after.Header.Revision, before+1)
 				}
@@ -211,14 +201,10 @@ func TestFailedTxnWritesNothing(t *testing.T) {
 	for i := 0; i < 20; i++ {
 		mustPut(t, c, "k", "v")
 	}
-	if _, err := c.Compact(ctx(t), 10); err != nil {
-		t.Fatal(err)
-	}
+	mustCompact(t, c, 10)
 	head := mustGet(t, c, "k").Header.Revision
 	hash, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, bad := range []struct {
 		rev  int64
 		text string
@@ -239,9 +225,7 @@ func TestFailedTxnWritesNothing(t *testing.T) {
 		}
 	}
 	after, err := c.HashKV(ctx(t), m.ClientAddr(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "hash", after.Hash, hash.Hash)
 	m.restart()
 	c = m.newClient()
@@ -317,9 +301,7 @@ func TestRangeBoundariesOnAFreshStore(t *testing.T) {
 	} {
 		var out []string
 		got, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, k := range got.Kvs {
 			out = append(out, string(k.Key))
 		}
@@ -327,15 +309,11 @@ func TestRangeBoundariesOnAFreshStore(t *testing.T) {
 		want(t, what, strings.Join(out, " "), r.keys)
 		want(t, "count of "+what, got.Count, int64(len(out)))
 		got, err = kv.Range(ctx(t), &pb.RangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end), CountOnly: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "count only of "+what, got.Count, int64(len(out)))
 		if r.keys == "" {
 			d, err := kv.DeleteRange(ctx(t), &pb.DeleteRangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.end)})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want(t, "deleted from "+what, d.Deleted, int64(0))
 			want(t, "revision", d.Header.Revision, int64(6))
 		}

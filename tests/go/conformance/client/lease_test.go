@@ -2,16 +2,12 @@ package client
 
 import (
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
-	"io"
 	"math"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -27,23 +23,17 @@ func TestLeaseKeepAliveAndExpiry(t *testing.T) {
 	c, p := server.newClient(), prefix(t)
 	lease := pb.NewLeaseClient(server.rawConn())
 	stream, err := lease.LeaseKeepAlive(ctx(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	stream.Send(&pb.LeaseKeepAliveRequest{ID: 987654})
 	m, err := stream.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "lost lease", m.TTL, int64(0))
 	g, _ := c.Grant(ctx(t), ttl)
 	mustPut(t, c, p+"k", "v", clientv3.WithLease(g.ID))
 	for began := time.Now(); time.Since(began) < (ttl+2)*time.Second; {
 		stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(g.ID)})
 		m, err = stream.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "granted TTL", m.TTL, int64(ttl))
 		time.Sleep(500 * time.Millisecond)
 	}
@@ -73,19 +63,13 @@ func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	before := mustPut(t, c, p+"x", "v").Header.Revision
 	empty, err := c.Grant(ctx(t), 60)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r, err := c.Revoke(ctx(t), empty.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "revoke without keys", r.Header.Revision, before)
 	want(t, "and the store agrees", mustGet(t, c, p+"x").Header.Revision, before)
 	l, err := c.Grant(ctx(t), 60)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, k := range []string{"1", "2", "3"} {
 		mustPut(t, c, p+k, "v", clientv3.WithLease(l.ID))
 	}
@@ -96,9 +80,7 @@ func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 	w.create(rangeOf(p))
 	head := w.recv().Header.Revision
 	r, err = c.Revoke(ctx(t), l.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "revoke with keys", r.Header.Revision, head+1)
 	m := w.recv()
 	want(t, "deletions in one message", len(m.Events), 2)
@@ -106,21 +88,6 @@ func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 		want(t, "key", string(m.Events[i].Kv.Key), p+k)
 		want(t, "revision", m.Events[i].Kv.ModRevision, head+1)
 	}
-}
-
-func (m *member) postJSON(path, body string) map[string]any {
-	m.t.Helper()
-	r, err := http.Post("http://"+m.ClientAddr()+path, "application/json", strings.NewReader(body))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	defer r.Body.Close()
-	text, _ := io.ReadAll(r.Body)
-	var out map[string]any
-	if err := json.Unmarshal(text, &out); err != nil || r.StatusCode != 200 {
-		m.t.Fatalf("%s: %d %s", path, r.StatusCode, text)
-	}
-	return out
 }
 
 // Leases with negative IDs survive a stop and a kill, and expire with their keys.
@@ -133,9 +100,7 @@ func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 	for i, id := range ids {
 		if i < 2 {
 			g, err := lease.LeaseGrant(ctx(t), &pb.LeaseGrantRequest{ID: id, TTL: 300})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want(t, "granted", g.ID, id)
 		} else {
 			g := m.postJSON("/v3/lease/grant", fmt.Sprintf(`{"ID":"%d","TTL":"300"}`, id))
@@ -144,17 +109,13 @@ func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 		mustPut(t, c, fmt.Sprint("k", id), "v", clientv3.WithLease(clientv3.LeaseID(id)))
 	}
 	short, err := lease.LeaseGrant(ctx(t), &pb.LeaseGrantRequest{ID: -77, TTL: 8})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	mustPut(t, c, "short", "v", clientv3.WithLease(clientv3.LeaseID(short.ID)))
 	check := func(when string) {
 		t.Helper()
 		t.Log(when)
 		list, err := lease.LeaseLeases(ctx(t), &pb.LeaseLeasesRequest{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		listed := map[int64]bool{}
 		for _, l := range list.Leases {
 			listed[l.ID] = true
@@ -162,9 +123,7 @@ func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 		for _, id := range ids {
 			want(t, fmt.Sprint("listed ", id), listed[id], true)
 			ttl, err := lease.LeaseTimeToLive(ctx(t), &pb.LeaseTimeToLiveRequest{ID: id, Keys: true})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want(t, "granted TTL", ttl.GrantedTTL, int64(300))
 			if ttl.TTL < 150 || ttl.TTL > 300 {
 				t.Fatalf("lease %d has %d s left", id, ttl.TTL)
@@ -184,9 +143,7 @@ func TestNegativeLeaseIDsSurviveARestart(t *testing.T) {
 	check("after a kill")
 	eventually(t, "the short lease expires with its key", func() bool { return mustGet(t, c, "short").Count == 0 })
 	ttl, err := lease.LeaseTimeToLive(ctx(t), &pb.LeaseTimeToLiveRequest{ID: -77})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "TTL of an expired lease", ttl.TTL, int64(-1))
 	for _, id := range ids {
 		if _, err := lease.LeaseRevoke(ctx(t), &pb.LeaseRevokeRequest{ID: id}); err != nil {
@@ -267,9 +224,7 @@ func shiftedClock(t *testing.T) (env []string, shift func(seconds int64)) {
 	shift = func(seconds int64) {
 		t.Helper()
 		f, err := os.OpenFile(clock, os.O_CREATE|os.O_WRONLY, 0o644)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer f.Close()
 		var b [8]byte
 		binary.NativeEndian.PutUint64(b[:], uint64(seconds))
@@ -299,18 +254,14 @@ func TestWallClockJumpsHaveNoEffect(t *testing.T) {
 			mustPut(t, c, "history", "v")
 			term := func() uint64 {
 				s, err := c.Status(ctx(t), m.ClientAddr())
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				return s.RaftTerm
 			}
 			before := term()
 			shift(jump)
 			granted := time.Now()
 			l, err := c.Grant(ctx(t), 8)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			mustPut(t, c, "k", "v", clientv3.WithLease(l.ID))
 			// Wait until the server's periodic timers have run with the shifted clock.
 			time.Sleep(2 * time.Second)
@@ -318,9 +269,7 @@ func TestWallClockJumpsHaveNoEffect(t *testing.T) {
 			shift(0)
 			for mustGet(t, c, "k").Count > 0 {
 				r, err := c.TimeToLive(ctx(t), l.ID)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if r.TTL < -1 || r.TTL > 8 {
 					t.Fatalf("%d s of 8 are left", r.TTL)
 				}

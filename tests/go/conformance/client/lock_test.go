@@ -5,8 +5,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -22,9 +20,7 @@ import (
 func mustGrant(t *testing.T, c *clientv3.Client, ttl int64) int64 {
 	t.Helper()
 	l, err := c.Grant(ctx(t), ttl)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return int64(l.ID)
 }
 
@@ -80,9 +76,7 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	locks := lpb.NewLockClient(rawConn(t))
 	a, b := mustGrant(t, c, 600), mustGrant(t, c, 600)
 	first, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p + "l"), Lease: a})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	keyA, keyB := fmt.Sprintf("%sl/%x", p, a), fmt.Sprintf("%sl/%x", p, b)
 	want(t, "key", string(first.Key), keyA)
 	kv := mustGet(t, c, keyA).Kvs[0]
@@ -91,9 +85,7 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	want(t, "lease", kv.Lease, a)
 
 	again, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p + "l"), Lease: a})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "key when asked again", string(again.Key), keyA)
 	repeated := mustGet(t, c, keyA).Kvs[0]
 	want(t, "place in the queue", repeated.CreateRevision, kv.CreateRevision)
@@ -108,9 +100,7 @@ func TestLockIsHeldByTheOldestKey(t *testing.T) {
 	case <-time.After(100 * time.Millisecond):
 	}
 	unlocked, err := locks.Unlock(ctx(t), &lpb.UnlockRequest{Key: first.Key})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	o := outcome(t, done)
 	if o.err != nil || o.key != keyB || o.rev < unlocked.Header.Revision {
 		t.Fatalf("the next one got %v, after revision %d", o, unlocked.Header.Revision)
@@ -133,15 +123,11 @@ func TestLockErrors(t *testing.T) {
 func TestLockWithoutALeaseGetsAOneMinuteLease(t *testing.T) {
 	c, locks, p := newClient(t), lpb.NewLockClient(rawConn(t)), prefix(t)
 	r, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte(p)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	lease := clientv3.LeaseID(mustGet(t, c, string(r.Key)).Kvs[0].Lease)
 	want(t, "key", string(r.Key), fmt.Sprintf("%s/%x", p, int64(lease)))
 	ttl, err := c.TimeToLive(ctx(t), lease)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "granted", ttl.GrantedTTL, int64(60))
 }
 
@@ -173,9 +159,7 @@ func TestWaiterWithAnExpiredLeaseDoesNotGetTheLock(t *testing.T) {
 	c, locks := m.newClient(), lpb.NewLockClient(m.rawConn())
 	holder, forgotten, next := mustGrant(t, c, 600), mustGrant(t, c, 6), mustGrant(t, c, 600)
 	held, err := locks.Lock(ctx(t), &lpb.LockRequest{Name: []byte("l"), Lease: holder})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	keyB, keyC := fmt.Sprintf("l/%x", forgotten), fmt.Sprintf("l/%x", next)
 	watchB, watchC := c.Watch(ctx(t), keyB), c.Watch(ctx(t), keyC)
 	b := lockLater(ctx(t), locks, "l", forgotten)
@@ -218,24 +202,18 @@ func TestElection(t *testing.T) {
 	_, err := elections.Leader(ctx(t), &epb.LeaderRequest{Name: name})
 	wantStatus(t, err, codes.Unknown, "election: no leader")
 	observed, err := elections.Observe(ctx(t), &epb.LeaderRequest{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	sees := func(value string) *epb.LeaderResponse {
 		t.Helper()
 		r, err := observed.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "observed", string(r.Kv.Value), value)
 		return r
 	}
 
 	a, b := mustGrant(t, c, 600), mustGrant(t, c, 600)
 	won, err := elections.Campaign(ctx(t), &epb.CampaignRequest{Name: name, Lease: a, Value: []byte("a1")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	keyA := fmt.Sprintf("%se/%x", p, a)
 	want(t, "name", string(won.Leader.Name), string(name))
 	want(t, "key", string(won.Leader.Key), keyA)
@@ -247,22 +225,16 @@ func TestElection(t *testing.T) {
 
 	// A second campaign by the leader proclaims the new value.
 	won, err = elections.Campaign(ctx(t), &epb.CampaignRequest{Name: name, Lease: a, Value: []byte("a2")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "rev", won.Leader.Rev, kv.CreateRevision)
 	sees("a2")
 	said, err := elections.Proclaim(ctx(t), &epb.ProclaimRequest{Leader: won.Leader, Value: []byte("a3")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r := sees("a3")
 	want(t, "revision of the proclamation", r.Kv.ModRevision, said.Header.Revision)
 	want(t, "revision observed", r.Header.Revision, said.Header.Revision)
 	leader, err := elections.Leader(ctx(t), &epb.LeaderRequest{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "leader", string(leader.Kv.Key)+"="+string(leader.Kv.Value), keyA+"=a3")
 
 	candidates := c.Watch(ctx(t), fmt.Sprintf("%se/%x", p, b))
@@ -295,24 +267,14 @@ func TestElection(t *testing.T) {
 
 func TestLockAndElectionOverTheGateway(t *testing.T) {
 	p := prefix(t)
-	post := func(path, body string) (int, string) {
-		t.Helper()
-		r, err := http.Post("http://"+endpoint+path, "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer r.Body.Close()
-		text, _ := io.ReadAll(r.Body)
-		return r.StatusCode, string(text)
-	}
 	name := base64.StdEncoding.EncodeToString([]byte(p))
-	code, text := post("/v3/lock/lock", `{"name":"`+name+`"}`)
-	if code != 200 || !strings.Contains(text, `"key":"`+name[:len(name)-4]) {
-		t.Fatalf("lock: %d %s", code, text)
+	code, r := post(t, endpoint, "/v3/lock/lock", `{"name":"`+name+`"}`)
+	if code != 200 || !strings.HasPrefix(r["key"].(string), name[:len(name)-4]) {
+		t.Fatalf("lock: %d %v", code, r)
 	}
-	code, text = post("/v3/election/leader", `{"name":"`+base64.StdEncoding.EncodeToString([]byte(p+"e"))+`"}`)
-	if code != 500 || !strings.Contains(text, `"code":2`) || !strings.Contains(text, `election: no leader`) {
-		t.Fatalf("leader: %d %s", code, text)
+	code, r = post(t, endpoint, "/v3/election/leader", `{"name":"`+base64.StdEncoding.EncodeToString([]byte(p+"e"))+`"}`)
+	if code != 500 || r["code"] != 2.0 || r["message"] != "election: no leader" {
+		t.Fatalf("leader: %d %v", code, r)
 	}
 }
 

@@ -71,20 +71,18 @@ func workload(short, full int) int {
 func newClient(t *testing.T) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: patience})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
-func rawConn(t *testing.T) *grpc.ClientConn {
+func rawConn(t *testing.T) *grpc.ClientConn { return connect(t, endpoint) }
+
+func connect(t *testing.T, address string) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -99,6 +97,13 @@ func ctx(t *testing.T) context.Context {
 // prefix returns a key prefix that is unique to this test, so that tests can share a server.
 func prefix(t *testing.T) string {
 	return fmt.Sprintf("conf/%s/%d/", t.Name(), time.Now().UnixNano())
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func mustPut(t *testing.T, c *clientv3.Client, k, v string, opts ...clientv3.OpOption) *clientv3.PutResponse {
@@ -117,6 +122,12 @@ func mustGet(t *testing.T, c *clientv3.Client, k string, opts ...clientv3.OpOpti
 		t.Fatalf("get %q: %v", k, err)
 	}
 	return r
+}
+
+func mustCompact(t *testing.T, c *clientv3.Client, revision int64, opts ...clientv3.CompactOption) {
+	t.Helper()
+	_, err := c.Compact(ctx(t), revision, opts...)
+	must(t, err)
 }
 
 func keysOf(r *clientv3.GetResponse, p string) string {

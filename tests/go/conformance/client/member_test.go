@@ -12,7 +12,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"mainstay/tests/harness"
 )
@@ -31,12 +30,7 @@ func serverBinary() string { return os.Getenv("CONFORMANCE_SERVER") }
 // isMainstay reports whether CONFORMANCE_SERVER is Mainstay. Use it only where Mainstay differs from etcd on purpose.
 func isMainstay(t *testing.T) bool {
 	t.Helper()
-	return binaryIsMainstay(t, serverBinary())
-}
-
-func binaryIsMainstay(t *testing.T, binary string) bool {
-	t.Helper()
-	out, err := exec.Command(binary, "--version").CombinedOutput()
+	out, err := exec.Command(serverBinary(), "--version").CombinedOutput()
 	if err != nil {
 		t.Fatalf("--version: %v %s", err, out)
 	}
@@ -94,25 +88,27 @@ func (m *member) newClient() *clientv3.Client {
 		config.TLS = anyServer()
 	}
 	c, err := clientv3.New(config)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	m.t.Cleanup(func() { c.Close() })
 	return c
 }
 
 func (m *member) rawConn() *grpc.ClientConn {
 	m.t.Helper()
-	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(func() { conn.Close() })
-	return conn
+	return connect(m.t, m.ClientAddr())
 }
 
 func anyServer() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+
+// postJSON is like post, but requires that the request succeeds.
+func (m *member) postJSON(path, body string) map[string]any {
+	m.t.Helper()
+	code, response := post(m.t, m.ClientAddr(), path, body)
+	if code != 200 {
+		m.t.Fatalf("%s: %d %v", path, code, response)
+	}
+	return response
+}
 
 // metric returns the value of a metric without labels, and whether the metric exists.
 func (m *member) metric(name string) (float64, bool) {
@@ -136,9 +132,7 @@ func (m *member) metric(name string) (float64, bool) {
 func (m *member) openFiles() int {
 	m.t.Helper()
 	e, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.PID()))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return len(e)
 }
 
@@ -146,9 +140,7 @@ func (m *member) openFiles() int {
 func (m *member) residentMiB() int {
 	m.t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	for _, line := range strings.Split(string(text), "\n") {
 		var kb int
 		if n, _ := fmt.Sscanf(line, "VmRSS: %d kB", &kb); n == 1 {

@@ -29,9 +29,7 @@ func TestNegativeRevisions(t *testing.T) {
 	hash := func(revision, compact int64) {
 		t.Helper()
 		r, err := maintenance.HashKV(ctx(t), &pb.HashKVRequest{Revision: revision})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "hash", r.Hash, emptyHash)
 		want(t, "hash_revision", r.HashRevision, revision)
 		want(t, "compact_revision", r.CompactRevision, compact)
@@ -48,9 +46,7 @@ func TestNegativeRevisions(t *testing.T) {
 				wantStatus(t, err, codes.OutOfRange, compactedText)
 				continue
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want(t, "value in a txn", string(r.Responses[0].GetResponseRange().Kvs[0].Value), "3")
 		}
 	}
@@ -60,9 +56,7 @@ func TestNegativeRevisions(t *testing.T) {
 		// never been compacted, so its compact revision is -1.
 		txns(revision, revision < -1)
 		r, err := kv.Range(ctx(t), &pb.RangeRequest{Key: []byte("a"), Revision: revision})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "value", string(r.Kvs[0].Value), "3")
 		_, err = kv.Compact(ctx(t), &pb.CompactionRequest{Revision: revision})
 		wantStatus(t, err, codes.OutOfRange, compactedText)
@@ -97,9 +91,7 @@ func TestNegativeLimitsAndFilters(t *testing.T) {
 	} {
 		c.request.Key, c.request.RangeEnd = []byte("a"), []byte("d")
 		r, err := kv.Range(ctx(t), c.request)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, c.request.String()+" records", len(r.Kvs), c.kvs)
 		want(t, c.request.String()+" more", r.More, c.more)
 		want(t, c.request.String()+" count", r.Count, int64(3))
@@ -122,9 +114,7 @@ func TestCompactAtZero(t *testing.T) {
 	_, err := kv.Compact(ctx(t), &pb.CompactionRequest{Physical: true})
 	wantStatus(t, err, codes.OutOfRange, compactedText)
 	r, err := maintenance.HashKV(ctx(t), &pb.HashKVRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "hash", r.Hash, emptyHash)
 	want(t, "hash_revision", r.HashRevision, int64(0))
 	want(t, "compact_revision", r.CompactRevision, int64(-1))

@@ -2,60 +2,24 @@ package client
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-)
 
-// selfSigned creates a self-signed certificate for 127.0.0.1, and returns the paths of the certificate and its key.
-func selfSigned(t *testing.T) (cert, key string) {
-	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "m"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true,
-		BasicConstraintsValid: true, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	der, err := x509.CreateCertificate(rand.Reader, &template, &template, &private.PublicKey, private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	for path, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: der}, key: {Type: "PRIVATE KEY", Bytes: secret}} {
-		if err := os.WriteFile(path, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return cert, key
-}
+	"mainstay/tests/harness"
+)
 
 func dialMany(t *testing.T, n int, addresses ...string) []net.Conn {
 	t.Helper()
@@ -102,23 +66,18 @@ func stillOpen(conns []net.Conn, limit time.Duration) int {
 // The server closes stalled TLS handshakes on the client and peer ports, and serves other clients meanwhile.
 func TestStalledTLSHandshakesAreClosed(t *testing.T) {
 	t.Parallel()
-	cert, key := selfSigned(t)
+	certificates, err := harness.NewCertificates(t.TempDir(), []string{"127.0.0.1"})
+	must(t, err)
+	cert, key := certificates.Path("cert"), certificates.Path("key")
 	m := newMember(t, "--cert-file", cert, "--key-file", key, "--peer-cert-file", cert, "--peer-key-file", key)
 	m.Scheme = "https"
 	m.start()
 	c := m.newClient()
 	mustPut(t, c, "k", "v")
 	files := m.openFiles()
-	ports := []string{m.ClientAddr()}
-	if c, err := net.Dial("tcp", m.PeerAddr()); err == nil {
-		c.Close()
-		ports = append(ports, m.PeerAddr())
-	} else {
-		t.Logf("the peer port is left out, the server does not listen there: %v", err)
-	}
 	var memory []int
 	for round := 0; round < 3; round++ {
-		conns := dialMany(t, workload(1000, 5000), ports...)
+		conns := dialMany(t, workload(1000, 5000), m.ClientAddr(), m.PeerAddr())
 		for i, c := range conns {
 			// On each port, half of the connections send only the first byte of a TLS record. The others
 			// send nothing.
@@ -211,9 +170,7 @@ func TestAuthorizationHeadersAreIgnoredWithoutAuthentication(t *testing.T) {
 	send := func(header, body string) (status int, response map[string]any, reused bool) {
 		t.Helper()
 		r, err := http.NewRequest("POST", "http://"+endpoint+"/v3/kv/range", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if header != "" {
 			r.Header.Set("Authorization", header)
 		}
@@ -283,9 +240,7 @@ func TestLargeResponses(t *testing.T) {
 	watch, err := http.Post("http://"+m.ClientAddr()+"/v3/watch", "application/json",
 		strings.NewReader(fmt.Sprintf(`{"create_request":{"key":"%s","range_end":"%s","start_revision":"2"}}`,
 			b64([]byte("big")), b64([]byte("bih")))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer watch.Body.Close()
 	d := json.NewDecoder(watch.Body)
 	seen := 0

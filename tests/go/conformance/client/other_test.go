@@ -22,9 +22,7 @@ func TestMaintenance(t *testing.T) {
 	c, p := newClient(t), prefix(t)
 	mustPut(t, c, p, "v")
 	s, err := c.Status(ctx(t), endpoint)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "version", s.Version, "3.7.4")
 	want(t, "storage version", s.StorageVersion, "3.7.0")
 	if s.DbSize < s.DbSizeInUse || s.DbSizeInUse <= 0 || s.Leader == 0 || s.RaftTerm == 0 || s.RaftAppliedIndex == 0 {
@@ -34,9 +32,7 @@ func TestMaintenance(t *testing.T) {
 		t.Fatal("downgradeInfo is always there")
 	}
 	h, err := c.HashKV(ctx(t), endpoint, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "hash revision", h.HashRevision, h.Header.Revision)
 	m := pb.NewMaintenanceClient(rawConn(t))
 	_, err = m.HashKV(ctx(t), &pb.HashKVRequest{Revision: 1 << 50})
@@ -49,14 +45,10 @@ func TestMaintenance(t *testing.T) {
 		t.Fatalf("defragment: %v %v", d, err)
 	}
 	a, err := c.AlarmList(ctx(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "alarms", len(a.Alarms), 0)
 	members, err := c.MemberList(ctx(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "members", len(members.Members), 1)
 	want(t, "cluster replies have no revision", members.Header.Revision, int64(0))
 	want(t, "own id", members.Members[0].ID, members.Header.MemberId)
@@ -68,9 +60,7 @@ func TestSnapshotStream(t *testing.T) {
 		mustPut(t, c, p+fmt.Sprint(i), strings.Repeat("x", 1000))
 	}
 	stream, err := pb.NewMaintenanceClient(rawConn(t)).Snapshot(ctx(t), &pb.SnapshotRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	sum := sha256.New()
 	var blobs [][]byte
 	size := 0
@@ -79,9 +69,7 @@ func TestSnapshotStream(t *testing.T) {
 		if err == io.EOF {
 			break
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "version", m.Version, "3.7.0")
 		if m.Header != nil {
 			t.Fatal("snapshot messages have no header")
@@ -102,9 +90,7 @@ func TestSnapshotStream(t *testing.T) {
 func TestHealthService(t *testing.T) {
 	h := healthpb.NewHealthClient(rawConn(t))
 	r, err := h.Check(ctx(t), &healthpb.HealthCheckRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want(t, "serving", r.Status, healthpb.HealthCheckResponse_SERVING)
 	_, err = h.Check(ctx(t), &healthpb.HealthCheckRequest{Service: "x"})
 	wantStatus(t, err, codes.NotFound, "unknown service")
@@ -119,9 +105,7 @@ func TestMetadata(t *testing.T) {
 
 func TestKubernetesInterface(t *testing.T) {
 	c, err := kubernetes.New(clientv3.Config{Endpoints: []string{endpoint}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	p := prefix(t)
 	k := p + "pod"
@@ -167,12 +151,11 @@ func TestKubernetesInterface(t *testing.T) {
 	}
 }
 
-func post(t *testing.T, path, body string) (int, map[string]any) {
+// post sends a request to the JSON gateway, and returns the HTTP status and the decoded response.
+func post(t *testing.T, address, path, body string) (int, map[string]any) {
 	t.Helper()
-	r, err := http.Post("http://"+endpoint+path, "application/json", strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	r, err := http.Post("http://"+address+path, "application/json", strings.NewReader(body))
+	must(t, err)
 	defer r.Body.Close()
 	text, _ := io.ReadAll(r.Body)
 	var out map[string]any
@@ -185,12 +168,12 @@ func post(t *testing.T, path, body string) (int, map[string]any) {
 func TestGateway(t *testing.T) {
 	p := prefix(t)
 	b64 := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
-	code, m := post(t, "/v3/kv/put", fmt.Sprintf(`{"key":"%s","value":"%s","unknown":1}`, b64(p), b64("v")))
+	code, m := post(t, endpoint, "/v3/kv/put", fmt.Sprintf(`{"key":"%s","value":"%s","unknown":1}`, b64(p), b64("v")))
 	want(t, "put", code, 200)
 	if _, ok := m["header"].(map[string]any)["revision"].(string); !ok {
 		t.Fatalf("64-bit numbers are strings: %v", m)
 	}
-	code, m = post(t, "/v3/kv/range", fmt.Sprintf(`{"key":"%s","limit":1,"keysOnly":false}`, b64(p)))
+	code, m = post(t, endpoint, "/v3/kv/range", fmt.Sprintf(`{"key":"%s","limit":1,"keysOnly":false}`, b64(p)))
 	want(t, "range", code, 200)
 	kv := m["kvs"].([]any)[0].(map[string]any)
 	want(t, "value", kv["value"].(string), b64("v"))
@@ -198,27 +181,25 @@ func TestGateway(t *testing.T) {
 	if _, there := m["more"]; there {
 		t.Fatal("defaults are left out")
 	}
-	code, m = post(t, "/v3/kv/range", `{}`)
+	code, m = post(t, endpoint, "/v3/kv/range", `{}`)
 	want(t, "empty key", code, 400)
 	want(t, "text", m["message"].(string), "etcdserver: key is not provided")
 	want(t, "code", m["code"].(float64), float64(3))
-	code, m = post(t, "/v3/lease/grant", `{"TTL":"60","ID":0}`)
+	code, m = post(t, endpoint, "/v3/lease/grant", `{"TTL":"60","ID":0}`)
 	want(t, "grant", code, 200)
-	code, m = post(t, "/v3/kv/lease/timetolive", fmt.Sprintf(`{"ID":"%s"}`, m["ID"].(string)))
+	code, m = post(t, endpoint, "/v3/kv/lease/timetolive", fmt.Sprintf(`{"ID":"%s"}`, m["ID"].(string)))
 	want(t, "ttl", code, 200)
 	want(t, "granted", m["grantedTTL"].(string), "60")
-	code, m = post(t, "/v3/maintenance/status", `{}`)
+	code, m = post(t, endpoint, "/v3/maintenance/status", `{}`)
 	want(t, "status", code, 200)
 	want(t, "version", m["version"].(string), "3.7.4")
-	code, m = post(t, "/v3/kv/put", `{"key":`)
+	code, m = post(t, endpoint, "/v3/kv/put", `{"key":`)
 	want(t, "bad JSON", code, 400)
-	code, m = post(t, "/v3/nope", `{}`)
+	code, m = post(t, endpoint, "/v3/nope", `{}`)
 	want(t, "unknown path", code, 404)
 	want(t, "unknown path code", m["code"].(float64), float64(5))
 	r, err := http.Get("http://" + endpoint + "/v3/kv/range")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Body.Close()
 	want(t, "wrong method", r.StatusCode, 501)
 }
@@ -228,9 +209,7 @@ func TestGatewayWatch(t *testing.T) {
 	b64 := base64.StdEncoding.EncodeToString([]byte(p))
 	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json",
 		strings.NewReader(fmt.Sprintf(`{"create_request":{"key":"%s"}}`, b64)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Body.Close()
 	d := json.NewDecoder(r.Body)
 	var m map[string]map[string]any
@@ -250,9 +229,7 @@ func TestGatewayWatch(t *testing.T) {
 func TestHTTP(t *testing.T) {
 	get := func(path string) (int, string) {
 		r, err := http.Get("http://" + endpoint + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer r.Body.Close()
 		text, _ := io.ReadAll(r.Body)
 		return r.StatusCode, string(text)

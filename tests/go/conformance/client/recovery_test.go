@@ -31,14 +31,10 @@ func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 			var head int64
 			for i := 296; i < 300; i++ {
 				r, err := c.Delete(ctx(t), fmt.Sprintf("k%03d", i))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				head = r.Header.Revision
 			}
-			if _, err := c.Compact(ctx(t), head); err != nil {
-				t.Fatal(err)
-			}
+			mustCompact(t, c, head)
 			time.Sleep(time.Duration(round) * 150 * time.Millisecond)
 			m.Kill()
 			m.start()
@@ -58,12 +54,8 @@ func TestRevisionSurvivesAKillDuringCompaction(t *testing.T) {
 		c := m.newClient()
 		mustPut(t, c, "k", "v")
 		d, err := c.Delete(ctx(t), "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Compact(ctx(t), d.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		mustCompact(t, c, d.Header.Revision, clientv3.WithCompactPhysical())
 		for _, end := range []func(){m.stop, m.Kill} {
 			end()
 			m.start()
@@ -89,39 +81,29 @@ func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 		}
 		for i := 0; i < 10; i++ {
 			r, err := c.Delete(ctx(t), fmt.Sprintf("k%02d", i))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			head = r.Header.Revision
 		}
 		return m, head
 	}
 	hash := func(m *member) *clientv3.HashKVResponse {
 		r, err := m.newClient().HashKV(ctx(t), m.ClientAddr(), 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r
 	}
 	twin, head := prepare()
 	// Test a compaction at an older revision, and then one at the current revision. `twin` has the
 	// same data as the member under test but is never killed, so it supplies the expected hash.
 	for _, at := range []int64{head - 15, head} {
-		if _, err := twin.newClient().Compact(ctx(t), at, clientv3.WithCompactPhysical()); err != nil {
-			t.Fatal(err)
-		}
+		mustCompact(t, twin.newClient(), at, clientv3.WithCompactPhysical())
 		wanted := hash(twin)
 		m, _ := prepare("--compaction-batch-limit", "10", "--compaction-sleep-interval", "30ms")
 		// The hash depends on earlier compactions, so m needs the same ones as the reference member
 		// `twin`. In the second loop iteration, `twin` has already been compacted at head-15.
 		if at == head {
-			if _, err := m.newClient().Compact(ctx(t), head-15, clientv3.WithCompactPhysical()); err != nil {
-				t.Fatal(err)
-			}
+			mustCompact(t, m.newClient(), head-15, clientv3.WithCompactPhysical())
 		}
-		if _, err := m.newClient().Compact(ctx(t), at); err != nil {
-			t.Fatal(err)
-		}
+		mustCompact(t, m.newClient(), at)
 		time.Sleep(100 * time.Millisecond)
 		m.Kill()
 		m.start()
@@ -133,9 +115,7 @@ func TestHashIsUnaffectedByAnInterruptedCompaction(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		alarms, err := m.newClient().AlarmList(ctx(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "alarms", len(alarms.Alarms), 0)
 	}
 }
@@ -164,9 +144,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 	for i := 0; i < n; i++ {
 		k := fmt.Sprintf("k%04d", i)
 		r, err := c.Delete(ctx(t), k)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		history = append(history, change{r.Header.Revision, k, true, ""})
 		if i%3 == 0 {
 			write(k, "again")
@@ -184,9 +162,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 		if i%2 == 0 {
 			opts = append(opts, clientv3.WithCompactPhysical())
 		}
-		if _, err := c.Compact(ctx(t), at, opts...); err != nil {
-			t.Fatal(err)
-		}
+		mustCompact(t, c, at, opts...)
 		checkModel(t, m, c, history, at, head, random)
 		switch i % 3 {
 		case 1:
@@ -280,16 +256,12 @@ func TestRestartAfterEntriesThatChangeNoKey(t *testing.T) {
 			}
 		}
 		before, err := c.Status(ctx(t), m.ClientAddr())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		m.Kill()
 		m.start()
 		c = m.newClient()
 		after, err := c.Status(ctx(t), m.ClientAddr())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if after.RaftAppliedIndex < before.RaftAppliedIndex || after.RaftIndex < before.RaftIndex {
 			t.Fatalf("indices went back: %v, then %v", before, after)
 		}
@@ -326,9 +298,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		m := startMember(t, "--quota-backend-bytes", quota)
 		c := m.newClient()
 		l, err := c.Grant(ctx(t), 300)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		mustPut(t, c, "leased", "v", clientv3.WithLease(l.ID))
 		mustPut(t, c, "d1", "v")
 		mustPut(t, c, "d2", "v")
@@ -343,9 +313,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 			t.Fatalf("%d values of 100 KiB fit into 16 MiB", n)
 		}
 		alarms, err := c.AlarmList(ctx(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "alarms", len(alarms.Alarms), 1)
 		want(t, "alarm", alarms.Alarms[0].Alarm, pb.AlarmType_NOSPACE)
 		kv, lease := pb.NewKVClient(m.rawConn()), pb.NewLeaseClient(m.rawConn())
@@ -392,12 +360,8 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		c := m.newClient()
 		fill(t, c)
 		d, err := c.Delete(ctx(t), "fill/", clientv3.WithPrefix())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Compact(ctx(t), d.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		mustCompact(t, c, d.Header.Revision, clientv3.WithCompactPhysical())
 		return m, c
 	}
 	disarm := func(t *testing.T, c *clientv3.Client) {
@@ -419,9 +383,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 			mustPut(t, c, fmt.Sprint("a", i), strings.Repeat("v", 100<<10))
 		}
 		a, err := c.AlarmList(ctx(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want(t, "alarms", len(a.Alarms), 0)
 	})
 	t.Run("the alarm clears automatically", func(t *testing.T) {
@@ -431,9 +393,7 @@ func TestRecoveryFromTheNoSpaceAlarm(t *testing.T) {
 		}
 		eventually(t, "the alarm clears after a compaction, without defragmentation and disarm", func() bool {
 			a, err := c.AlarmList(ctx(t))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return len(a.Alarms) == 0
 		})
 		mustPut(t, c, "a", "v")
@@ -462,9 +422,7 @@ func TestWatcherGaugesAreNeverNegative(t *testing.T) {
 	for i := 0; i < 100; i++ {
 		mustPut(t, c, "k", "v")
 	}
-	if _, err := c.Compact(ctx(t), 90); err != nil {
-		t.Fatal(err)
-	}
+	mustCompact(t, c, 90)
 	quit, scraped := make(chan struct{}), make(chan string, 1)
 	go func() {
 		defer close(scraped)

@@ -21,9 +21,7 @@ func openWatchOn(t *testing.T, conn *grpc.ClientConn) *rawWatch {
 	c, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	stream, err := pb.NewWatchClient(conn).Watch(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := &rawWatch{t, stream, make(chan *pb.WatchResponse, 100000), make(chan error, 1)}
 	go func() {
 		for {
@@ -242,14 +240,10 @@ func TestDeleteEventAtTheCompactRevisionSurvivesRestarts(t *testing.T) {
 				mustPut(t, c, "k", "v")
 			}
 			d, err := c.Delete(ctx(t), "k")
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			want(t, "the deletion is revision 5", d.Header.Revision, int64(5))
 			mustPut(t, c, "k", "again")
-			if _, err := c.Compact(ctx(t), 5, opts...); err != nil {
-				t.Fatal(err)
-			}
+			mustCompact(t, c, 5, opts...)
 			check(t, m.rawConn(), "k", 5)
 			m.restart()
 			check(t, m.rawConn(), "k", 5)
@@ -309,9 +303,7 @@ func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 	mainstay := isMainstay(t)
 	c := m.newClient()
 	stream, err := pb.NewWatchClient(m.rawConn()).Watch(ctx(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	create := rangeOf("p/")
 	create.PrevKv = true
 	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
@@ -328,18 +320,12 @@ func TestPrevKvIsNotSilentlyLostToCompaction(t *testing.T) {
 	}
 	mustPut(t, c, "p/x", "the value before")
 	d, err := c.Delete(ctx(t), "p/x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Compact(ctx(t), d.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	mustCompact(t, c, d.Header.Revision, clientv3.WithCompactPhysical())
 	silent := 0
 	for {
 		r, err := stream.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if r.Canceled {
 			want(t, "canceled as compacted", r.CompactRevision, d.Header.Revision)
 			break
@@ -373,9 +359,7 @@ func TestWatchBelowTheCompactRevision(t *testing.T) {
 	for i := 0; i < 100; i++ {
 		mustPut(t, c, "k", "v")
 	}
-	if _, err := c.Compact(ctx(t), 50); err != nil {
-		t.Fatal(err)
-	}
+	mustCompact(t, c, 50)
 	w := openWatchOn(t, m.rawConn())
 	w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 10, WatchId: 3})
 	r := w.recv()

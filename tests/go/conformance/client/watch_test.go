@@ -184,9 +184,7 @@ func TestWatchFragments(t *testing.T) {
 func TestWatchSurvivesHalfCloseAndEndsWhenCanceled(t *testing.T) {
 	c, cancel := context.WithCancel(context.Background())
 	stream, err := pb.NewWatchClient(rawConn(t)).Watch(c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("x")}}})
 	stream.Recv()
 	if err := stream.CloseSend(); err != nil {
