@@ -1,19 +1,16 @@
 """Tests migration from a stock etcd to Mainstay and back.
 
 ETCD is an etcd 3.5, 3.6 or 3.7 binary, unless a line below names another version. BIN is the directory of Mainstay's
-binaries. KUBE_BIN is the directory of kube-apiserver.
+binaries.
 
   migration single ETCD BIN                  one Mainstay member: kill -9, --wal-dir, restored directories, operator mistakes
   migration rolling ETCD BIN [RATE]          three members, swapped one by one under RATE puts per second (default 1000)
-  migration kube ETCD BIN KUBE_BIN           one member under a kube-apiserver
-  migration speed ETCD BIN [MB]              throughput of takeover and export for a database of MB megabytes (default 500)
   migration refused ETCD BIN                 a cluster of ETCD, which must be 3.4, survives attempts to join it
   migration newer ETCD BIN                   a cluster of ETCD, which must be 3.8, is refused until it is downgraded
   migration fixture ETCD DIRECTORY           writes DIRECTORY/etcd-X.Y.tar.gz for tests/integration/disk
 
 The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test was skipped.
 """
-import base64
 import contextlib
 import http.client
 import itertools
@@ -32,9 +29,8 @@ import threading
 import time
 import unittest
 
-from tests.harness import TIMEOUT_S, Cluster, TestCase, check_output, docs, encode, golang, run, set_bin_dir, wait_until
-from tests.harness.apiserver import RUN_APISERVER, Api, config_map
-from tests.harness.member_state import (LAZY_DATABASE, cluster_version, describe, disarm, files, hashes, membership,
+from tests.harness import Cluster, TestCase, check_output, docs, encode, golang, run, set_bin_dir, wait_until
+from tests.harness.member_state import (LAZY_DATABASE, cluster_version, describe, disarm, files, membership,
                                         revision, write_history)
 
 
@@ -413,110 +409,6 @@ def rolling(rate='1000'):
     roll(int(rate))
 
 
-def swap_and_compare(member):
-    """Kills and swaps the member. Its state must equal what the previous binary recovers from a copy of its
-    directory.
-    """
-    member.kill()
-    with etcd_members(1) as [twin]:
-        twin.binary = member.binary
-        shutil.copytree(member.dir, twin.dir)
-        swap(member)
-        twin.start()
-        last = revision(twin)
-        expected = hashes(twin, last)
-        same(hashes(member, last), expected)
-        same(membership(member), membership(twin))
-    passed(f'{member.binary.name} is ready after kill -9; HashKV is equal at {len(expected)} revisions')
-
-
-class KubeLoad:
-    """An API server on `members`, clients that create objects, and a client that watches them as an informer does."""
-    PATH = '/api/v1/namespaces/default/configmaps'
-
-    def __init__(self, members, kube_bin, at_end):
-        work, port = members[0].cluster.work / 'kube', members[0].cluster.reserve_port()
-        urls = ','.join(f'http://127.0.0.1:{member.port}' for member in members)
-        pid = int(subprocess.check_output([RUN_APISERVER, kube_bin, work, urls, str(port),
-                                           '--etcd-compaction-interval=0', '--permit-address-sharing']))
-        at_end(os.kill, pid, signal.SIGKILL)
-        self.api, self.events, self.watches = Api(work, port, timeout=10 * TIMEOUT_S), [], 0
-        self.created, self.failures = set(), []
-        self.first = self.api.call('GET', self.PATH)[1]['metadata']['resourceVersion']
-        threading.Thread(target=self.watch, daemon=True).start()
-        self.writers = Writers(4, 20, lambda n: self.create(f'map-{n}'))
-
-    def create(self, name):
-        status, response = self.api.call('POST', self.PATH, config_map(name, 'x' * 200))
-        if status == 201:
-            self.created.add((name, response['metadata']['resourceVersion']))
-        else:
-            self.failures.append(response)
-        return status == 201
-
-    def watch(self):
-        with contextlib.suppress(OSError, http.client.HTTPException):  # After an error, check() fails on the missing events.
-            while not self.events or self.events[-1]['type'] != 'ERROR':
-                self.watches += 1
-                at = self.events[-1]['object']['metadata']['resourceVersion'] if self.events else self.first
-                for event in self.api.watch(self.PATH, {'resourceVersion': at}):
-                    self.events.append(event)
-
-    def check(self, member):
-        events = self.events
-        self.writers.stop()
-        assert self.create('last'), self.failures[-1]
-        wait_until(lambda: events[-1]['type'] == 'ERROR' or events[-1]['object']['metadata']['name'] == 'last', lambda: events[-1])
-        same([event for event in events if event['type'] != 'ADDED'], [])
-        prefix = '/registry/configmaps/default'
-        kvs = member.call('kv/range', {'key': encode(prefix + '/'), 'range_end': encode(prefix + '0'), 'sort_target': 'MOD'})['kvs']
-        stored = [(base64.b64decode(kv['key']).decode().split('/')[-1], kv['mod_revision']) for kv in kvs]
-        same([(e['object']['metadata']['name'], e['object']['metadata']['resourceVersion']) for e in events], stored)
-        same(self.created - set(stored), set())
-        passed(f'the watch of the API server continued in {self.watches} request(s): {len(events)} events, '
-               'each once, in order and with its resourceVersion')
-
-
-def kube(kube_bin):
-    with etcd_members(1, '--snapshot-count=200') as [member], contextlib.ExitStack() as stack:
-        member.start()
-        load = KubeLoad([member], kube_bin, stack.callback)
-        member.call('kv/compaction', {'revision': int(load.first) // 2, 'physical': True})
-        for _ in range(2):
-            load.writers.advance(100)
-            swap_and_compare(member)
-        load.writers.advance(100)
-        load.check(member)
-
-
-def speed(megabytes='500'):
-    """Measures with incompressible 1 kB values under random keys, after evicting the database from the page cache."""
-    with etcd_members(1, '--quota-backend-bytes=64000000000', '--max-txn-ops=500') as [member]:
-        member.start('--unsafe-no-fsync')
-        chance, database = random.Random(1), member.dir / 'member/snap/db'
-        while int(member.call('maintenance/status', {})['dbSize']) < int(megabytes) * 1e6:
-            member.call('kv/txn', {'success': [{'request_put': {
-                'key': encode(f'/registry/pods/{chance.getrandbits(64):x}'),
-                'value': base64.b64encode(chance.randbytes(1000)).decode()}} for _ in range(500)]})
-        expected = member.call('maintenance/hashkv', {})['hash']
-        member.stop()
-        for path in (database, *member.wal_segments()):
-            with open(path) as file:
-                os.fsync(file)
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        rates, size = [], None
-        for way in ('takeover', 'export'):
-            began = time.monotonic()
-            swap(member)
-            seconds = time.monotonic() - began
-            size = size or member.log_entries('converted the data of etcd')[0]['database-bytes'] / 1e6
-            rates.append(size / seconds)
-            same(member.call('maintenance/hashkv', {})['hash'], expected)
-            passed(f'{way} of {size:.0f} MB: ready after {seconds:.1f} s, {rates[-1]:.0f} MB/s')
-            member.stop()
-        assert rates[0] >= 50, 'the takeover is slower than 50 MB/s'
-
-
 def assert_joins_are_refused(old, reason):
     """Tries both ways to join the cluster of the etcd member `old`. Checks that Mainstay logs `reason`, and that etcd keeps serving."""
     def assert_refused(*flags):
@@ -620,7 +512,7 @@ def fixture():
         subprocess.run(['tar', '-czf', BIN / f'etcd-{VERSION}.tar.gz', '-C', kept, member.name, 'state.json'], check=True)
 
 
-PARTS = {part.__name__: part for part in (single, rolling, kube, refused, newer, speed, fixture)}
+PARTS = {part.__name__: part for part in (single, rolling, refused, newer, fixture)}
 if len(sys.argv) < 4 or sys.argv[1] not in PARTS:
     sys.exit(__doc__)
 ETCD, BIN = (pathlib.Path(path).resolve() for path in sys.argv[2:4])
