@@ -2,9 +2,7 @@
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 find_package(OpenSSL REQUIRED)
 
-add_executable(load
-  load/load.cc load/options.cc load/report.cc load/requests.cc load/server_use.cc load/streams.cc load/unary.cc
-  load/watchers.cc grpc_client.cc)
+add_executable(load load/load.cc load/streams.cc load/unary.cc load/watchers.cc grpc_client.cc)
 add_executable(kubeload
   kubeload/main.cc kubeload/meta.cc kubeload/mix.cc kubeload/objects.cc kubeload/pod_template.cc kubeload/random.cc
   kubeload/store_client.cc grpc_client.cc)

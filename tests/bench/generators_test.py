@@ -75,12 +75,11 @@ def check_reads_return_the_pods(bench, binary):
         run_generator(server, nodes=1, pods=50, pod_bytes=8000, updates=300, seconds=0)
 
         def read(work, **flags):
-            return server.load(work=work, prefix='/registry/pods/', fill=0, connections=1, streams=1, seconds=0, **flags)
+            return server.load(work=work, prefix='/registry/pods/', connections=1, streams=1, seconds=0, **flags)
         pod_bytes = read('list')['response_bytes'] / 50
         assert 7000 < pod_bytes < 10_000, pod_bytes
         assert round(read('paged-list', limit=7)['response_bytes'] / pod_bytes) == 50
         assert round(read('get-listed')['response_bytes'] / pod_bytes) == 1
-        assert read('count')['response_bytes'] < 100
         replay = read('watch-catch-up', keys=5)
         assert replay['events'] == 5 and replay['response_bytes'] > 7 * pod_bytes, replay  # The events include prev_kv.
 

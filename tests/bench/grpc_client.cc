@@ -38,6 +38,10 @@ std::string Frame(std::string_view message) {
   return out;
 }
 
+[[noreturn]] void DieOfStatus(const Call& call) {
+  Die("a call ended with status " + std::to_string(call.grpc_status) + " " + call.grpc_message);
+}
+
 constexpr int32_t kWindow = 1 << 28;
 
 }  // namespace
@@ -49,11 +53,10 @@ void Die(const std::string& text) {
 
 class Connection {
  public:
-  Connection(const std::string& host, int port, SSL_CTX* tls, std::string authority)
-      : authority_(std::move(authority)) {
-    Connect(host, port);
+  Connection(int port, SSL_CTX* tls) : authority_("127.0.0.1:" + std::to_string(port)) {
+    Connect(port);
     if (tls != nullptr) {
-      Handshake(tls, host);
+      Handshake(tls);
     }
     fcntl(fd_, F_SETFL, O_NONBLOCK);
     nghttp2_session_callbacks* callbacks = nullptr;
@@ -61,10 +64,7 @@ class Connection {
     nghttp2_session_callbacks_set_on_header_callback(callbacks, OnHeader);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, OnData);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, OnClose);
-    nghttp2_option* option = nullptr;
-    nghttp2_option_new(&option);
-    nghttp2_session_client_new2(&session_, callbacks, this, option);
-    nghttp2_option_del(option);
+    nghttp2_session_client_new(&session_, callbacks, this);
     nghttp2_session_callbacks_del(callbacks);
     const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},
                                                {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}};
@@ -175,24 +175,22 @@ class Connection {
   }
 
  private:
-  void Connect(const std::string& host, int port) {
+  void Connect(int port) {
     fd_ = socket(AF_INET, SOCK_STREAM, 0);
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(static_cast<uint16_t>(port));
-    if (inet_pton(AF_INET, host.c_str(), &address.sin_addr) != 1) {
-      Die("the address must be an IPv4 address: " + host);
-    }
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     if (connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
       Die(std::string("connect: ") + std::strerror(errno));
     }
     const int on = 1;
     setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   }
-  void Handshake(SSL_CTX* tls, const std::string& host) {
+  void Handshake(SSL_CTX* tls) {
     ssl_ = SSL_new(tls);
     SSL_set_fd(ssl_, fd_);
-    X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), host.c_str());
+    X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl_), "127.0.0.1");
     static constexpr unsigned char kAlpn[] = "\x02h2";
     SSL_set_alpn_protos(ssl_, kAlpn, 3);
     if (SSL_connect(ssl_) != 1) {
@@ -306,7 +304,7 @@ class Connection {
   size_t out_at_ = 0;
 };
 
-Client::Client(std::string host, int port, TlsFiles tls, int connections) : host_(std::move(host)) {
+Client::Client(int port, const TlsFiles& tls, int connections) {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
   if (!tls.ca.empty()) {
     tls_ = SSL_CTX_new(TLS_client_method());
@@ -331,8 +329,7 @@ void Client::Connect(int port) {
   epoll_event event{};
   event.events = EPOLLIN | EPOLLOUT | EPOLLET;
   event.data.u32 = static_cast<uint32_t>(connections_.size());
-  connections_.push_back(
-      std::make_unique<Connection>(host_, port, tls_, host_ + ":" + std::to_string(port)));
+  connections_.push_back(std::make_unique<Connection>(port, tls_));
   to_flush_.push_back(connections_.back().get());
   epoll_ctl(epoll_, EPOLL_CTL_ADD, connections_.back()->fd(), &event);
 }
@@ -347,6 +344,30 @@ Call& Client::Start(int index, std::string_view path, std::string_view message) 
   return Touch(index).Start(path, message);
 }
 
+Call& Client::OpenStream(int index, std::string_view path, std::string_view message) {
+  Call& call = Start(index, path, message);
+  call.keep_open = true;
+  call.on_done = DieOfStatus;
+  return call;
+}
+
+std::string Client::CallAndWait(std::string_view path, std::string_view message) {
+  std::string response;
+  bool done = false;
+  Call& call = Start(0, path, message);
+  call.on_message = [&](std::string_view m) { response = m; };
+  call.on_done = [&](Call& ended) {
+    if (ended.grpc_status != 0) {
+      DieOfStatus(ended);
+    }
+    done = true;
+  };
+  while (!done) {
+    RunOnce(std::chrono::seconds(1));
+  }
+  return response;
+}
+
 void Client::Send(int index, Call& call, std::string_view message) {
   Touch(index).Send(call, message);
 }
@@ -358,10 +379,6 @@ Connection& Client::Touch(int index) {
     to_flush_.push_back(&connection);
   }
   return connection;
-}
-
-void Client::RunOnce(int timeout_ms) {
-  RunOnce(std::chrono::milliseconds(timeout_ms));
 }
 
 void Client::RunOnce(std::chrono::nanoseconds timeout) {

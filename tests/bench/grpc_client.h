@@ -47,28 +47,29 @@ struct Call {
   size_t position = 0;
 };
 
-// A set of HTTP/2 connections to one host.
+// A set of HTTP/2 connections to 127.0.0.1.
 class Client {
  public:
-  Client(std::string host, int port, TlsFiles tls, int connections);
+  Client(int port, const TlsFiles& tls, int connections);
   ~Client();
-  // Adds a connection to `port`. Its index is the previous connection_count().
+  // Adds a connection to `port`. Connections are numbered from 0 in the order of their creation.
   void Connect(int port);
   // Starts a call on connection `index`. `path` is a method such as "/etcdserverpb.KV/Put". It is
   // not copied, so it must outlive the call.
   Call& Start(int index, std::string_view path, std::string_view message);
+  // Like Start(), but for a stream that stays open. Exits the process if the server ends it.
+  Call& OpenStream(int index, std::string_view path, std::string_view message);
+  // Makes a unary call on connection 0 and returns its response. Exits the process if it fails.
+  std::string CallAndWait(std::string_view path, std::string_view message);
   // Sends another message on an open stream.
   void Send(int index, Call& call, std::string_view message);
   // Writes the queued requests, waits up to the timeout for socket events, and handles them.
-  void RunOnce(int timeout_ms);
   void RunOnce(std::chrono::nanoseconds timeout);
-  int connection_count() const { return static_cast<int>(connections_.size()); }
 
  private:
   // Returns connection `index` and marks it to be flushed by the next RunOnce().
   Connection& Touch(int index);
 
-  const std::string host_;
   int epoll_ = -1;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<Connection*> to_flush_;

@@ -17,6 +17,10 @@ inline uint64_t Microseconds(Clock::duration duration) {
   return static_cast<uint64_t>(duration / std::chrono::microseconds(1));
 }
 
+inline Clock::duration Seconds(double seconds) {
+  return std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(seconds));
+}
+
 class LatencyHistogram {
  public:
   // Adds one latency to the histogram.

@@ -57,7 +57,7 @@ class Visitors:
         return self._load(member, work='paged-list', prefix='/registry/pods/', limit=500, seconds=0)
 
     def _load(self, member, **flags):
-        flags.update(port=member.port, connections=1, streams=1, fill=0)
+        flags.update(port=member.port, connections=1, streams=1)
         with open(self.server.dir / 'visitors.log', 'a') as log, self.server.start_generator('load', flags, stderr=log) as load:
             try:
                 return load.wait(PATIENCE_S) == 0

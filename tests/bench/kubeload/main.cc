@@ -2,16 +2,14 @@
 // The scorecard drives it, and docs/internals/testing.md describes the load.
 #include <algorithm>
 #include <cstdio>
-#include <cstdlib>
-#include <ctime>
 #include <fstream>
 #include <iostream>
-#include <sstream>
 
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
 #include "base/env/this_thread.h"
+#include "tests/bench/flags.h"
 #include "tests/bench/kubeload/store_client.h"
 
 namespace mainstay::bench {
@@ -30,8 +28,8 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --preload=1              1 first writes the cluster's objects; the store must be empty
   --history=0              then writes this many seconds of the load as fast as possible
   --updates=0              or updates random pods this many times; needs --seconds=0
-  --seconds=10             then measures the load at its real rate for this long
-  --compact=1              1 compacts the history after a third of the measurement
+  --seconds=10             then measures the load at its real rate for this long, and compacts
+                           the history after a third of that time
   --updaters=0             if not 0, measures this many clients that update pods back to back
   --endure=0               if not 0, prints a JSON object at this interval in seconds, compacts at
                            every sixth one, repeats requests that fail because of a fault, lets
@@ -42,7 +40,6 @@ The command prints "ready" before the measurement and a JSON object after it. Ea
 waits for a line or the end of its standard input. It exits with status 3 if anything was lost.
 )";
 
-constexpr int kSomeFailed = 3;
 constexpr int kPreloadInFlight = 128;
 // The longest wait for a response or an event after the last request has been sent.
 constexpr auto kPatience = 30s;
@@ -50,63 +47,39 @@ constexpr int kReportsPerCompaction = 6;
 
 struct Options {
   MixOptions mix;
-  std::vector<int> ports;
+  std::vector<int> ports = {2379};
   TlsFiles tls;
   bool preload = true;
   double history = 0;
   int64_t updates = 0;
-  double seconds = 0;
-  bool compact = true;
+  double seconds = 10;
   int64_t updaters = 0;
   double endure = 0;
   std::string dump;
 };
 
-std::optional<Options> ParseOptions(const std::vector<std::string>& arguments) {
-  StringMap texts = {{"ports", "2379"}, {"ca", ""}, {"cert", ""}, {"key", ""}, {"dump", ""}};
-  std::map<std::string, double> numbers = {
-      {"nodes", 500}, {"pods", 1000},    {"pod-bytes", 0}, {"encrypted", 0}, {"seed", 1},
-      {"preload", 1}, {"history", 0},    {"seconds", 10},  {"compact", 1},   {"updaters", 0},
-      {"updates", 0}, {"compressed", 0}, {"endure", 0}};
-  for (const std::string& argument : arguments) {
-    const size_t equals = argument.find('=');
-    if (!argument.starts_with("--") || equals == std::string::npos) {
-      return std::nullopt;
-    }
-    const std::string name = argument.substr(2, equals - 2);
-    const std::string value = argument.substr(equals + 1);
-    char* end = nullptr;
-    const double number = std::strtod(value.c_str(), &end);
-    if (texts.contains(name)) {
-      texts[name] = value;
-    } else if (numbers.contains(name) && *end == '\0' && number >= 0 && number <= 1e9) {
-      numbers[name] = number;
-    } else {
-      return std::nullopt;
-    }
-  }
-  Options o{.mix = {.nodes = static_cast<int64_t>(numbers["nodes"]),
-                    .pods = static_cast<int64_t>(numbers["pods"]),
-                    .pod_bytes = static_cast<size_t>(numbers["pod-bytes"]),
-                    .encrypted = numbers["encrypted"] != 0,
-                    .compressed = numbers["compressed"] != 0,
-                    .seed = static_cast<uint64_t>(numbers["seed"])},
-            .ports = {},
-            .tls = {texts["ca"], texts["cert"], texts["key"]},
-            .preload = numbers["preload"] != 0,
-            .history = numbers["history"],
-            .updates = static_cast<int64_t>(numbers["updates"]),
-            .seconds = numbers["seconds"],
-            .compact = numbers["compact"] != 0,
-            .updaters = static_cast<int64_t>(numbers["updaters"]),
-            .endure = numbers["endure"],
-            .dump = texts["dump"]};
-  std::istringstream ports(texts["ports"]);
-  for (std::string port; std::getline(ports, port, ',');) {
-    o.ports.push_back(std::atoi(port.c_str()));
-  }
-  const bool valid = o.mix.nodes > 0 && o.mix.pods > 0 && !o.ports.empty() &&
-                     o.updaters <= o.mix.pods && (o.updates == 0 || o.history + o.seconds == 0);
+std::optional<Options> ParseOptions(int argc, char** argv) {
+  Options o;
+  const FlagTable flags = {{"nodes", &o.mix.nodes},
+                           {"pods", &o.mix.pods},
+                           {"pod-bytes", &o.mix.pod_bytes},
+                           {"encrypted", &o.mix.encrypted},
+                           {"compressed", &o.mix.compressed},
+                           {"seed", &o.mix.seed},
+                           {"ports", &o.ports},
+                           {"ca", &o.tls.ca},
+                           {"cert", &o.tls.cert},
+                           {"key", &o.tls.key},
+                           {"preload", &o.preload},
+                           {"history", &o.history},
+                           {"updates", &o.updates},
+                           {"seconds", &o.seconds},
+                           {"updaters", &o.updaters},
+                           {"endure", &o.endure},
+                           {"dump", &o.dump}};
+  const bool valid = ParseFlags(argc, argv, flags) && o.mix.nodes > 0 && o.mix.pods > 0 &&
+                     !o.ports.empty() && o.updaters <= o.mix.pods &&
+                     (o.updates == 0 || o.history + o.seconds == 0);
   return valid ? std::optional(o) : std::nullopt;
 }
 
@@ -147,10 +120,6 @@ void Dump(const Options& o) {
   }
 }
 
-Clock::duration Seconds(double seconds) {
-  return std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(seconds));
-}
-
 // Prints `line`, and waits until the caller has read the members' counters.
 void PrintAndPause(const std::string& line) {
   std::cout << line << '\n' << std::flush;
@@ -176,7 +145,6 @@ class Run {
       store_.Watch();
     }
     PrintAndPause("ready");
-    cpu_before_ = std::clock();
     begin_ = Clock::now();
     if (o_.updaters == 0) {
       OpenLoop();
@@ -192,15 +160,12 @@ class Run {
 
  private:
   std::string Report(const Results& results, uint64_t lost) const {
-    return fmt::format(
-        R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, "conflicts": {}, )"
-        R"("retries": {}, "compactions": {}, )"
-        R"("value_bytes": {}, "logical_bytes": {}, "generator_cpu_us": {}}})",
-        std::chrono::duration<double>(Clock::now() - begin_).count(), lost, results.failed,
-        results.wrong, LatencyFields("write", results.writes), LatencyFields("read", results.reads),
-        LatencyFields("event", results.events), results.conflicts, results.retries,
-        results.compactions, results.value_bytes, store_.logical_bytes(),
-        std::clock() - cpu_before_);
+    return fmt::format(R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, )"
+                       R"("retries": {}, "compactions": {}}})",
+                       std::chrono::duration<double>(Clock::now() - begin_).count(), lost,
+                       results.failed, results.wrong, LatencyFields("write", results.writes),
+                       LatencyFields("read", results.reads), LatencyFields("event", results.events),
+                       results.retries, results.compactions);
   }
 
   // Prints the results since the previous report. Sometimes also compacts to the revision that the
@@ -247,7 +212,7 @@ class Run {
     const auto backlog_max =
         static_cast<size_t>(5000 + (o_.endure > 0 ? o_.mix.nodes * 5 : o_.mix.nodes / 2));
     const int64_t first_revision = store_.revision();
-    bool compacts = o_.compact && first_revision > 0 && o_.endure == 0;
+    bool compacts = first_revision > 0 && o_.endure == 0;
     for (int sent = 1; mix_.NextTime() < o_.history + o_.seconds; ++sent) {
       const double at = mix_.NextTime() - o_.history;
       const Clock::time_point due = begin_ + Seconds(at);
@@ -291,7 +256,6 @@ class Run {
   Mix mix_;
   StoreClient store_;
   Clock::time_point begin_;
-  std::clock_t cpu_before_ = 0;
   int reports_ = 0;
   int64_t next_compaction_ = 1;
 };
@@ -300,7 +264,7 @@ class Run {
 }  // namespace mainstay::bench
 
 int main(int argc, char** argv) {
-  const auto options = mainstay::bench::ParseOptions({argv + 1, argv + argc});
+  const auto options = mainstay::bench::ParseOptions(argc, argv);
   if (!options) {
     std::fputs(mainstay::bench::kUsage, stderr);
     return 2;

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "tests/bench/kubeload/proto.h"
+#include "tests/bench/proto.h"
 
 namespace mainstay::bench {
 

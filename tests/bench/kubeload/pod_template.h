@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "tests/bench/kubeload/proto.h"
 #include "tests/bench/kubeload/random.h"
+#include "tests/bench/proto.h"
 
 namespace mainstay::bench {
 

@@ -3,9 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "base/common/coding.h"
-#include "base/common/field_numbers.h"
-#include "tests/bench/responses.h"
+#include "tests/bench/messages.h"
 
 namespace mainstay::bench {
 namespace {
@@ -18,8 +16,6 @@ constexpr double kLeaseReuseSeconds = 60;
 constexpr double kShortLeaseReuseSeconds = 5;
 constexpr auto kRetryPause = std::chrono::milliseconds(100);
 
-constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
-constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
 constexpr std::string_view kCompact = "/etcdserverpb.KV/Compact";
 
 // Returns whether a fault can explain the gRPC status. NotFound means that a lease has expired.
@@ -29,30 +25,11 @@ bool IsTransient(int status) {
          status == kUnavailable;
 }
 
-std::string PrefixEnd(const std::string& prefix) {
-  return prefix.substr(0, prefix.size() - 1) + "0";
-}
-
-// Returns the key-value that a transaction read after its compare failed, or "" if there is none.
-std::string_view CurrentKeyValue(std::string_view response) {
-  const std::string_view operation = Find(response, field::txn_response::kResponses).bytes();
-  return Find(Find(operation, field::op::kRange).bytes(), field::range_response::kKvs).bytes();
-}
-
-Proto GetOperation(std::string_view key) {
-  return Proto().Message(field::op::kRange, Proto().Text(field::range::kKey, key));
-}
-
 // Returns the transaction by which an API server creates, updates or deletes an object.
 Proto GuardedWrite(const Request& request,
                    int64_t expected_revision,
                    int64_t lease,
                    bool repeated) {
-  constexpr int kTargetMod = 2;
-  Proto compare;
-  compare.Int(field::compare::kTarget, kTargetMod).Text(field::compare::kKey, request.key);
-  Proto txn;
-  txn.Message(field::txn::kCompare, compare.Int(field::compare::kModRevision, expected_revision));
   Proto change;
   change.Text(field::put::kKey, request.key);
   if (request.type == Request::kWrite) {
@@ -62,7 +39,7 @@ Proto GuardedWrite(const Request& request,
     change.Int(field::put::kLease, lease);
   }
   const uint32_t kind = request.type == Request::kWrite ? field::op::kPut : field::op::kDeleteRange;
-  txn.Message(field::txn::kSuccess, Proto().Message(kind, change));
+  Proto txn = GuardedTxn(request.key, expected_revision, Proto().Message(kind, change));
   if (expected_revision != 0 || repeated) {
     txn.Message(field::txn::kFailure, GetOperation(request.key));
   }
@@ -74,7 +51,7 @@ Proto GuardedWrite(const Request& request,
 StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls, bool endures)
     : members_(static_cast<int>(ports.size())),
       endures_(endures),
-      client_("127.0.0.1", ports[0], tls, 0),
+      client_(ports[0], tls, 0),
       turns_(size_t{kApiServers} * kClientsPerApiServer) {
   for (size_t i = 0; i < turns_.size(); ++i) {
     for (const int port : ports) {
@@ -135,25 +112,21 @@ void StoreClient::Invoke(int api_server,
 void StoreClient::Grant(int api_server, Resource resource, std::function<void(int64_t)> then) {
   const int64_t seconds_to_live = resource == kEvents && !endures_ ? 3660 : 15;
   Invoke(
-      api_server, resource, "/etcdserverpb.Lease/LeaseGrant", Proto().Int(1, seconds_to_live),
+      api_server, resource, kLeaseGrant, Proto().Int(1, seconds_to_live),
       [then](std::string_view response) { then(Find(response, field::lease_response::kId).i64()); },
       [then] { then(0); });
 }
 
-void StoreClient::Send(Request request, Clock::time_point due, std::function<void()> done) {
+void StoreClient::Send(Request request, Clock::time_point due) {
   if (request.type == Request::kGet) {
-    Invoke(request.api_server, request.resource, kRange,
-           Proto().Text(field::range::kKey, request.key).Int(field::range::kLimit, 1),
-           [this, due, done = std::move(done)](std::string_view) {
-             results_.reads.Record(Microseconds(Clock::now() - due));
-             if (done) {
-               done();
-             }
-           });
+    Invoke(
+        request.api_server, request.resource, kRange,
+        Proto().Text(field::range::kKey, request.key).Int(field::range::kLimit, 1),
+        [this, due](std::string_view) { results_.reads.Record(Microseconds(Clock::now() - due)); });
     return;
   }
   Key& key = keys_[request.key];
-  key.writes.push_back({std::move(request), due, std::move(done)});
+  key.writes.push_back({std::move(request), due});
   if (key.writes.size() == 1) {
     Begin(key);
   }
@@ -220,7 +193,6 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
   if (!succeeded && (request.stale || expired)) {
     key.revision = request.stale ? key.revision : 0;
     request.stale = false;
-    ++results_.conflicts;
     Commit(key);
     return;
   }
@@ -231,26 +203,17 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
   }
   revision_ = std::max(revision_, revision);
   results_.writes.Record(Microseconds(Clock::now() - write.due));
-  results_.value_bytes += request.value.size();
   if (watches_ > 0 && IsWatched(request.resource)) {
     Match(revision, {request.value.size(), key.revision}, write.due);
   }
-  const size_t bytes = request.key.size() + request.value.size();
-  logical_bytes_ += bytes;
-  replaced_.emplace_back(revision, key.bytes + (deleted ? bytes : 0));
   key.revision = deleted ? 0 : revision;
-  key.bytes = deleted ? 0 : bytes;
   Finish(key);
 }
 
 void StoreClient::Finish(Key& key) {
-  const std::function<void()> done = std::move(key.writes.front().done);
   key.writes.pop_front();
   if (!key.writes.empty()) {
     Begin(key);
-  }
-  if (done) {
-    done();
   }
 }
 
@@ -264,13 +227,7 @@ void StoreClient::Compact(int64_t revision) {
       Proto().Text(field::compare::kKey, kKey).Int(field::compare::kVersion, compactions_begun_++));
   txn.Message(field::txn::kSuccess, Proto().Message(field::op::kPut, put));
   txn.Message(field::txn::kFailure, GetOperation(kKey));
-  const OnResponse on_compacted = [this, revision](std::string_view) {
-    ++results_.compactions;
-    for (const auto& [replaced_at, bytes] : replaced_) {
-      logical_bytes_ -= replaced_at <= revision ? bytes : 0;
-    }
-    std::erase_if(replaced_, [revision](const auto& version) { return version.first <= revision; });
-  };
+  const OnResponse on_compacted = [this](std::string_view) { ++results_.compactions; };
   Invoke(0, kMasterLeases, kTxn, txn, [this, revision, on_compacted](std::string_view) {
     // As in an API server, a compaction that fails is left to the next one.
     Invoke(0, kMasterLeases, kCompact, Proto().Int(1, revision), on_compacted, nullptr, [] {});
@@ -280,9 +237,7 @@ void StoreClient::Compact(int64_t revision) {
 void StoreClient::Verify() {
   for (int resource = 0; IsWatched(static_cast<Resource>(resource)); ++resource) {
     const std::string prefix = Prefix(static_cast<Resource>(resource));
-    Proto list;
-    list.Text(field::range::kKey, prefix).Text(field::range::kRangeEnd, PrefixEnd(prefix));
-    Invoke(0, resource, kRange, list, [this, prefix](std::string_view response) {
+    Invoke(0, resource, kRange, PrefixRange(prefix), [this, prefix](std::string_view response) {
       std::map<std::string_view, int64_t> stored, acknowledged;
       for (WireReader reader(response); reader.Next();) {
         if (reader.field() == field::range_response::kKvs) {
@@ -319,14 +274,11 @@ void StoreClient::OpenWatch(int api_server, int resource) {
   const std::string prefix = resource < kResourceCount
                                  ? Prefix(static_cast<Resource>(resource))
                                  : "/registry/resource" + std::to_string(resource) + "/";
-  // The fields are key, range_end, start_revision, progress_notify and prev_kv.
-  Proto create;
-  create.Text(1, prefix).Text(2, PrefixEnd(prefix));
+  Proto create = PrefixRange(prefix);
+  // The further fields are start_revision, progress_notify and prev_kv.
   create.Int(3, revision_ == 0 ? 0 : revision_ + 1).Int(4, 1).Int(6, 1);
-  Call& call = client_.Start(ConnectionOf(api_server, resource, api_server + resource),
-                             "/etcdserverpb.Watch/Watch", Proto().Message(1, create).bytes());
-  call.keep_open = true;
-  call.on_done = [](Call& ended) { Die("a watch ended: " + ended.grpc_message); };
+  Call& call = client_.OpenStream(ConnectionOf(api_server, resource, api_server + resource), kWatch,
+                                  Proto().Message(1, create).bytes());
   // The watch must not get any further event at or below the revision `reached`.
   call.on_message = [this, reached = revision_](std::string_view response) mutable {
     bool is_progress = true;

@@ -20,12 +20,10 @@ namespace mainstay::bench {
 struct Results {
   // Latencies count from the time at which the request was due. A write includes any retry.
   LatencyHistogram writes, reads, events;
-  uint64_t failed = 0;     // The number of requests that ended with an error.
-  uint64_t wrong = 0;      // The number of wrong compare results and wrong events.
-  uint64_t conflicts = 0;  // The number of compares that failed as intended.
-  uint64_t retries = 0;    // The number of requests that were repeated after an error.
+  uint64_t failed = 0;   // The number of requests that ended with an error.
+  uint64_t wrong = 0;    // The number of wrong compare results and wrong events.
+  uint64_t retries = 0;  // The number of requests that were repeated after an error.
   uint64_t compactions = 0;
-  uint64_t value_bytes = 0;  // The size of all written values.
 };
 
 class StoreClient {
@@ -37,8 +35,8 @@ class StoreClient {
   // Opens all watches at the current revision, and waits until they exist. No request may be in
   // flight.
   void Watch();
-  // Sends `request`. A write first waits for earlier writes of its key. `done` may be null.
-  void Send(Request request, Clock::time_point due, std::function<void()> done = nullptr);
+  // Sends `request`. A write first waits for earlier writes of its key.
+  void Send(Request request, Clock::time_point due);
   // Records `revision` in compact_rev_key, and then compacts to it.
   void Compact(int64_t revision);
   // Lists the watched resources, and counts a result as wrong unless it has exactly the keys and
@@ -56,20 +54,16 @@ class StoreClient {
   // Returns the number of revisions whose write or events have not all been seen.
   size_t undelivered() const { return deliveries_.size(); }
   int64_t revision() const { return revision_; }
-  // Returns the size of the keys and values of all versions that have not been compacted.
-  uint64_t logical_bytes() const { return logical_bytes_; }
 
  private:
   struct Write {
     Request request;
     Clock::time_point due;
-    std::function<void()> done;
     int64_t lease = 0;
     bool repeated = false;  // If true, an earlier attempt failed, but may have been applied.
   };
   struct Key {
     int64_t revision = 0;     // The mod revision, or 0 if the key does not exist.
-    size_t bytes = 0;         // The size of the key and its newest value.
     std::list<Write> writes;  // The first one is in flight.
   };
   // What a write and its events must agree on: the size of the value and the previous revision.
@@ -117,15 +111,12 @@ class StoreClient {
   SharedLease event_leases_[kApiServers];
   std::unordered_map<std::string, Key> keys_;
   std::unordered_map<int64_t, Delivery> deliveries_;
-  // For each replaced version, the revision that replaced it, and its size.
-  std::deque<std::pair<int64_t, size_t>> replaced_;
   std::deque<std::pair<Clock::time_point, std::function<void()>>> retries_;
   Results results_;
   int64_t compactions_begun_ = 0;
   int watches_ = 0;
   int64_t in_flight_ = 0;
   int64_t revision_ = 0;
-  uint64_t logical_bytes_ = 0;
 };
 
 }  // namespace mainstay::bench

@@ -1,6 +1,6 @@
 // Caller is the interface between the load generator's main loop and a workload. The main loop
 // decides when each request starts and measures its latency. The Caller builds and sends the
-// request and reports its completion.
+// request and reports its completion. Its constructor does any setup that must not be measured.
 #pragma once
 
 #include <cstdint>
@@ -23,8 +23,6 @@ using Done = std::function<void(const Response&)>;
 class Caller {
  public:
   virtual ~Caller() = default;
-  // Does any setup that must not be measured. It runs after the keys have been written.
-  virtual void Prepare() = 0;
   // Starts a request for `worker`, which is in [0, connections * streams). `done` may start the
   // worker's next request.
   virtual void Start(int worker, Done done) = 0;

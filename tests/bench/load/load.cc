@@ -5,45 +5,90 @@
 // By default it runs a closed loop, in which each of the connections * streams workers keeps one
 // request in flight. With --rate it runs an open loop: requests start on a fixed schedule, and
 // latency is measured from the scheduled time. It prints the results as one JSON object.
-#include <sys/resource.h>
-
 #include <algorithm>
 #include <chrono>
 #include <csignal>
 #include <cstdio>
-#include <set>
+#include <ctime>
+#include <span>
+
+#include "fmt/format.h"
 
 #include "base/env/this_thread.h"
+#include "tests/bench/flags.h"
+#include "tests/bench/latency.h"
 #include "tests/bench/load/caller.h"
-#include "tests/bench/load/options.h"
-#include "tests/bench/load/report.h"
-#include "tests/bench/load/requests.h"
-#include "tests/bench/load/server_use.h"
 #include "tests/bench/load/watchers.h"
 
 namespace mainstay::bench {
 namespace {
 
-// The exit status of a run that printed its report but had failed requests or missing events.
-constexpr int kSomeFailed = 3;
+constexpr char kUsage[] = R"(usage: load [--NAME=VALUE]...
+  port ca cert key          the server on 127.0.0.1; setting ca enables TLS
+  work                      the workload: put txn get list paged-list watch lease-keepalive
+                            snapshot, or fill, which writes each key once, or
+                            get-listed, which reads whatever keys the prefix has, or
+                            watch-catch-up, which replays the last `keys` revisions
+  connections streams       connections * streams requests are in flight
+  seconds                   the duration; SIGUSR1 ends the run early and prints the report
+  drain                     0 does not wait for the requests that are in flight at the end
+  rate                      requests per second; 0 runs a closed loop
+  keys value-bytes prefix   the number of keys, the value size and the key prefix
+  order                     the key order of put and get: random (default) or sequential
+  limit                     the most keys that a page returns
+  noise                     1 writes incompressible values
+  seed                      the seed for the key order and the values
+  watchers watch-streams    the number of watchers and streams of the watch workload;
+                            each stream has its own connection
+  pid                       the server process to measure; PID,PID,... for a cluster
+)";
 
 volatile std::sig_atomic_t stop_requested = 0;
 
-double OwnCpu() {
-  rusage own{};
-  getrusage(RUSAGE_SELF, &own);
-  const auto micros = [](const timeval& t) {
-    return static_cast<double>(t.tv_sec) * 1e6 + static_cast<double>(t.tv_usec);
-  };
-  return micros(own.ru_utime) + micros(own.ru_stime);
+// Returns false if an option is unknown or has an invalid value.
+bool Parse(int argc, char** argv, Options* o) {
+  const FlagTable flags = {
+      {"port", &o->port},       {"ca", &o->tls.ca},         {"cert", &o->tls.cert},
+      {"key", &o->tls.key},     {"work", &o->work},         {"connections", &o->connections},
+      {"streams", &o->streams}, {"seconds", &o->seconds},   {"drain", &o->drain},
+      {"rate", &o->rate},       {"keys", &o->keys},         {"value-bytes", &o->value_bytes},
+      {"prefix", &o->prefix},   {"order", &o->order},       {"limit", &o->limit},
+      {"noise", &o->noise},     {"watchers", &o->watchers}, {"watch-streams", &o->watch_streams},
+      {"seed", &o->seed},       {"pid", &o->pids}};
+  return ParseFlags(argc, argv, flags) && (o->order == "random" || o->order == "sequential") &&
+         o->workers() > 0 && o->keys > 0 && !o->prefix.empty() && o->watch_streams > 0 &&
+         o->watchers > 0;
 }
+
+// Returns the user plus system CPU time of the processes, in microseconds.
+double CpuOf(std::span<const int> pids) {
+  double total = 0;
+  for (const int pid : pids) {
+    clockid_t cpu_clock{};
+    timespec used{};
+    if (clock_getcpuclockid(pid, &cpu_clock) != 0 || clock_gettime(cpu_clock, &used) != 0) {
+      Die(fmt::format("there is no process {}", pid));
+    }
+    total += static_cast<double>(used.tv_sec) * 1e6 + static_cast<double>(used.tv_nsec) / 1e3;
+  }
+  return total;
+}
+
+// The measurements that the clients collect during a run.
+struct Tally {
+  LatencyHistogram all;
+  LatencyHistogram gaps;  // The times between two successful responses.
+  uint64_t bytes = 0;
+  uint64_t events = 0;
+  uint64_t missing_events = 0;
+  uint64_t failed = 0;
+};
 
 class Load {
  public:
   explicit Load(const Options& options)
       : o_(options),
-        client_(
-            o_.host, o_.port, o_.tls, o_.connections + (o_.work == "watch" ? o_.watch_streams : 0)),
+        client_(o_.port, o_.tls, o_.connections + (o_.work == "watch" ? o_.watch_streams : 0)),
         watchers_(o_, client_),
         caller_(MakeUnaryCaller(o_, client_)) {
     if (caller_ == nullptr) {
@@ -56,17 +101,6 @@ class Load {
       std::fputs(kUsage, stderr);
       return 2;
     }
-    static const std::set<std::string> kNeedKeys = {"txn",        "get",        "get-serializable",
-                                                    "list",       "paged-list", "count",
-                                                    "get-listed", "watch",      "watch-catch-up"};
-    if (o_.fill && kNeedKeys.contains(o_.work)) {
-      Fill();
-      if (tally_.failed != 0) {
-        return 1;
-      }
-      tally_ = {};
-    }
-    caller_->Prepare();
     if (o_.work == "watch") {
       watchers_.Open();
     }
@@ -76,12 +110,12 @@ class Load {
 
  private:
   void Measure() {
-    ServerProbe probe(o_.pids, o_.count);
-    const double own_before = OwnCpu();
+    const std::span<const int> server(o_.pids.data(), std::min<size_t>(1, o_.pids.size()));
+    const double server_before = CpuOf(server);
+    const double cluster_before = CpuOf(o_.pids);
     begin_ = Clock::now();
     last_success_ = begin_;
-    end_ = begin_ +
-           std::chrono::duration_cast<Clock::duration>(std::chrono::duration<double>(o_.seconds));
+    end_ = begin_ + Seconds(o_.seconds);
     if (o_.work == "fill") {
       Fill();
     } else if (o_.rate > 0) {
@@ -95,31 +129,37 @@ class Load {
     if (o_.work == "watch") {
       tally_.missing_events = watchers_.Await(tally_.all.count() - tally_.failed);
       tally_.events = watchers_.events();
-      tally_.of_events = watchers_.event_latency();
     }
-    tally_.seconds = std::chrono::duration<double>(Clock::now() - begin_).count();
-    tally_.own_cpu_us = OwnCpu() - own_before;
-    PrintReport(o_, tally_, probe.Stop());
+    PrintReport(CpuOf(server) - server_before, CpuOf(o_.pids) - cluster_before);
   }
 
-  // Writes all keys in order. At most 1,000 puts or about 100 transactions are in flight, because
-  // servers reject requests beyond their limits.
+  void PrintReport(double server_cpu_us, double cluster_cpu_us) const {
+    const double seconds = std::chrono::duration<double>(Clock::now() - begin_).count();
+    const auto requests = static_cast<double>(tally_.all.count());
+    const auto events = static_cast<double>(tally_.events);
+    // In the watch workloads, CPU time is reported per event instead of per request.
+    const double units = events > 0 ? events : std::max(requests, 1.0);
+    fmt::print(R"({{"seconds":{:.4f},"requests":{},"per_second":{:.1f},"failed":{},)", seconds,
+               tally_.all.count(), requests / seconds, tally_.failed);
+    fmt::print(R"("p99_us":{},"max_us":{},"longest_gap_us":{},"response_bytes":{},)",
+               tally_.all.Quantile(0.99), tally_.all.max(), tally_.gaps.max(), tally_.bytes);
+    fmt::print(R"("events":{},"events_per_second":{:.0f},"missing_events":{},)", tally_.events,
+               events / seconds, tally_.missing_events);
+    fmt::print(R"("server_cpu_us":{:.2f},"cluster_cpu_us":{:.2f})", server_cpu_us / units,
+               cluster_cpu_us / units);
+    fmt::print("}}\n");
+  }
+
+  // Writes all keys in order. At most 1,000 puts are in flight, because servers reject requests
+  // beyond their limits.
   void Fill() {
-    Requests puts(o_);
-    int64_t next = 0;
-    const std::function<void(int)> start = [&](int connection) {
-      if (next >= o_.keys) {
-        return;
+    int64_t started = 0;
+    const std::function<void(int)> start = [&](int worker) {
+      if (started++ < o_.keys) {
+        Start(worker, Clock::now(), [&start, worker] { start(worker); });
       }
-      ++in_flight_;
-      const Request put = puts.PutBatch(&next);
-      client_.Start(connection, put.path, put.message).on_done =
-          [&, connection, intended = Clock::now()](Call& c) {
-            Record({c.grpc_status, c.grpc_message, c.response_bytes, 0}, intended);
-            start(connection);
-          };
     };
-    for (int i = 0; i < std::max(1000 / o_.batch, 100); ++i) {
+    for (int i = 0; i < 1000; ++i) {
       start(i % o_.connections);
     }
     Drain();
@@ -132,7 +172,7 @@ class Load {
       Again(worker);
     }
     while (!IsOver()) {
-      client_.RunOnce(10);
+      client_.RunOnce(std::chrono::milliseconds(10));
     }
   }
   void Again(int worker) {
@@ -189,7 +229,7 @@ class Load {
 
   void Drain() {
     while (in_flight_ > 0) {
-      client_.RunOnce(1000);
+      client_.RunOnce(std::chrono::seconds(1));
     }
   }
 
@@ -199,7 +239,7 @@ class Load {
   std::unique_ptr<Caller> caller_;
   Clock::time_point begin_;
   Clock::time_point end_;
-  Clock::time_point last_success_ = Clock::now();
+  Clock::time_point last_success_;
   int64_t in_flight_ = 0;
   Tally tally_;
 };

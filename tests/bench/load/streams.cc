@@ -1,39 +1,21 @@
 // The workloads whose requests are not single calls: lease-keepalive, watch-catch-up and paged-list.
-#include <cstdio>
-#include <cstdlib>
 #include <deque>
 #include <utility>
 
-#include "base/common/coding.h"
 #include "tests/bench/load/caller.h"
-#include "tests/bench/load/requests.h"
-#include "tests/bench/responses.h"
+#include "tests/bench/messages.h"
 
 namespace mainstay::bench {
 namespace {
 
-[[noreturn]] void Ended(const Call& call) {
-  std::fprintf(stderr, "load: the server ended a stream: status %d %s\n", call.grpc_status,
-               call.grpc_message.c_str());
-  std::exit(1);
-}
-
 // Gives each worker its own lease, and its own stream on which it renews that lease.
 class KeepAliveCaller : public Caller {
  public:
-  KeepAliveCaller(const Options& options, Client& client) : o_(options), client_(client) {}
-
-  void Prepare() override {
-    std::string grant;
-    AppendVarintField(&grant, 1, 3660);
+  KeepAliveCaller(const Options& options, Client& client) : o_(options), client_(client) {
     streams_.resize(static_cast<size_t>(o_.workers()));
     for (Stream& stream : streams_) {
-      uint64_t id = 0;
-      const std::string response = CallAndWait(client_, "/etcdserverpb.Lease/LeaseGrant", grant);
-      for (WireReader r(response); r.Next();) {
-        id = r.field() == 2 ? r.varint() : id;
-      }
-      AppendVarintField(&stream.renewal, 1, id);
+      const std::string response = client_.CallAndWait(kLeaseGrant, Proto().Int(1, 3660).bytes());
+      stream.renewal = Proto().Int(1, Find(response, field::lease_response::kId).i64()).Take();
     }
   }
 
@@ -45,9 +27,8 @@ class KeepAliveCaller : public Caller {
       client_.Send(connection, *stream.call, stream.renewal);
       return;
     }
-    stream.call = &client_.Start(connection, "/etcdserverpb.Lease/LeaseKeepAlive", stream.renewal);
-    stream.call->keep_open = true;
-    stream.call->on_done = Ended;
+    stream.call =
+        &client_.OpenStream(connection, "/etcdserverpb.Lease/LeaseKeepAlive", stream.renewal);
     stream.call->on_message = [&stream](std::string_view m) {
       const Done callback = std::move(stream.waiting.front());
       stream.waiting.pop_front();
@@ -72,13 +53,10 @@ class KeepAliveCaller : public Caller {
 // --keys revisions. The store's last revision must have changed a key with the prefix.
 class CatchUpCaller : public Caller {
  public:
-  CatchUpCaller(const Options& options, Client& client) : o_(options), client_(client) {}
-
-  void Prepare() override {
+  CatchUpCaller(const Options& options, Client& client) : o_(options), client_(client) {
     streams_.resize(static_cast<size_t>(o_.workers()));
-    std::string get;
-    AppendBytesField(&get, field::range::kKey, o_.prefix);
-    last_ = HeaderRevision(CallAndWait(client_, kRange, get));
+    const std::string get = Proto().Text(field::range::kKey, o_.prefix).Take();
+    last_ = HeaderRevision(client_.CallAndWait(kRange, get));
     if (last_ <= o_.keys) {
       Die("the store has fewer revisions than --keys");
     }
@@ -95,7 +73,7 @@ class CatchUpCaller : public Caller {
  private:
   struct Stream {
     Call* call = nullptr;
-    uint64_t watch_id = 0;
+    int64_t watch_id = 0;
     uint64_t events = 0;
     uint64_t bytes = 0;
     // The callbacks of this worker's requests, oldest first. Only the oldest request has an open
@@ -105,21 +83,15 @@ class CatchUpCaller : public Caller {
 
   void Watch(int worker) {
     Stream& stream = streams_[static_cast<size_t>(worker)];
-    std::string create;
-    AppendBytesField(&create, 1, o_.prefix);
-    AppendBytesField(&create, 2, PrefixEnd(o_.prefix));
-    AppendVarintField(&create, 3, static_cast<uint64_t>(last_ - o_.keys + 1));
-    AppendVarintField(&create, 6, 1);  // WatchCreateRequest.prev_kv
-    std::string request;
-    AppendBytesField(&request, 1, create);
+    // The further fields are start_revision and prev_kv.
+    const Proto create = PrefixRange(o_.prefix).Int(3, last_ - o_.keys + 1).Int(6, 1);
+    const std::string request = Proto().Message(1, create).Take();
     const int connection = worker % o_.connections;
     if (stream.call != nullptr) {
       client_.Send(connection, *stream.call, request);
       return;
     }
-    stream.call = &client_.Start(connection, "/etcdserverpb.Watch/Watch", request);
-    stream.call->keep_open = true;
-    stream.call->on_done = Ended;
+    stream.call = &client_.OpenStream(connection, kWatch, request);
     stream.call->on_message = [this, worker](std::string_view m) { OnMessage(worker, m); };
   }
 
@@ -128,7 +100,7 @@ class CatchUpCaller : public Caller {
     std::string_view event;
     for (WireReader r(m); r.Next();) {
       if (r.field() == field::watch_response::kCreated) {
-        stream.watch_id = Find(m, field::watch_response::kWatchId).varint();
+        stream.watch_id = Find(m, field::watch_response::kWatchId).i64();
       } else if (r.field() == field::watch_response::kCompactRevision) {
         Die("the revisions to replay have been compacted");
       } else if (r.field() == field::watch_response::kEvents) {
@@ -144,10 +116,7 @@ class CatchUpCaller : public Caller {
 
   void Finish(int worker) {
     Stream& stream = streams_[static_cast<size_t>(worker)];
-    std::string id;
-    AppendVarintField(&id, 1, stream.watch_id);
-    std::string cancel;
-    AppendBytesField(&cancel, 2, id);
+    const std::string cancel = Proto().Message(2, Proto().Int(1, stream.watch_id)).Take();
     client_.Send(worker % o_.connections, *stream.call, cancel);
     const Done callback = std::move(stream.waiting.front());
     stream.waiting.pop_front();
@@ -168,8 +137,6 @@ class PagedListCaller : public Caller {
  public:
   PagedListCaller(const Options& options, Client& client) : o_(options), client_(client) {}
 
-  void Prepare() override {}
-
   void Start(int worker, Done done) override {
     NextPage(std::make_shared<List>(List{worker % o_.connections, std::move(done), o_.prefix}));
   }
@@ -184,9 +151,11 @@ class PagedListCaller : public Caller {
   };
 
   void NextPage(const std::shared_ptr<List>& list) {
-    std::string request = RangeFrom(std::exchange(list->from, ""), o_);
-    AppendVarintField(&request, field::range::kRevision, static_cast<uint64_t>(list->revision));
-    Call& call = client_.Start(list->connection, kRange, request);
+    Proto request;
+    request.Text(field::range::kKey, std::exchange(list->from, ""));
+    request.Text(field::range::kRangeEnd, RangeEndOfPrefix(o_.prefix));
+    request.Int(field::range::kLimit, o_.limit).Int(field::range::kRevision, list->revision);
+    Call& call = client_.Start(list->connection, kRange, request.bytes());
     call.on_message = [list](std::string_view page) {
       list->revision = list->revision != 0 ? list->revision : HeaderRevision(page);
       std::string_view last;

@@ -1,9 +1,6 @@
 // Watchers creates the watches of the load generator's watch workload and counts their events.
 #pragma once
 
-#include <vector>
-
-#include "tests/bench/latency.h"
 #include "tests/bench/load/options.h"
 
 namespace mainstay::bench {
@@ -19,17 +16,14 @@ class Watchers {
   // Waits up to 30 seconds for the events of `puts` puts. Returns the number of missing events.
   uint64_t Await(uint64_t puts);
   uint64_t events() const { return events_; }
-  const LatencyHistogram& event_latency() const { return event_latency_; }
 
  private:
   void OnMessage(std::string_view message);
-  void TimeEvent(std::string_view event);
 
   const Options o_;
   Client& client_;
   int created_ = 0;
   uint64_t events_ = 0;
-  LatencyHistogram event_latency_;
 };
 
 }  // namespace mainstay::bench

@@ -28,7 +28,7 @@ def prepare_flood(candidate, server, flood):
         server.load(**flags | {'work': 'fill'})
 
     def run(drain):
-        result = server.load(may_fail=True, fill=0, drain=drain, seconds=candidate.seconds(2), **flags)
+        result = server.load(may_fail=True, drain=drain, seconds=candidate.seconds(2), **flags)
         return (result['requests'] - result['failed']) / result['seconds']
     return run
 

@@ -12,7 +12,7 @@ from tests.harness.apiserver import RUN_APISERVER, Api
 
 from .candidate import MB, ONE, quiet_client, revision_of, usage
 
-PODS = {'prefix': '/registry/pods/', 'fill': 0}
+PODS = {'prefix': '/registry/pods/'}
 PAGED = {'work': 'paged-list', 'limit': 500}
 
 

@@ -32,7 +32,7 @@ KUBERNETES = [functools.partial(kubernetes, load='500 nodes', nodes=500),
 
 
 def throughput(candidate, server, **flags):
-    result = server.load(**{'seconds': candidate.seconds(1), 'keys': candidate.count(10_000), 'fill': 0, 'noise': 1, **flags})
+    result = server.load(**{'seconds': candidate.seconds(1), 'keys': candidate.count(10_000), 'noise': 1, **flags})
     if result['events']:
         return {'Events/s': result['events_per_second'], 'CPU time per event, µs': result['cluster_cpu_us']}
     return {'Requests/s': result['per_second'], 'CPU time per request, µs': result['cluster_cpu_us']}
@@ -40,7 +40,7 @@ def throughput(candidate, server, **flags):
 
 def new_connections(server, count):
     with usage(server) as used:
-        server.load(work='get', fill=0, connections=count, streams=1, seconds=0)
+        server.load(work='get', connections=count, streams=1, seconds=0)
     return {'CPU time per connection, µs': 1e6 * used['cpu_seconds'] / count}
 
 

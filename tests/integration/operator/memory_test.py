@@ -104,7 +104,7 @@ class MemoryTest(FastTestCase):
         of its own and copies all index nodes from the root to its key.
         """
         end = revision(member) + puts
-        writer = member.cluster.spawn(*load(member, 'put', prefix, keys, 16), '--fill=0', '--order=sequential', '--seconds=100000')
+        writer = member.cluster.spawn(*load(member, 'put', prefix, keys, 16), '--order=sequential', '--seconds=100000')
         while (seen := revision(member)) < end:
             wait_until(lambda: revision(member) >= min(end, seen + 1000), member.log)
         writer.kill()
@@ -177,7 +177,7 @@ class MemoryTest(FastTestCase):
 
     def test_requests_and_json_responses_beyond_the_client_budget_succeed(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
-        check_output(*load(member, 'fill', 'large', 40, 500000)[:-1], '--streams=40', '--batch=1')
+        check_output(*load(member, 'fill', 'large', 40, 500000)[:-1], '--streams=40')
         found = member.call('kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39})
         self.assertEqual((len(found['kvs']), found['more'], found['count']), (39, True, '40'))
         self.assertEqual(metric(member, 'mainstay_network_memory_refusals_total'), 0)
