@@ -11,17 +11,17 @@ change was lost or an outage lasted longer than --outage seconds (default 5). It
 nftables and Go. The Go tool in tests/go/crash runs the members and injects the faults.
 """
 import argparse
+import contextlib
 import json
 import os
-import signal
 import subprocess
-import sys
 import threading
 import time
 
-from tests.harness import wait_until
-from tests.harness.apiserver import RUN_APISERVER, Api, config_map
-from tests.apiserver.kube import Checks, eventually
+from tests.harness import golang, wait_until
+from tests.harness.apiserver import Api, ApiServer, check, config_map
+
+MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class Writer(threading.Thread):
@@ -37,19 +37,13 @@ class Writer(threading.Thread):
         while not self.stop.is_set():
             n += 1
             name = "w%d-%d" % (self.number, n % 50)
-            path = "/api/v1/namespaces/default/configmaps"
             self.asked[name] = n
             try:
-                if name in self.acknowledged:
-                    status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
-                                                  content="application/merge-patch+json")
-                else:
-                    status, reply = self.api.call("POST", path, config_map(name, str(n)))
-                    # The object already exists, because an earlier create succeeded but its
-                    # response was lost. Update the object instead.
-                    if status == 409:
-                        status, reply = self.api.call("PATCH", path + "/" + name, {"data": {"value": str(n)}},
-                                                      content="application/merge-patch+json")
+                if name not in self.acknowledged:
+                    status, reply = self.api.call("POST", MAPS, config_map(name, str(n)))
+                # The status 409 means that an earlier create succeeded, but its response was lost.
+                if name in self.acknowledged or status == 409:
+                    status, reply = self.api.call("PATCH", MAPS + "/" + name, {"data": {"value": str(n)}})
             except OSError:
                 status, reply = 0, None
             if status in (200, 201):
@@ -64,11 +58,10 @@ class Writer(threading.Thread):
 
 def follow(api, stop, seen):
     """Watches all ConfigMaps. When the watch ends, resumes it from the last version, as an informer does."""
-    version = api.call("GET", "/api/v1/namespaces/default/configmaps", query={"limit": 1})[1]["metadata"]["resourceVersion"]
+    version = api.call("GET", MAPS, query={"limit": 1})[1]["metadata"]["resourceVersion"]
     while not stop.is_set():
         try:
-            for event in api.watch("/api/v1/namespaces/default/configmaps",
-                                   {"resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": 300}):
+            for event in api.watch(MAPS, {"resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": 300}):
                 if event["type"] == "ERROR":
                     code = event["object"].get("code")
                     seen.setdefault("", []).append(code)
@@ -96,29 +89,26 @@ def main():
     p.add_argument("--seed", type=int, default=1)
     a = p.parse_args()
     os.makedirs(a.work, exist_ok=True)
-    here = os.path.dirname(os.path.abspath(__file__))
     where = os.path.join(a.work, "cluster.json")
     if os.path.exists(where):
         os.remove(where)
-    program = os.path.join(a.work, "crash")
-    subprocess.run(["go", "build", "-o", program, "."], cwd=os.path.join(here, "../go/crash"), check=True)
+    program = golang.build(golang.MODULE, "./crash", golang.TOOLS / "crash")
     cluster = subprocess.Popen(
         [program, "-server", os.path.abspath(a.server), "-members", "3", "-namespaces", "-tls", "-hold", where, "-seed", str(a.seed),
          "-for", "%ds" % (a.minutes * 60), "-every", "%gs" % a.every, "-dir", os.path.join(a.work, "cluster")],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    apiserver = None
-    c = Checks()
-    try:
+    with contextlib.ExitStack() as at_end:
+        # These run in reverse order. Closing stdin tells the fault injector to exit. It gets time to
+        # repair its last fault and remove its network namespaces.
+        at_end.callback(cluster.kill)
+        at_end.callback(cluster.wait, 120)
+        at_end.callback(cluster.stdin.close)
         wait_until(lambda: os.path.exists(where) or cluster.poll() is not None, timeout=300)
-        if not os.path.exists(where):
-            sys.exit("the cluster did not start")
+        check("the cluster started", os.path.exists(where))
         with open(where, encoding="utf-8") as f:
             at = json.load(f)
-        started = subprocess.run([RUN_APISERVER, a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], str(a.port)],
-                                 env=dict(os.environ, ETCD_CA=at["ca"], ETCD_CERT=at["cert"], ETCD_KEY=at["key"]),
-                                 stdout=subprocess.PIPE, text=True, check=True)
-        apiserver = int(started.stdout)
-        api = Api(os.path.join(a.work, "api"), a.port)
+        api = ApiServer(a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], a.port, tls=(at["ca"], at["cert"], at["key"]))
+        at_end.callback(api.close)
         stop, successes, seen = threading.Event(), [], {}
         impatient = Api(os.path.join(a.work, "api"), a.port, timeout=2)
         writers = [Writer(impatient, i, stop, successes) for i in range(8)]
@@ -133,7 +123,7 @@ def main():
             if len(words) == 4 and words[1].isalpha() or "one-way" in words:
                 faults.append((float(words[0]), " ".join(words[1:3])))
                 print(time.strftime("%H:%M:%S"), " ".join(words[1:]), flush=True)
-        c.check("the cluster survived %d faults" % len(faults), cluster.poll() is None and bool(faults))
+        check("the cluster survived %d faults" % len(faults), cluster.poll() is None and bool(faults))
         time.sleep(5)  # Keeps the load running, so that an outage after the last fault is measured too.
         stop.set()
         for w in writers:
@@ -149,34 +139,19 @@ def main():
             gaps.sort()
             print("%-18s %3d times; no write for p50 %.2f s, max %.2f s" % (name, len(gaps), gaps[len(gaps) // 2], gaps[-1]))
         worst = max(g for gaps in outages.values() for g in gaps)
-        c.check("the API server writes again within %g s of each fault" % a.outage, worst <= a.outage, worst)
-        status, listed = api.call("GET", "/api/v1/namespaces/default/configmaps")
+        check("the API server writes again within %g s of each fault" % a.outage, worst <= a.outage, worst)
+        status, listed = api.call("GET", MAPS)
         held = {m["metadata"]["name"]: int(m["data"]["value"]) for m in listed["items"] if m["metadata"]["name"].startswith("w")}
         lost = [(n, v, held.get(n)) for w in writers for n, v in w.acknowledged.items() if not v <= held.get(n, -1) <= w.asked[n]]
         total = len(successes)
-        c.check("%d acknowledged changes, none lost (%d requests failed meanwhile)" % (total, sum(w.errors for w in writers)),
-                not lost and not any(w.strange for w in writers), (lost[:3], [w.strange[:1] for w in writers]))
+        check("%d acknowledged changes, none lost (%d requests failed meanwhile)" % (total, sum(w.errors for w in writers)),
+              not lost and not any(w.strange for w in writers), (lost[:3], [w.strange[:1] for w in writers]))
 
         def unseen():
             return [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
-        eventually(lambda: not unseen(), 10)
-        behind = unseen()
+        wait_until(lambda: not unseen(), lambda: f"the watch missed the last change of {unseen()[:3]}", timeout=10)
         disorder = [n for n, values in seen.items() if n and values != sorted(values)]
-        c.check("the watch saw every object's changes in order", not behind and not disorder, (behind[:3], disorder[:3]))
-    finally:
-        if apiserver:
-            # Kill the API server, because its graceful shutdown could hang on requests to the etcd
-            # cluster.
-            os.kill(apiserver, signal.SIGKILL)
-        cluster.stdin.close()
-        try:
-            # Closing stdin tells the fault injector to exit. Give it time to repair its last fault
-            # and remove its network namespaces.
-            cluster.wait(120)
-        except subprocess.TimeoutExpired:
-            cluster.kill()
-    print("%d passed, %d failed" % (c.passed, c.failed))
-    sys.exit(1 if c.failed else 0)
+        check("the watch saw every object's changes in order", not disorder, disorder[:3])
 
 
 if __name__ == "__main__":

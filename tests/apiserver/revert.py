@@ -1,20 +1,18 @@
 """Makes bad edits under a real kube-apiserver and kube-controller-manager, compacts, and finds and reverts the edits.
 
-Usage: revert.py --bin DIR --apiserver-dir DIR [--transcript FILE]
+Usage: revert.py --bin DIR --apiserver-dir DIR
 
-The directories are those of undelete.py. FILE receives the commands and their output. The script prints one line per check and
-exits with status 1 if any check fails.
+The directories are those of undelete.py. The script prints one line per check and exits with status 1 when a check fails.
 """
 import argparse
 import base64
 import os
 import re
-import sys
 
-from tests.harness import encode, run, set_bin_dir
+from tests.harness import encode, set_bin_dir
+from tests.harness.apiserver import check
 from tests.harness.backups import BackupCluster, now, state
-from tests.apiserver.kube import Checks
-from tests.apiserver.undelete import WAIT_S, ControlPlane
+from tests.apiserver.undelete import ControlPlane
 
 CORE, APPS = '/api/v1/namespaces/shop', '/apis/apps/v1/namespaces/shop'
 WIDGETS = '/apis/example.com/v1/namespaces/shop/widgets'
@@ -22,17 +20,6 @@ DIFF_LINES_MAX = 10
 
 
 class Shop(ControlPlane):
-    def __init__(self, cluster, kube_dir, transcript):
-        super().__init__(cluster, kube_dir, encrypt=False)
-        self.transcript, self.checks = transcript, Checks()
-        self.check = self.checks.check
-        self.request('POST', '/api/v1/namespaces', {'metadata': {'name': 'shop'}})
-
-    def ctl(self, *arguments):
-        done = run('mainstayctl', '--endpoints', self.member.address, '--command-timeout=60s', *arguments, timeout=WAIT_S)
-        print('$ mainstayctl', *arguments, '\n' + done.stderr + done.stdout, file=self.transcript, flush=True)
-        return done
-
     def apply(self, path, manifest):
         """Returns False after a conflict, or if the resource is not served yet."""
         named = {**manifest, 'metadata': {'name': os.path.basename(path)}}
@@ -41,15 +28,14 @@ class Shop(ControlPlane):
         return status < 300
 
     def patch(self, path, change):
-        status, reply = self.api.call('PATCH', path + '?fieldManager=kubectl-patch', change, content='application/merge-patch+json')
-        assert status == 200, reply
+        self.request('PATCH', path + '?fieldManager=kubectl-patch', change)
 
     def runs(self, app, image, count):
         """Returns whether the pods of `app` are as given. Reports them as ready, as a kubelet would."""
         pods = self.request('GET', f'{CORE}/pods?labelSelector=app={app}')['items']
         for pod in pods:
             self.api.call('PATCH', f'{CORE}/pods/{pod["metadata"]["name"]}/status', {'status': {
-                'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}]}}, content='application/merge-patch+json')
+                'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}]}})
         return [pod['spec']['containers'][0]['image'] for pod in pods] == [image] * count
 
 
@@ -66,20 +52,19 @@ def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: Tr
 
     found = shop.ctl('history', '--namespace', 'shop', '--from', moment, '--diff')
     diff = re.findall(r'(?m)^(?:@@|[-+ ]).*', found.stdout)
-    shop.check(f'{name}: history shows the edit and its author in a short diff', len(diff) <= DIFF_LINES_MAX
-               and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None and 'kubectl-patch' in found.stdout, found)
+    check(f'{name}: history shows the edit and its author in a short diff', len(diff) <= DIFF_LINES_MAX
+          and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None and 'kubectl-patch' in found.stdout, found)
     done = shop.ctl('revert', name, '-n', 'shop', '--to', moment, '--yes')
-    if not shop.check(f'{name}: reverted from the backups', done.returncode == 0 and 'from the backups' in done.stdout, done):
-        return
+    check(f'{name}: reverted from the backups', done.returncode == 0 and 'from the backups' in done.stdout, done)
     shop.wait(lambda: settled('1.4'))
     after = shop.request('GET', path)
     generation = bad['metadata'].get('generation')
-    shop.check(f'{name}: it has the earlier content, its UID and the next generation',
-               (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
-               == (good[part], good['metadata']['uid'], generation and generation + 1), after)
+    check(f'{name}: it has the earlier content, its UID and the next generation',
+          (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
+          == (good[part], good['metadata']['uid'], generation and generation + 1), after)
     found = shop.ctl('history', name, '-n', 'shop', '--from', moment)
-    shop.check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
-    shop.check(f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6')))
+    check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
+    check(f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6')))
 
 
 def revert_workload(shop, kind, short, app, count, **spec):
@@ -103,7 +88,7 @@ def expect_refusal(shop, name, path, change, reason):
     revision = shop.request('GET', path)['metadata']['resourceVersion']
     shop.patch(path, change)
     done = shop.ctl('revert', name, '-n', 'shop', '--revision', revision, '--yes')
-    shop.check(f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done)
+    check(f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done)
 
 
 def repair_piped_value(shop):
@@ -112,9 +97,9 @@ def repair_piped_value(shop):
     stored, = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})['kvs']
     revision = str(state(shop.member)[0])
     shop.member.call('kv/put', {'key': stored['key'], 'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()})
-    shop.check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
+    check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
     done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--to', revision, '--yes')
-    shop.check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
+    check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
 
 
 def revert_custom_resource(shop):
@@ -133,11 +118,11 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('--bin', required=True)
     parser.add_argument('--apiserver-dir', required=True)
-    parser.add_argument('--transcript', default=os.devnull)
     arguments = parser.parse_args()
     set_bin_dir(arguments.bin)
-    with BackupCluster(1) as cluster, open(arguments.transcript, 'w') as transcript:
-        shop = Shop(cluster, arguments.apiserver_dir, transcript)
+    with BackupCluster(1) as cluster:
+        shop = Shop(cluster, arguments.apiserver_dir, encrypt=False)
+        shop.request('POST', '/api/v1/namespaces', {'metadata': {'name': 'shop'}})
         revert_workload(shop, 'Deployment', 'deploy', 'web', 2, replicas=2)
         revert_workload(shop, 'StatefulSet', 'sts', 'db', 1)
         shop.request('POST', '/api/v1/nodes', {'metadata': {'name': 'node'}})
@@ -150,9 +135,7 @@ def main():
         expect_refusal(shop, 'svc/web', f'{CORE}/services/web', {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}}, 'ports')
         revert_custom_resource(shop)
         repair_piped_value(shop)
-    print(f'{shop.checks.passed} passed, {shop.checks.failed} failed')
-    return 1 if shop.checks.failed else 0
 
 
 if __name__ == '__main__':
-    sys.exit(main())
+    main()

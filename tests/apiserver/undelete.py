@@ -3,7 +3,7 @@
 Usage: undelete.py --bin DIR --apiserver-dir DIR [--encrypt]
 
 The first directory contains Mainstay's binaries, and the second the two Kubernetes binaries. With --encrypt, the API server
-encrypts all resources. The script prints one line per check and exits with status 1 if any check fails.
+encrypts all resources. The script prints one line per check and exits with status 1 when a check fails.
 """
 import argparse
 import base64
@@ -11,15 +11,11 @@ import json
 import os
 import pathlib
 import re
-import signal
-import subprocess
-import sys
 import time
 
 from tests.harness import Process, encode, run, set_bin_dir, wait_until
-from tests.harness.apiserver import RUN_APISERVER, Api, config_map
+from tests.harness.apiserver import ApiServer, check, config_map
 from tests.harness.backups import BackupCluster, state
-from tests.apiserver.kube import Checks
 
 WAIT_S = 300
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
@@ -46,10 +42,8 @@ class ControlPlane:
                 'apiVersion': 'apiserver.config.k8s.io/v1', 'kind': 'EncryptionConfiguration',
                 'resources': [{'resources': ['*.*'], 'providers': [{'aescbc': {'keys': [key]}}]}]}))
         port = cluster.reserve_port()
-        self.api_pid = int(subprocess.check_output([RUN_APISERVER, kube_dir, self.work, f'http://{self.member.address}', str(port),
-                                                    '--permit-address-sharing', *flags]))
-        cluster.close_later(self)
-        self.api = Api(self.work, port)
+        self.api = cluster.close_later(ApiServer(kube_dir, self.work, f'http://{self.member.address}', port, *flags))
+        self.request = self.api.request
         self.kubeconfig = self.write('kubeconfig', {
             'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'test',
             'clusters': [{'name': 'test', 'cluster': {'server': f'https://127.0.0.1:{port}',
@@ -59,9 +53,6 @@ class ControlPlane:
         self.manager = cluster.close_later(Process(self.work / 'manager.log'))
         self.start_manager()
 
-    def close(self):
-        os.kill(self.api_pid, signal.SIGKILL)
-
     def write(self, name, document):
         (self.work / name).write_text(json.dumps(document))
         return str(self.work / name)
@@ -70,11 +61,6 @@ class ControlPlane:
         self.manager.spawn(self.kube_dir / 'kube-controller-manager', '--kubeconfig', self.kubeconfig, '--secure-port=0',
                            '--kube-api-qps=200', '--flex-volume-plugin-dir', self.work / 'flex',
                            '--service-account-private-key-file', self.work / 'accounts.key')
-
-    def request(self, method, path, body=None):
-        status, reply = self.api.call(method, path, body)
-        assert status < 300, (path, reply)
-        return reply
 
     def create(self, resource, namespace, name, **fields):
         self.request('POST', f'{RESOURCES[resource]}/namespaces/{namespace}/{resource}', {**fields, 'metadata': {'name': name}})
@@ -92,8 +78,7 @@ class ControlPlane:
         """Waits until the controllers have handled the current state of each Deployment and of the claim."""
         path = f'/apis/apps/v1/namespaces/{namespace}/deployments'
         for item in self.request('GET', path)['items']:  # This changes the generation of the Deployment and its ReplicaSet.
-            self.api.call('PATCH', f'{path}/{item["metadata"]["name"]}', {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}},
-                          content='application/merge-patch+json')
+            self.api.call('PATCH', f'{path}/{item["metadata"]["name"]}', {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}})
         self.wait(lambda: all(
             item['status'].get('observedGeneration') == item['metadata']['generation']
             and item['status'].get('replicas') == item['spec']['replicas']
@@ -113,9 +98,11 @@ class ControlPlane:
                   if event['kv']['key'] != encode(marker)]
         return sum(event['kv'].get('version') == 1 for event in events), sum('type' in event for event in events)
 
+    def ctl(self, *arguments):
+        return run('mainstayctl', '--endpoints', self.member.address, '--command-timeout=60s', *arguments, timeout=WAIT_S)
+
     def undelete(self, *arguments):
-        return run('mainstayctl', '--endpoints', self.member.address, '--command-timeout=60s', 'undelete', '--yes',
-                   '--from', self.cluster.url, *arguments, timeout=WAIT_S)
+        return self.ctl('undelete', '--yes', '--from', self.cluster.url, *arguments)
 
 
 def fill_namespace(plane, name, replicas):
@@ -137,7 +124,7 @@ def fill_namespace(plane, name, replicas):
     plane.wait(lambda: {resource for resource, _ in plane.objects(name)} == set(RESOURCES))
 
 
-def lose_and_undelete(plane, c, name, replicas, compact=False, recreate=False):
+def lose_and_undelete(plane, name, replicas, compact=False, recreate=False):
     fill_namespace(plane, name, replicas)
     before, path = plane.objects(name), f'/api/v1/namespaces/{name}'
     plane.request('DELETE', path)
@@ -149,29 +136,27 @@ def lose_and_undelete(plane, c, name, replicas, compact=False, recreate=False):
         before |= plane.wait(lambda: len(fresh := plane.objects(name)) == 2 and fresh)
         refused = plane.undelete('--namespace', name, '--wait=0s')
         advice = re.search(r'--revision\s+(\d+)', refused.stderr)
-        if not c.check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused):
-            return
+        check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused)
         moment = ('--revision', advice[1])
         # This run saves its plan elsewhere, so that the next run must read the backups.
         refused = plane.undelete('--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work)
-        c.check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout
-                and len(plane.objects(name)) == 2, refused)
+        check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout
+              and len(plane.objects(name)) == 2, refused)
         plane.manager.kill()
     start = state(plane.member)[0]
     if compact:
         plane.member.call('kv/compaction', {'revision': start})
     done = plane.undelete('--namespace', name, *moment)
     source = 'the backups' if compact else "the store's history"
-    if not c.check(f'{name}: undeleted from {source}', done.returncode == 0 and f'from {source}' in done.stdout, done):
-        return
+    check(f'{name}: undeleted from {source}', done.returncode == 0 and f'from {source}' in done.stdout, done)
     if recreate:
         plane.start_manager()
     plane.wait_for_controllers(name)
     after = plane.objects(name)
-    c.check(f'{name}: all {len(before)} objects are back with their UIDs, and no others', after == before, after.items() ^ before.items())
-    c.check(f'{name}: no pod was ever added or deleted', (writes := plane.pod_writes(name, start)) == (2 * replicas, 0), writes)
-    c.check(f'{name}: the namespace is active', plane.request('GET', path)['status']['phase'] == 'Active')
-    c.check(f'{name}: the binding stays deleted', plane.api.call('GET', f'{RBAC}/clusterrolebindings/{name}')[0] == 404)
+    check(f'{name}: all {len(before)} objects are back with their UIDs, and no others', after == before, after.items() ^ before.items())
+    check(f'{name}: no pod was ever added or deleted', (writes := plane.pod_writes(name, start)) == (2 * replicas, 0), writes)
+    check(f'{name}: the namespace is active', plane.request('GET', path)['status']['phase'] == 'Active')
+    check(f'{name}: the binding stays deleted', plane.api.call('GET', f'{RBAC}/clusterrolebindings/{name}')[0] == 404)
 
 
 def main():
@@ -181,15 +166,12 @@ def main():
     parser.add_argument('--encrypt', action='store_true')
     arguments = parser.parse_args()
     set_bin_dir(arguments.bin)
-    c = Checks()
     with BackupCluster(1) as cluster:
         plane = ControlPlane(cluster, arguments.apiserver_dir, arguments.encrypt)
-        lose_and_undelete(plane, c, 'small', 3)
-        lose_and_undelete(plane, c, 'large', 70, compact=True)
-        lose_and_undelete(plane, c, 'recreated', 3, compact=True, recreate=True)
-    print(f'{c.passed} passed, {c.failed} failed')
-    return 1 if c.failed else 0
+        lose_and_undelete(plane, 'small', 3)
+        lose_and_undelete(plane, 'large', 70, compact=True)
+        lose_and_undelete(plane, 'recreated', 3, compact=True, recreate=True)
 
 
 if __name__ == '__main__':
-    sys.exit(main())
+    main()

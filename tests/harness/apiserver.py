@@ -1,12 +1,16 @@
-"""A small client for a real kube-apiserver, and the path of the script that starts one."""
+"""Starts a real kube-apiserver, and has a small client for it."""
+import contextlib
 import http.client
 import json
 import os
+import signal
+import socket
 import ssl
+import subprocess
 import threading
 import urllib.parse
 
-from .process import ROOT
+from .process import ROOT, wait_until
 
 RUN_APISERVER = ROOT / "tests/harness/shell/run-apiserver.sh"
 
@@ -23,7 +27,9 @@ class Api:
     def connect(self):
         return http.client.HTTPSConnection("127.0.0.1", self.port, context=self.context, timeout=self.timeout)
 
-    def call(self, method, path, body=None, query=None, content="application/json"):
+    def call(self, method, path, body=None, query=None, content=None):
+        """Returns the HTTP status and the response. By default, the body of a PATCH is a merge patch."""
+        content = content or ("application/merge-patch+json" if method == "PATCH" else "application/json")
         if query:
             path += "?" + urllib.parse.urlencode(query)
         headers = {"Authorization": "Bearer " + self.token, "Content-Type": content, "Accept": "application/json"}
@@ -41,6 +47,12 @@ class Api:
                 if attempt or method != "GET":
                     raise
 
+    def request(self, method, path, body=None, query=None):
+        """Like call(), but expects success and returns only the response."""
+        status, reply = self.call(method, path, body, query)
+        assert status < 300, (path, reply)
+        return reply
+
     def watch(self, path, query):
         """Yields events until the server ends the watch."""
         connection = self.connect()
@@ -55,6 +67,40 @@ class Api:
             if not line:
                 return
             yield json.loads(line)
+
+
+class ApiServer(Api):
+    """Starts a kube-apiserver, waits until it is ready, and is its client. Call close() to kill it.
+
+    The arguments are those of RUN_APISERVER. For TLS to the store, `tls` has the paths of the CA, the certificate and the key.
+    """
+
+    def __init__(self, kube_dir, work, etcd_urls, port, *flags, tls=()):
+        self.port = port
+        self._script = subprocess.Popen([RUN_APISERVER, kube_dir, work, etcd_urls, str(port), "--permit-address-sharing", *flags],
+                                        env=os.environ | dict(zip(("ETCD_CA", "ETCD_CERT", "ETCD_KEY"), tls)),
+                                        stdout=subprocess.DEVNULL, process_group=0)
+        with contextlib.ExitStack() as on_failure:
+            on_failure.callback(self.close)
+            assert self._script.wait() == 0, "kube-apiserver did not become ready"
+            super().__init__(work, port)
+            on_failure.pop_all()
+
+    def close(self):
+        """Kills the server, because its graceful shutdown can hang on the store. Returns when its port is free."""
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self._script.pid, signal.SIGKILL)
+        wait_until(self._is_port_free, lambda: f"port {self.port} is still in use")
+
+    def _is_port_free(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) != 0
+
+
+def check(what, holds, detail=""):
+    """Prints `what` if it holds, and raises AssertionError with `detail` otherwise."""
+    assert holds, f"{what}: {detail}"
+    print("ok ", what, flush=True)
 
 
 def config_map(name, value):

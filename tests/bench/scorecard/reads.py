@@ -2,13 +2,12 @@
 import contextlib
 import functools
 import os
-import signal
 import statistics
 import subprocess
 import time
 
 from tests.harness import conda
-from tests.harness.apiserver import RUN_APISERVER, Api
+from tests.harness.apiserver import ApiServer
 
 from .candidate import MB, ONE, quiet_client, revision_of, usage
 
@@ -116,19 +115,11 @@ def find_kube(options):
     return directory
 
 
-@contextlib.contextmanager
 def api_server(kube, server):
-    """Starts a kube-apiserver on the store, and yields a client when it is ready."""
+    """Starts a kube-apiserver on the store, for use in a `with` statement."""
     work, port, pki = server.bench.dir / 'apiserver', server.cluster.reserve_port(), server.bench.certificates()
-    environment = os.environ | {'ETCD_CA': pki / 'ca.crt', 'ETCD_CERT': pki / 'client.crt', 'ETCD_KEY': pki / 'client.key'}
-    script = subprocess.Popen([RUN_APISERVER, kube, work, f'https://{server.leader.address}', str(port), '--permit-address-sharing'],
-                              env=environment, stdout=subprocess.DEVNULL, process_group=0)
-    try:
-        assert script.wait() == 0, 'kube-apiserver did not become ready'
-        yield Api(work, port)
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(script.pid, signal.SIGKILL)
+    tls = pki / 'ca.crt', pki / 'client.crt', pki / 'client.key'
+    return contextlib.closing(ApiServer(kube, work, f'https://{server.leader.address}', port, tls=tls))
 
 
 def api_server_start(candidate):
@@ -151,6 +142,5 @@ def api_server_start(candidate):
 
 def time_consistent_list(api):
     begin = time.monotonic()
-    status, body = api.call('GET', '/api/v1/namespaces/default/configmaps')
-    assert status == 200, f'a list failed: {body}'
+    api.request('GET', '/api/v1/namespaces/default/configmaps')
     return time.monotonic() - begin
