@@ -60,7 +60,7 @@ def count_goals(results, goals):
 
 
 def last_line(results, goals):
-    """Returns a summary such as "mainstay: 58 of 58 safe, hidden 9 of 22, contained 0 of 18"."""
+    """Returns a summary such as "mainstay: 49 of 49 safe, hidden 9 of 22, contained 0 of 18"."""
     parts = []
     for server, counts in count_goals(results, goals).items():
         outcomes = collections.Counter(result['outcome'] for result in results if result['server'] == server)
@@ -94,15 +94,6 @@ def _cluster_row(result):
             health.get('status', '').partition(';')[0], ','.join(sorted({finding['check'] for finding in health.get('doctor', [])}))]
 
 
-def _measurement_table(results, servers):
-    values = collections.defaultdict(dict)
-    for result in results:
-        for measurement in result.get('measurements', []):
-            values[result['scenario'], measurement['name']][result['server']] = f'{round(measurement["value"], 1):g}'
-    rows = [[*key, *(by_server.get(server, '') for server in servers)] for key, by_server in values.items()]
-    return _table('Measurements', ['scenario', 'figure', *servers], rows)
-
-
 def worse_than_etcd(results):
     """Returns the scenarios in which more requests of the client with every endpoint failed on Mainstay than on etcd."""
     failed = {(result['scenario'], result['server']): _failed(result['clients'][-1]) for result in results if 'clients' in result}
@@ -125,10 +116,9 @@ def tables(results, goals):
     """Returns the tables for the safe scenarios, followed by the counts for each goal."""
     servers = _servers(results)
     safe = sorted((result for result in results if result['outcome'] == 'safe'), key=lambda r: (r['scenario'], servers.index(r['server'])))
-    loaded = [result for result in safe if 'clients' in result]
     header = ['scenario', 'server', 'goals met', 'writes', 'reads', 'hung', 'p50', 'p99', 'pause', 'watch', 'back', 'leases',
               'local failed', 'l.hung', 'l.leases']
-    text, rest = '', loaded
+    text, rest = '', safe
     for goal in goals[:2]:
         rows = [_client_row(result) for result in rest if result['scenario'] in goal['scenarios']]
         rest = [result for result in rest if result['scenario'] not in goal['scenarios']]
@@ -136,8 +126,7 @@ def tables(results, goals):
     text += _table('What clients noticed of the other faults', header, list(map(_client_row, rest)))
     text += _table('What the cluster did and said (for each member: + passes, - fails, ? does not respond)',
                    ['scenario', 'server', 'elections', 'leader', 'peer kB/s', 'stall', 'readyz', 'livez', 'grpc', 'can-stop', 'status',
-                    'doctor'], list(map(_cluster_row, loaded)))
-    text += _measurement_table(safe, servers)
+                    'doctor'], list(map(_cluster_row, safe)))
     counts = count_goals(results, goals)
     rows = [[goal['name'], *('{met} of {ran}'.format(**counts[server][goal['name']]) if goal['name'] in counts[server] else ''
                              for server in servers), goal['about']] for goal in goals if any(goal['name'] in c for c in counts.values())]

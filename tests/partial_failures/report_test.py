@@ -40,7 +40,7 @@ class ReportTest(unittest.TestCase):
 
     def test_only_a_disturbed_miss_is_repeated_and_only_once(self):
         for enforce, met, stall, runs in [(True, False, 1, 2), (True, False, 0.1, 1), (True, True, 1, 1), (False, False, 1, 1)]:
-            args = types.SimpleNamespace(enforce_goals=enforce, jobs=2, fault_seconds=0, flags='', out=pathlib.Path())
+            args = types.SimpleNamespace(enforce_goals=enforce, jobs=2, fault_seconds=0, out=pathlib.Path())
             outcome, results = {'outcome': 'safe', 'goals': {'hidden': met}, 'stall': stall}, []
             with unittest.mock.patch.object(run, 'run_scenario', return_value=outcome) as ran, contextlib.redirect_stdout(io.StringIO()):
                 run.run_all('program', [{'name': 'a'}], {'mainstay': []}, args, results.append)

@@ -1,7 +1,7 @@
 """Injects partial network and disk failures into Mainstay or etcd. See docs/internals/testing.md.
 
-The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick and
---flags, it also fails if Mainstay misses a goal for what the clients notice.
+The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick,
+it also fails if Mainstay misses a goal for what the clients notice.
 """
 import argparse
 import concurrent.futures
@@ -37,7 +37,6 @@ def parse_arguments():
     parser.add_argument('--quick', action='store_true', help='run a few short scenarios, and report only their safety')
     parser.add_argument('--jobs', metavar='N', type=int, default=4, help='the number of scenarios that run at once (default: 4)')
     parser.add_argument('--fault-seconds', metavar='N', type=int, default=0, help='how long each fault lasts (default: mostly 20)')
-    parser.add_argument('--flags', default='', help="more flags for every member, as in --flags='--election-timeout=2000'")
     parser.add_argument('--out', metavar='DIR', type=pathlib.Path, default=ROOT / 'build/partial_failures',
                         help='where the logs and results.json go (default: build/partial_failures)')
     parser.add_argument('--list', action='store_true', help='describe the scenarios, and do not run them')
@@ -48,7 +47,7 @@ def parse_arguments():
         parser.error('--jobs and --fault-seconds must be positive')
     if args.quick:
         args.names, args.fault_seconds = args.names or QUICK_SCENARIOS, args.fault_seconds or QUICK_FAULT_S
-    args.enforce_goals = not args.quick and not args.flags  # The goals assume default flags.
+    args.enforce_goals = not args.quick
     args.servers = ['mainstay', 'etcd'] if args.server == 'both' else [args.server]
     args.out = args.out.resolve()
     return args
@@ -121,15 +120,15 @@ def run_all(program, scenarios, binaries, args, on_result):
         if server == 'etcd' and 'not_for_etcd' in scenario:
             result = {'outcome': 'not applicable', 'error': scenario['not_for_etcd']}
         else:
-            command = [program, '-scenario', name, *binaries[server], '-fault', f'{args.fault_seconds}s', '-flags', args.flags]
+            command = [program, '-scenario', name, *binaries[server], '-fault', f'{args.fault_seconds}s']
             result = run_scenario(command, args.out / server / name, LIMIT_S + args.fault_seconds, interrupted)
         return {'scenario': name, 'server': server, 'seconds': round(time.monotonic() - began), **result}
+    jobs = [(scenario, server) for scenario in scenarios for server in binaries]
     repeats = []
     for alone in (False, True):
         pool = concurrent.futures.ThreadPoolExecutor(1 if alone else args.jobs)
         try:
-            jobs = [(scenario, server) for scenario in scenarios for server in binaries if scenario.get('alone', False) == alone]
-            futures = {pool.submit(run, *job): job for job in jobs + repeats}
+            futures = {pool.submit(run, *job): job for job in (repeats if alone else jobs)}
             for future in concurrent.futures.as_completed(futures):
                 result = future.result()
                 if args.enforce_goals and not alone and was_disturbed(result):

@@ -7,10 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 
 	"mainstay/tests/harness"
 	"mainstay/tests/history"
@@ -82,16 +79,6 @@ func (c *client) record(r request) request {
 	r.end = time.Now()
 	c.requests = append(c.requests, r)
 	return r
-}
-
-// rewordNoLeader imitates a server that refuses requests with retriedRefusal.
-func rewordNoLeader(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, call grpc.UnaryInvoker,
-	options ...grpc.CallOption) error {
-	err := call(ctx, method, in, out, conn, options...)
-	if s := status.Convert(err); s.Message() == rpctypes.ErrNoLeader.Error() {
-		return status.Error(s.Code(), retriedRefusal)
-	}
-	return err
 }
 
 // watch follows all keys as the API server does, and resumes whenever it is canceled.

@@ -16,7 +16,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc"
 
 	"mainstay/tests/harness"
 )
@@ -73,7 +72,7 @@ func newCluster(s scenario, binary, dir string) (*cluster, error) {
 			return nil, err
 		}
 		m.DataDir, m.Scheme, m.Host, m.ClientPort, m.PeerPort = filepath.Join(data, m.Name), "https", address(i), clientPort, peerPort
-		m.Flags = slices.Concat(c.certs.Flags(), []string{"--listen-metrics-urls", metricsURL(m)}, s.flags)
+		m.Flags = slices.Concat(c.certs.Flags(), []string{"--listen-metrics-urls", metricsURL(m)})
 		// The scheduler shares the processors between sessions, so a busy member does not starve the network.
 		m.CommandPrefix = []string{"setsid"}
 		if err := c.addHost(m, s.disk); err != nil {
@@ -198,8 +197,8 @@ func (c *cluster) startAll() error {
 }
 
 // connect returns a client with the settings of the Kubernetes API server.
-func (c *cluster) connect(members []*member, options ...grpc.DialOption) (*clientv3.Client, error) {
-	config := clientv3.Config{TLS: c.certs.Client, Logger: zap.NewNop(), DialOptions: options,
+func (c *cluster) connect(members []*member) (*clientv3.Client, error) {
+	config := clientv3.Config{TLS: c.certs.Client, Logger: zap.NewNop(),
 		DialTimeout: dialTimeout, DialKeepAliveTime: 30 * time.Second, DialKeepAliveTimeout: 10 * time.Second}
 	for _, m := range members {
 		config.Endpoints = append(config.Endpoints, m.ClientURL())

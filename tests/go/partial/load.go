@@ -73,14 +73,14 @@ func writeLargeValue(r *run) error {
 }
 
 // writeOldKeys writes the old keys through member 0, and notes their revisions.
-func (r *run) writeOldKeys(size int) error {
+func (r *run) writeOldKeys() error {
 	const writers = 8
 	r.oldRevisions = make([]int64, oldKeys)
 	return r.ask(0, patience, func(_ context.Context, client *clientv3.Client) error {
 		return inParallel(writers, func(writer int) (err error) {
 			for n := writer; n < oldKeys && err == nil; n += writers {
 				err = persist(func(ctx context.Context) (err error) {
-					r.oldRevisions[n], err = r.check.Put(ctx, client, oldKey(n), noise(size), 0)
+					r.oldRevisions[n], err = r.check.Put(ctx, client, oldKey(n), noise(valueSize), 0)
 					return err
 				})
 			}
@@ -91,7 +91,7 @@ func (r *run) writeOldKeys(size int) error {
 
 // prepareColdKeys writes the old keys and restarts the cluster, which empties its caches.
 func (r *run) prepareColdKeys() error {
-	if err := r.writeOldKeys(valueSize); err != nil {
+	if err := r.writeOldKeys(); err != nil {
 		return err
 	}
 	for _, m := range r.members {

@@ -38,11 +38,9 @@ type result struct {
 	Violations []string `json:"violations,omitempty"`
 	Effects    effects  `json:"effects"`
 
-	Acknowledged int64         `json:"acknowledged_writes"`
-	Replayed     int64         `json:"replayed_revisions"`
-	Measurements []measurement `json:"measurements,omitempty"`
+	Acknowledged int64 `json:"acknowledged_writes"`
+	Replayed     int64 `json:"replayed_revisions"`
 
-	// The remaining fields belong to scenarios with a steady load.
 	Clients            []experience    `json:"clients,omitempty"`
 	Goals              map[string]bool `json:"goals,omitempty"`
 	Health             *health         `json:"health,omitempty"`
@@ -84,7 +82,7 @@ func runScenario(s scenario, server, ctl, dir string) *result {
 	outcome := &result{}
 	c, err := newCluster(s, server, dir)
 	if err == nil {
-		r := &run{scenario: s, cluster: c, ctl: ctl, check: history.NewChecker(true), stopStreams: func() {}, result: outcome}
+		r := &run{scenario: s, cluster: c, ctl: ctl, check: history.NewChecker(true), result: outcome}
 		err = r.execute()
 	}
 	outcome.conclude(err)
@@ -107,7 +105,6 @@ func main() {
 	ctl := flag.String("ctl", "", "the binary of mainstayctl, if the server is Mainstay")
 	dir := flag.String("dir", "", "an empty directory for the result and the members' logs, as an absolute path without symbolic links")
 	length := flag.Duration("fault", 0, "how long the fault lasts (default: depends on the scenario)")
-	flags := flag.String("flags", "", "additional flags for every member, separated by spaces")
 	flag.Parse()
 	log.SetFlags(log.Ltime | log.Lmicroseconds)
 	all := scenarios()
@@ -123,7 +120,6 @@ func main() {
 		log.Fatal("this program needs its own namespaces; start it through tools/dev partial_failures")
 	}
 	s := all[i]
-	s.flags = append(s.flags, strings.Fields(*flags)...)
 	if *length > 0 {
 		s.length = *length
 	}

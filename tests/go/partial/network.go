@@ -26,7 +26,7 @@ func address(host int) string { return fmt.Sprint("10.77.0.", host+1) }
 type packet struct {
 	from, to, size int
 	elapsed        time.Duration // The time since the fault began.
-	dialer, port   int           // The host that opened the connection, and the port to which it connected.
+	dialer         int           // The host that opened the connection.
 	old            bool          // True if the connection was opened before the fault.
 	ordinal        int           // Numbers the peer connections from 1, in the order of their first packet during a fault.
 }
@@ -45,8 +45,8 @@ type networkFault struct {
 type socket struct{ host, port int }
 
 type connection struct {
-	dialer, port, ordinal int
-	opened                time.Time
+	dialer, ordinal int
+	opened          time.Time
 }
 
 // network connects the hosts. Its counters cover only the time during which a fault is set.
@@ -124,14 +124,14 @@ func (n *network) route(source, target socket, size int) (deliver bool, delay ti
 	defer n.mu.Unlock()
 	c := n.connections[[2]socket{source, target}]
 	if c == nil {
-		c = &connection{dialer: source.host, port: target.port, opened: time.Now()}
+		c = &connection{dialer: source.host, opened: time.Now()}
 		n.connections[[2]socket{source, target}], n.connections[[2]socket{target, source}] = c, c
 	}
 	if n.fault == nil {
 		return true, 0
 	}
 	p := packet{from: source.host, to: target.host, size: size, elapsed: time.Since(n.faultBegan),
-		dialer: c.dialer, port: c.port, old: c.opened.Before(n.faultBegan)}
+		dialer: c.dialer, old: c.opened.Before(n.faultBegan)}
 	if p.peer() {
 		n.peerBytes.Add(int64(size))
 		if c.ordinal == 0 {

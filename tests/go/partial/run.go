@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"mainstay/tests/history"
 )
 
@@ -27,7 +25,7 @@ type run struct {
 	result       *result
 }
 
-// period holds the times of a run with a steady load.
+// period holds the times of a run.
 type period struct{ faultBegan, faultEnded, loadEnded time.Time }
 
 // note logs the failure of a request that is not part of the report. The checker knows the request nevertheless.
@@ -50,12 +48,7 @@ func (r *run) execute() error {
 	if err := r.connectClients(); err != nil {
 		return err
 	}
-	inject := (*run).faultUnderLoad
-	if r.measure != nil {
-		inject = r.measure
-	}
-	err := inject(r)
-	r.network.setFault(nil)
+	err := r.faultUnderLoad()
 	r.result.Effects.DroppedPackets, r.result.Effects.DelayedPackets = r.network.dropped.Load(), r.network.delayed.Load()
 	if err != nil {
 		r.result.Violations = r.check.Failures()
@@ -68,19 +61,12 @@ func (r *run) execute() error {
 	if err := r.result.Effects.prove(r.scenario); err != nil {
 		return err
 	}
-	if r.measure != nil {
-		return nil
-	}
 	return r.report()
 }
 
 func (r *run) connectClients() error {
-	var options []grpc.DialOption
-	if r.rewordNoLeader {
-		options = append(options, grpc.WithChainUnaryInterceptor(rewordNoLeader))
-	}
 	add := func(name string, members ...*member) error {
-		connection, err := r.connect(members, options...)
+		connection, err := r.connect(members)
 		r.clients = append(r.clients, &client{Client: connection, name: name, check: r.check})
 		return err
 	}

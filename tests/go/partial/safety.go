@@ -159,7 +159,7 @@ func (e effects) prove(s scenario) error {
 	switch {
 	case s.packets.drop != nil && e.DroppedPackets == 0:
 		return errors.New("the fault had no effect: no packet was dropped")
-	case (s.packets.delay != nil || s.measure != nil) && e.DelayedPackets == 0:
+	case s.packets.delay != nil && e.DelayedPackets == 0:
 		return errors.New("the fault had no effect: no packet was delayed")
 	case s.disk != nil && len(e.HeldDiskCalls) == 0:
 		return errors.New("the fault had no effect: no disk call was held")

@@ -14,24 +14,19 @@ type scenario struct {
 	Name       string `json:"name"`
 	About      string `json:"about"`
 	NotForEtcd string `json:"not_for_etcd,omitempty"` // Why the fault cannot be injected into etcd.
-	Alone      bool   `json:"alone,omitempty"`        // The scenario keeps the processors busy, which would disturb others.
 
 	size      int           // The number of members. The default is 3.
 	length    time.Duration // How long the fault lasts. The default is 20 s.
 	aftermath time.Duration // How long the load continues after the fault. The default is 6 s.
 	mtu       int           // The default is 1,500.
-	flags     []string      // Additional flags for every member.
 
 	packets networkFault
 	disk    *diskFault
 	act     func(r *run, end time.Time) error // Stops members or moves the leader until `end`.
 	trigger func(r *run) error                // Sends the request that meets the fault. That request may fail.
-	// A measurement replaces the steady load and injects its own fault.
-	measure func(r *run) error
 
-	gone           string // The local client that shares the fate of its host. It is not reported.
-	coldKeys       bool   // The load also updates old keys, whose values are in no cache.
-	rewordNoLeader bool   // See the function of the same name.
+	gone     string // The local client that shares the fate of its host. It is not reported.
+	coldKeys bool   // The load also updates old keys, whose values are in no cache.
 }
 
 const (
@@ -43,7 +38,7 @@ const (
 
 // scenarios returns all scenarios with their defaults filled in, sorted by name.
 func scenarios() []scenario {
-	all := slices.Concat(linkScenarios(), processScenarios(), measurements(),
+	all := slices.Concat(linkScenarios(), processScenarios(),
 		memberScenarios(0, "leader"), memberScenarios(1, "follower"), diskScenarios(0, "leader"), diskScenarios(1, "follower"))
 	for i := range all {
 		s := &all[i]
@@ -95,11 +90,6 @@ func linkScenarios() []scenario {
 				}
 				return star(p) || p.peerOf(0)
 			})},
-		// The next two scenarios imitate remedies that a server could use.
-		{Name: "isolate-retry-text", About: "like isolate-follower, but the client retries writes that fail with \"no leader\"",
-			packets: dropping(isolated), rewordNoLeader: true},
-		{Name: "isolate-closed-door", About: "like isolate-follower, but the follower accepts no new client connections",
-			packets: dropping(func(p packet) bool { return isolated(p) || p.at(1) && p.port == clientPort && !p.old })},
 	}
 	for _, percent := range []int{1, 5, 10} {
 		all = append(all, scenario{Name: fmt.Sprint("loss-", percent), About: fmt.Sprintf("%d%% of all peer packets are lost", percent),
@@ -164,20 +154,6 @@ func processScenarios() []scenario {
 		{Name: "move-leader", About: "the leadership is transferred every second", act: moveLeaderAround},
 		{Name: "rolling", About: "the members are restarted one after another", act: restartInTurn},
 	}
-}
-
-func measurements() []scenario {
-	all := []scenario{{Name: "far-elect", About: "how often a member that is 100 ms away wins an election", measure: countFarElections}}
-	for _, ms := range []int{2, 30, 100} {
-		roundTrip := time.Duration(ms) * time.Millisecond
-		all = append(all,
-			scenario{Name: fmt.Sprint("rtt-", ms), About: fmt.Sprintf("latency and throughput with %d ms between members", ms),
-				Alone: true, mtu: jumboMTU, measure: func(r *run) error { return measureLatency(r, roundTrip) }},
-			scenario{Name: fmt.Sprint("snapshot-", ms), About: fmt.Sprintf("catching up by snapshot with %d ms between members", ms),
-				Alone: true, mtu: jumboMTU, flags: []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"},
-				measure: func(r *run) error { return measureCatchUp(r, roundTrip) }})
-	}
-	return all
 }
 
 // farAway delays the peer packets of one member.
