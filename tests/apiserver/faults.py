@@ -8,7 +8,7 @@ acknowledged change must be present, and the watch must have seen each object's 
 
 For each kind of fault, the script prints how long the API server accepted no writes. It exits with status 1 if a
 change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
-nftables and Go. The Go tool in tests/go/crash runs the members and injects the faults.
+/dev/net/tun and Go. The Go tool in tests/go/crash runs the members and injects the faults.
 """
 import argparse
 import contextlib

@@ -4,33 +4,43 @@ import (
 	"context"
 	_ "embed"
 	"encoding/binary"
-	"math/rand"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"mainstay/tests/harness/cluster"
 )
 
 //go:embed shim/disk.c
 var diskShim []byte
 
-// buildDiskShim compiles the preloaded library that simulates slow and full disks.
-func (c *cluster) buildDiskShim() error {
-	source, library := filepath.Join(c.dir, "disk.c"), filepath.Join(c.dir, "disk.so")
+// installDiskShim compiles the library that simulates slow and full disks, and makes the members preload it.
+func (r *run) installDiskShim() error {
+	source, library := filepath.Join(r.Dir, "disk.c"), filepath.Join(r.Dir, "disk.so")
 	if err := os.WriteFile(source, diskShim, 0600); err != nil {
 		return err
 	}
-	if err := command("cc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"); err != nil {
-		return err
+	if out, err := exec.Command("cc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl").CombinedOutput(); err != nil {
+		return fmt.Errorf("cc: %w: %s", err, out)
 	}
-	c.diskShim = library
+	for _, m := range r.Members {
+		m.Env = []string{"LD_PRELOAD=" + library, "DISK_FAULTS=" + diskFaults(m)}
+		if err := setDisk(m, 0, false); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-func (m *member) diskFaults() string { return m.DataDir + ".disk" }
+func diskFaults(m *cluster.Member) string { return m.DataDir + ".disk" }
 
 // setDisk sets the member's simulated disk faults: a delay for each sync, and whether the disk is
 // full.
-func (m *member) setDisk(syncDelay time.Duration, full bool) error {
+func setDisk(m *cluster.Member, syncDelay time.Duration, full bool) error {
 	var state [8]byte
 	binary.NativeEndian.PutUint32(state[:], uint32(syncDelay.Milliseconds()))
 	if full {
@@ -38,7 +48,7 @@ func (m *member) setDisk(syncDelay time.Duration, full bool) error {
 	}
 	// Overwrite the control file in place instead of replacing it. The preloaded library in the member
 	// has mapped this file into memory and would not see a new file.
-	f, err := os.OpenFile(m.diskFaults(), os.O_CREATE|os.O_WRONLY, 0600)
+	f, err := os.OpenFile(diskFaults(m), os.O_CREATE|os.O_WRONLY, 0600)
 	if err != nil {
 		return err
 	}
@@ -47,27 +57,23 @@ func (m *member) setDisk(syncDelay time.Duration, full bool) error {
 	return err
 }
 
-func slowDisk(_ *cluster, victim *member, rng *rand.Rand) (func() error, error) {
-	repair := func() error { return victim.setDisk(0, false) }
-	return repair, victim.setDisk(time.Duration(20+rng.Intn(1500))*time.Millisecond, false)
+func slowDisk(r *run, victim *cluster.Member) (func() error, error) {
+	repair := func() error { return setDisk(victim, 0, false) }
+	return repair, setDisk(victim, time.Duration(20+r.rng.Intn(1500))*time.Millisecond, false)
 }
 
 // fullDisk makes the victim's disk full. It also requests a defragmentation to force an allocation,
 // because ordinary writes may still fit into preallocated space. The victim may then exit, so
-// fullDisk sets `supervised`, which makes cluster.agree restart the victim.
-func fullDisk(c *cluster, victim *member, _ *rand.Rand) (func() error, error) {
-	victim.supervised = true
-	if err := victim.setDisk(0, true); err != nil {
+// fullDisk sets `supervised`, which makes agree restart the victim.
+func fullDisk(r *run, victim *cluster.Member) (func() error, error) {
+	r.supervised[victim] = true
+	if err := setDisk(victim, 0, true); err != nil {
 		return nil, err
 	}
-	cl, err := c.client(victim)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	// Ignore the result, because the defragmentation may well fail on the full disk.
-	_, _ = cl.Defragment(ctx, victim.ClientURL())
-	return func() error { return victim.setDisk(0, false) }, nil
+	err := victim.Ask(time.Second, func(ctx context.Context, client *clientv3.Client) error {
+		// Ignore the result, because the defragmentation may well fail on the full disk.
+		_, _ = client.Defragment(ctx, victim.ClientURL())
+		return nil
+	})
+	return func() error { return setDisk(victim, 0, false) }, err
 }

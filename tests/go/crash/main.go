@@ -9,102 +9,32 @@
 //
 // Usage:
 //
-//	crash -server BINARY [-rounds 500] [-seed 1] [-round-ms 170] [-dir DIR]
+//	crash -server BINARY [-rounds 500] [-seed 1] [-dir DIR]
 //
 // The server can be Mainstay or etcd 3.7. With -members above 1, the command injects the faults of faults.go into a
 // cluster. After a failure, it keeps the data and logs and prints the command that repeats the run.
 package main
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand"
 	"os"
-	"os/exec"
-	"sort"
 	"strings"
-	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
-	"mainstay/tests/harness"
+	"mainstay/tests/harness/cluster"
 	"mainstay/tests/history"
 )
 
-type program struct {
-	s        *harness.Member
-	check    *history.Checker
-	live     *history.Watcher
-	rng      *rand.Rand
-	roundMs  int
-	restarts []time.Duration
-}
-
-// round starts the server and verifies its data. Unless this is the last round, it then runs the load and kills the
-// server.
-func (p *program) round(last bool) error {
-	began := time.Now()
-	// Wait before dialing, because the client would back off for a second after a refused connection.
-	if err := harness.Start(time.Minute, p.s); err != nil {
-		return err
-	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{p.s.ClientAddr()},
-		DialTimeout: 30 * time.Second, Logger: zap.NewNop()})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	p.restarts = append(p.restarts, time.Since(began))
-	if err := p.check.Verify(c); err != nil {
-		return err
-	}
-	p.live.Compare()
-	if len(p.check.Failures()) > 0 {
-		return errors.New("the history is inconsistent")
-	}
-	if last {
-		return nil
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var group sync.WaitGroup
-	spawn := func(f func()) {
-		group.Add(1)
-		go func() { defer group.Done(); f() }()
-	}
-	spawn(func() { p.live.Follow(ctx, c) })
-	l := &history.Load{Client: c, Checker: p.check, LiveNext: p.live.Next}
-	for i := 0; i < 8; i++ {
-		rng := rand.New(rand.NewSource(p.rng.Int63()))
-		spawn(func() { l.Run(ctx, rng) })
-	}
-	time.Sleep(time.Duration(20+p.rng.Intn(2*p.roundMs)) * time.Millisecond)
-	p.s.Kill()
-	// Wait for the responses that the server sent just before the kill.
-	time.Sleep(20 * time.Millisecond)
-	cancel()
-	group.Wait()
-	return nil
-}
-
-func spread(times []time.Duration) string {
-	sorted := append([]time.Duration(nil), times...)
-	sort.Slice(sorted, func(i, j int) bool { return sorted[i] < sorted[j] })
-	return fmt.Sprintf("p50 %.2f s, max %.2f s", sorted[len(sorted)/2].Seconds(), sorted[len(sorted)-1].Seconds())
-}
-
-func run() error {
+func execute() error {
 	binary := flag.String("server", "", "the server binary")
 	rounds := flag.Int("rounds", 500, "number of kills or faults")
 	seed := flag.Int64("seed", 1, "seed of the random generator")
-	roundMs := flag.Int("round-ms", 170, "mean duration of the load before a kill, in milliseconds")
 	dir := flag.String("dir", "", "working directory (a temporary one by default)")
 	members := flag.Int("members", 1, "number of members; with more than one, see faults.go")
-	names := flag.String("faults", "", "inject only these faults, separated by commas")
 	namespaces := flag.Bool("namespaces", false, "run each member in its own network namespace (needs root)")
 	secure := flag.Bool("tls", false, "use mutual TLS between members and with clients")
 	hold := flag.String("hold", "", "run a cluster for external clients, and write its endpoints to this file")
@@ -126,79 +56,66 @@ func run() error {
 	if err := os.MkdirAll(*dir, 0700); err != nil {
 		return err
 	}
-	if _, err := exec.LookPath(*binary); err != nil {
-		return err
+	config := cluster.Config{Binary: *binary, Dir: *dir, Size: *members, TLS: *secure, Flags: strings.Fields(*extra), Patience: time.Minute,
+		Client: clientv3.Config{DialTimeout: 2 * time.Second, DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second}}
+	if *namespaces {
+		config.Network = cluster.NewNetwork(1500)
 	}
-	if *members > 1 {
-		c, err := newCluster(*binary, *dir, *members, *namespaces, *secure)
-		defer c.close()
-		if err != nil {
-			return err
-		}
-		c.extra = strings.Fields(*extra)
-		if _, err := exec.LookPath("cc"); err == nil && *other == "" {
-			if err := c.buildDiskShim(); err != nil {
-				return err
-			}
-		}
-		for i, m := range c.members {
-			if i%2 == 1 && *other != "" {
-				m.Binary = *other
-			}
-		}
-		fmt.Printf("%d members, seed %d, %s\n", *members, *seed, *binary)
-		if *hold != "" {
-			err = runHold(c, *hold, *span, *every, *seed)
-		} else if *mixed > 0 {
-			err = runMixed(c, *other, *binary, *mixed, *seed, *short)
-		} else if *upgrade {
-			err = runUpgrade(c, *other, *binary, *rounds, *seed, *roundMs)
-		} else {
-			err = runCluster(c, *names, *rounds, *seed, *roundMs)
-		}
-		if err != nil {
-			return fmt.Errorf("%w\nkept: %s (data, logs)", err, *dir)
-		}
-		c.close()
-		return os.RemoveAll(*dir)
+	switch {
+	case *members == 1:
+		config.Flags = append(config.Flags, "--snapshot-count=500", "--log-level=warn")
+		config.Client = clientv3.Config{DialTimeout: 30 * time.Second}
+	case *mixed > 0:
+		config.Binary, config.Flags = *other, append(config.Flags, mixedFlags...)
+	case *upgrade:
+		config.Binary = *other
 	}
-	server, err := harness.NewMember(*binary, *dir, "crash")
+	fmt.Printf("%d members, seed %d, %s\n", *members, *seed, *binary)
+	err := withCluster(config, *other, *seed, func(r *run) error {
+		switch {
+		case *hold != "":
+			return r.hold(*hold, *span, *every)
+		case *mixed > 0:
+			return r.mix(*other, *binary, *mixed, *short)
+		case *upgrade:
+			return r.upgrade(*binary, *rounds)
+		}
+		return r.injectFaults(*rounds)
+	})
 	if err != nil {
-		return err
+		return fmt.Errorf("%w\nkept: %s (data, logs)\nagain: %s", err, *dir, strings.Join(os.Args, " "))
 	}
-	defer server.Kill()
-	server.Flags = []string{"--snapshot-count", "500", "--log-level", "warn"}
-	p := &program{s: server, check: history.NewChecker(false), rng: rand.New(rand.NewSource(*seed)), roundMs: *roundMs}
-	p.live = p.check.NewWatcher(2)
-	fmt.Printf("seed %d, %s\n", *seed, *binary)
-	for round := 1; round <= *rounds+1; round++ {
-		if err := p.round(round > *rounds); err != nil {
-			for i, failure := range p.check.Failures() {
-				if i < 20 {
-					fmt.Println("FAILED:", failure)
-				}
-			}
-			return fmt.Errorf("round %d: %w\nkept: %s (data, log)\nagain: %s", round, err, *dir, strings.Join(os.Args, " "))
-		}
-		if round%50 == 0 {
-			acked, replayed := p.check.Counts()
-			fmt.Printf("%d kills: %d writes acknowledged, %d revisions replayed; ready after %s\n", round, acked,
-				replayed, spread(p.restarts[max(0, len(p.restarts)-50):]))
-		}
-	}
-	acked, replayed := p.check.Counts()
-	if acked == 0 {
-		return errors.New("no write was acknowledged, so the kills proved nothing")
-	}
-	fmt.Printf("%d kills passed: %d writes acknowledged, %d revisions replayed\n", *rounds, acked, replayed)
-	n := min(50, len(p.restarts))
-	fmt.Printf("ready after a restart: first %d: %s; last %d: %s\n", n, spread(p.restarts[:n]), n, spread(p.restarts[len(p.restarts)-n:]))
-	p.s.Kill()
 	return os.RemoveAll(*dir)
 }
 
+// withCluster starts a cluster, calls `test` and kills the cluster. If `other` is set, every second member runs that binary.
+func withCluster(config cluster.Config, other string, seed int64, test func(*run) error) error {
+	c, err := cluster.New(config)
+	if err != nil {
+		return err
+	}
+	defer c.Kill()
+	r := &run{Cluster: c, rng: rand.New(rand.NewSource(seed)), check: history.NewChecker(c.Size > 1),
+		diskShim: c.Size > 1 && other == "", supervised: map[*cluster.Member]bool{}, recovery: map[string][]time.Duration{}}
+	for i, m := range c.Members {
+		if i%2 == 1 && other != "" {
+			m.Binary = other
+		}
+	}
+	if r.diskShim {
+		if err := r.installDiskShim(); err != nil {
+			return err
+		}
+	}
+	if err := r.start(); err != nil {
+		return fmt.Errorf("starting the cluster: %w", err)
+	}
+	defer r.report()
+	return test(r)
+}
+
 func main() {
-	if err := run(); err != nil {
+	if err := execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "crash:", err)
 		os.Exit(1)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand"
 	"sort"
 	"strings"
 	"syscall"
@@ -14,175 +13,72 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"mainstay/tests/harness"
+	"mainstay/tests/harness/cluster"
 )
+
+const (
+	snapshotCount, catchupEntries = 500, 200
+	logKept                       = snapshotCount + catchupEntries // The number of Raft entries that a member retains for slow followers.
+)
+
+var mixedFlags = []string{fmt.Sprint("--snapshot-count=", snapshotCount), fmt.Sprint("--snapshot-catchup-entries=", catchupEntries),
+	// Enable the members' own corruption checks, and lease checkpoints in the Raft log.
+	"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,LeaseCheckpoint=true,LeaseCheckpointPersist=true",
+	"--corrupt-check-time=5s", "--compact-hash-check-time=5s"}
 
 // mixture is a cluster in which members of two kinds join, leave, lead and restart while clients write.
 type mixture struct {
-	c             *cluster
+	*run
 	before, after string            // The two server binaries: etcd and Mainstay, or two versions of Mainstay.
 	kinds         map[string]string // The name and version of each binary.
-	rng           *rand.Rand
-	names         int
-	logKept       int   // The number of Raft entries that a member retains for slow followers.
-	turns         int64 // How often the leadership changes sides in together.
+	turns         int64             // How often the leadership changes sides in together.
 	load          *mixedLoad
 	began         time.Time
 }
 
-func (p *mixture) kind(m *member) string { return p.kinds[m.Binary] }
+func (p *mixture) kind(m *cluster.Member) string { return p.kinds[m.Binary] }
 
 func (p *mixture) say(format string, args ...any) {
 	fmt.Printf("%6.1f s, %6d operations: %s\n", time.Since(p.began).Seconds(), p.load.done.Load(), fmt.Sprintf(format, args...))
 }
 
-// eventually calls `try` until it succeeds, for at most `limit`. Each attempt gets five seconds.
-func eventually(limit time.Duration, try func(ctx context.Context) error) error {
-	return harness.Eventually(limit, func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		return try(ctx)
-	})
-}
-
-// through calls `use` with a temporary client that connects only to m.
-func (p *mixture) through(m *member, use func(cl *clientv3.Client) error) error {
-	cl, err := p.c.client(m)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	return use(cl)
-}
-
-func (p *mixture) id(ctx context.Context, m *member) (id uint64, err error) {
-	err = p.through(m, func(cl *clientv3.Client) error {
-		s, err := cl.Status(ctx, m.ClientURL())
-		if err == nil {
-			id = s.Header.MemberId
-		}
-		return err
-	})
-	return id, err
-}
-
 // join adds a new member, either directly as a voter or as a learner that is then promoted. `place`
 // is nil or a removed member, whose ports the new member then reuses.
-func (p *mixture) join(binary string, asLearner bool, place *member) (*member, error) {
-	p.names++
-	m, err := p.c.newMember(fmt.Sprintf("m%d", p.names), binary)
+func (p *mixture) join(binary string, asLearner bool, place *cluster.Member) error {
+	m, err := p.NewMember(binary)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if place != nil {
 		m.ClientPort, m.PeerPort = place.ClientPort, place.PeerPort
 	}
-	m.Joins = true
-	via := p.c.members[p.rng.Intn(len(p.c.members))]
-	var id uint64
-	err = eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(via, func(cl *clientv3.Client) error {
-			add := cl.MemberAdd
-			if asLearner {
-				add = cl.MemberAddAsLearner
-			}
-			r, err := add(ctx, []string{m.PeerURL()})
-			if err != nil {
-				return err
-			}
-			id = r.Member.ID
-			for _, other := range r.Members {
-				name := other.Name
-				if other.ID == id {
-					name = m.Name
-				}
-				for _, url := range other.PeerURLs {
-					m.InitialCluster = append(m.InitialCluster, name+"="+url)
-				}
-			}
-			return nil
-		})
-	})
-	if err != nil {
-		return nil, fmt.Errorf("adding %s through %s: %w", m.Name, via.Name, err)
-	}
-	p.c.members = append(p.c.members, m)
-	if err := p.c.start(m); err != nil {
-		return nil, err
-	}
-	if asLearner {
-		err = eventually(time.Minute, func(ctx context.Context) error {
-			return p.through(via, func(cl *clientv3.Client) error { _, err := cl.MemberPromote(ctx, id); return err })
-		})
-		if err != nil {
-			return nil, fmt.Errorf("promoting %s through %s: %w", m.Name, via.Name, err)
-		}
-	}
-	if err := p.serves(m); err != nil {
-		return nil, err
+	via := p.anyOf(p.Members)
+	if err := p.Join(m, via, asLearner); err != nil {
+		return err
 	}
 	p.say("%s of %s joined through %s of %s (learner first: %v)", m.Name, p.kind(m), via.Name, p.kind(via), asLearner)
-	return m, nil
+	return p.serves(m)
 }
 
 // leave removes a member, which must then exit by itself.
-func (p *mixture) leave(m *member) error {
-	others := p.c.others(m)
+func (p *mixture) leave(m *cluster.Member) error {
+	others := p.Others(m)
 	p.load.follow(others)
-	via := others[p.rng.Intn(len(others))]
-	var id uint64
-	if err := eventually(time.Minute, func(ctx context.Context) (err error) { id, err = p.id(ctx, m); return err }); err != nil {
+	via := p.anyOf(others)
+	if err := p.Remove(m, via); err != nil {
 		return err
-	}
-	err := eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(via, func(cl *clientv3.Client) error {
-			_, err := cl.MemberRemove(ctx, id)
-			if err != nil && err.Error() == "etcdserver: member not found" {
-				return nil // An earlier attempt succeeded, but its response was lost.
-			}
-			return err
-		})
-	})
-	if err != nil {
-		return fmt.Errorf("removing %s through %s: %w", m.Name, via.Name, err)
 	}
 	if err := m.WaitExit(30 * time.Second); err != nil {
 		return fmt.Errorf("%s after its removal: %w", m.Name, err)
 	}
-	p.c.members = others
 	p.say("%s of %s was removed through %s of %s, and exited", m.Name, p.kind(m), via.Name, p.kind(via))
 	return nil
 }
 
-// lead makes `m` the leader.
-func (p *mixture) lead(m *member) error {
-	err := eventually(time.Minute, func(ctx context.Context) error {
-		leader := p.c.leader()
-		if leader == m {
-			return nil
-		}
-		if leader == nil {
-			return errors.New("there is no leader")
-		}
-		id, err := p.id(ctx, m)
-		if err != nil {
-			return err
-		}
-		err = p.through(leader, func(cl *clientv3.Client) error { _, err := cl.MoveLeader(ctx, id); return err })
-		if err == nil {
-			err = errors.New("it is not the leader yet")
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("moving leadership to %s: %w", m.Name, err)
-	}
-	return nil
-}
-
 // restart stops a member with SIGTERM or SIGKILL and starts it again.
-func (p *mixture) restart(m *member) error {
+func (p *mixture) restart(m *cluster.Member) error {
 	signal := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[p.rng.Intn(2)]
-	p.load.follow(p.c.others(m))
+	p.load.follow(p.Others(m))
 	if err := m.Stop(signal, time.Minute); err != nil {
 		return err
 	}
@@ -193,27 +89,24 @@ func (p *mixture) restart(m *member) error {
 	return p.startAgain(m)
 }
 
-func (p *mixture) startAgain(m *member) error {
-	if err := p.c.start(m); err != nil {
+func (p *mixture) startAgain(m *cluster.Member) error {
+	if err := m.Launch(); err != nil {
 		return err
 	}
 	return p.serves(m)
 }
 
 // serves waits until the member responds, and then directs load to it.
-func (p *mixture) serves(m *member) error {
-	err := eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(m, func(cl *clientv3.Client) error { _, err := cl.Get(ctx, "ready"); return err })
-	})
-	if err != nil {
-		return fmt.Errorf("reading through %s after its start: %w", m.Name, err)
+func (p *mixture) serves(m *cluster.Member) error {
+	if err := m.AwaitRead(); err != nil {
+		return err
 	}
-	p.load.follow(p.c.members)
+	p.load.follow(p.Members)
 	return nil
 }
 
 // install makes `leader` send a snapshot to member m.
-func (p *mixture) install(m, leader *member) error {
+func (p *mixture) install(m, leader *cluster.Member) error {
 	// A Mainstay leader retains its Raft log for 30 seconds after it has sent a snapshot, for example to
 	// a member that has just joined. A restart ends that retention.
 	if strings.HasPrefix(p.kind(leader), "Mainstay") {
@@ -228,8 +121,12 @@ func (p *mixture) install(m, leader *member) error {
 		if err := p.fallBehind(m, leader); err != nil {
 			return err
 		}
+		current, _, err := p.Leader()
+		if err != nil {
+			return err
+		}
 		// m has served a linearizable read, so it has caught up in one way or the other.
-		if strings.Contains(m.Log()[logSize:], `"applying snapshot"`) && p.c.leader() == leader {
+		if strings.Contains(m.Log()[logSize:], `"applying snapshot"`) && current == leader {
 			p.say("%s of %s installed a snapshot from %s of %s", m.Name, p.kind(m), leader.Name, p.kind(leader))
 			return p.equal()
 		}
@@ -240,29 +137,27 @@ func (p *mixture) install(m, leader *member) error {
 
 // fallBehind keeps m stopped until `leader` can discard the Raft entries that m needs. It then starts m
 // and waits until m has caught up.
-func (p *mixture) fallBehind(m, leader *member) error {
-	if err := p.lead(leader); err != nil {
+func (p *mixture) fallBehind(m, leader *cluster.Member) error {
+	if err := p.MakeLeader(leader); err != nil {
 		return err
 	}
-	p.load.follow(p.c.others(m))
+	p.load.follow(p.Others(m))
 	if err := m.Stop(syscall.SIGTERM, time.Minute); err != nil {
 		return err
 	}
-	if err := p.load.more(int64(2 * p.logKept)); err != nil {
+	if err := p.load.more(2 * logKept); err != nil {
 		return err
 	}
 	// Defragment the leader, so that a Mainstay leader can truncate its Raft log. Mainstay truncates
 	// the log only after it has flushed its store, and a defragmentation forces a flush.
-	err := eventually(time.Minute, func(ctx context.Context) error {
-		return p.through(leader, func(cl *clientv3.Client) error {
-			_, err := cl.Defragment(ctx, leader.ClientURL())
-			return err
-		})
+	err := leader.Retry("defragmenting", func(ctx context.Context, cl *clientv3.Client) error {
+		_, err := cl.Defragment(ctx, leader.ClientURL())
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := p.load.more(int64(p.logKept)); err != nil {
+	if err := p.load.more(logKept); err != nil {
 		return err
 	}
 	return p.startAgain(m)
@@ -277,8 +172,8 @@ type memberState struct {
 }
 
 // memberState reads the state of m, with its hashes at the revisions `at`.
-func (p *mixture) memberState(ctx context.Context, m *member, at []int64) (h memberState, err error) {
-	err = p.through(m, func(cl *clientv3.Client) error {
+func (p *mixture) memberState(m *cluster.Member, at []int64) (h memberState, err error) {
+	err = m.Ask(5*time.Second, func(ctx context.Context, cl *clientv3.Client) error {
 		// Make a linearizable read first, so that the member has applied every acknowledged write before
 		// its state is read.
 		g, err := cl.Get(ctx, "ready")
@@ -329,11 +224,11 @@ func (p *mixture) memberState(ctx context.Context, m *member, at []int64) (h mem
 func (p *mixture) equal() error {
 	p.load.pause()
 	defer p.load.resume()
-	first := p.c.members[0]
-	err := eventually(time.Minute, func(ctx context.Context) error {
+	first := p.Members[0]
+	err := harness.Eventually(time.Minute, func() error {
 		// Get the current revision and the compact revision from the first member. All members are then
 		// hashed at the current revision and at three random revisions between the two.
-		h, err := p.memberState(ctx, first, []int64{0})
+		h, err := p.memberState(first, []int64{0})
 		if err != nil {
 			return fmt.Errorf("%s: %w", first.Name, err)
 		}
@@ -345,8 +240,8 @@ func (p *mixture) equal() error {
 			return errors.New("an alarm is active: the members' own checks found a difference")
 		}
 		var all []memberState
-		for _, m := range p.c.members {
-			h, err := p.memberState(ctx, m, at)
+		for _, m := range p.Members {
+			h, err := p.memberState(m, at)
 			if err != nil {
 				return fmt.Errorf("%s of %s: %w", m.Name, p.kind(m), err)
 			}
@@ -361,18 +256,16 @@ func (p *mixture) equal() error {
 	if err != nil {
 		return fmt.Errorf("the members differ: %w", err)
 	}
-	p.say("%d members have the same state", len(p.c.members))
+	p.say("%d members have the same state", len(p.Members))
 	return nil
 }
 
 // leases renews and queries a lease through a follower, and then lets it expire.
-func (p *mixture) leases(follower, leader *member) error {
-	if err := p.lead(leader); err != nil {
+func (p *mixture) leases(follower, leader *cluster.Member) error {
+	if err := p.MakeLeader(leader); err != nil {
 		return err
 	}
-	return p.through(follower, func(cl *clientv3.Client) error {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
+	return follower.Ask(time.Minute, func(ctx context.Context, cl *clientv3.Client) error {
 		// Use a TTL of 8 seconds. That is long enough to renew the lease in time on a busy machine. It is
 		// also above the server's minimum TTL, so the server grants it unchanged.
 		const ttl = 8
@@ -418,15 +311,13 @@ func (p *mixture) leases(follower, leader *member) error {
 // alarm raises an alarm through one member (`by`) and clears it through another (`back`), while
 // clients write. It then compares the members' hashes. The hashes are equal only if all members
 // rejected the same writes.
-func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	set := func(m *member, action pb.AlarmRequest_AlarmAction) error {
-		id, err := p.id(ctx, by)
+func (p *mixture) alarm(which pb.AlarmType, by, back *cluster.Member) error {
+	set := func(m *cluster.Member, action pb.AlarmRequest_AlarmAction) error {
+		id, err := by.ID()
 		if err != nil {
 			return err
 		}
-		return p.through(m, func(cl *clientv3.Client) error {
+		return m.Ask(time.Minute, func(ctx context.Context, cl *clientv3.Client) error {
 			_, err := pb.NewMaintenanceClient(cl.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{Action: action, MemberID: id, Alarm: which})
 			return err
 		})
@@ -435,8 +326,11 @@ func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 		return err
 	}
 	time.Sleep(time.Second) // Give the background load time to send writes while the alarm is active.
-	for _, m := range p.c.members {
-		err := p.through(m, func(cl *clientv3.Client) error { _, err := cl.Put(ctx, "x/alarm", "v"); return err })
+	for _, m := range p.Members {
+		err := m.Ask(time.Minute, func(ctx context.Context, cl *clientv3.Client) error {
+			_, err := cl.Put(ctx, "x/alarm", "v")
+			return err
+		})
 		if err == nil {
 			return fmt.Errorf("%s of %s accepts a put during the alarm %v", m.Name, p.kind(m), which)
 		}
@@ -451,10 +345,8 @@ func (p *mixture) alarm(which pb.AlarmType, by, back *member) error {
 // auth sends read-only auth requests. etcd puts such requests into the Raft log, so this checks
 // that the Mainstay members can apply those entries.
 func (p *mixture) auth() error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	for _, m := range p.c.members {
-		err := p.through(m, func(cl *clientv3.Client) error {
+	for _, m := range p.Members {
+		err := m.Ask(time.Minute, func(ctx context.Context, cl *clientv3.Client) error {
 			s, err := cl.AuthStatus(ctx)
 			if err == nil && s.Enabled {
 				err = errors.New("authentication is enabled")
@@ -475,9 +367,9 @@ func (p *mixture) auth() error {
 }
 
 // oneOf returns a random member that runs this binary.
-func (p *mixture) oneOf(binary string) *member {
-	for _, i := range p.rng.Perm(len(p.c.members)) {
-		if m := p.c.members[i]; m.Binary == binary {
+func (p *mixture) oneOf(binary string) *cluster.Member {
+	for _, i := range p.rng.Perm(len(p.Members)) {
+		if m := p.Members[i]; m.Binary == binary {
 			return m
 		}
 	}
@@ -507,7 +399,7 @@ func (p *mixture) together(operations int64) error {
 	}
 	for turn := int64(1); turn <= p.turns; turn++ {
 		leader := p.oneOf([]string{p.before, p.after}[turn%2])
-		if err := p.lead(leader); err != nil {
+		if err := p.MakeLeader(leader); err != nil {
 			return err
 		}
 		p.say("%s of %s leads", leader.Name, p.kind(leader))
@@ -529,17 +421,17 @@ func (p *mixture) together(operations int64) error {
 // cluster has two old and two new members, and replace calls `half`. The last old member leaves
 // before its successor joins, so that the successor can reuse its ports.
 func (p *mixture) replace(by string, half func() error) error {
-	old := append([]*member(nil), p.c.members...)
+	old := append([]*cluster.Member(nil), p.Members...)
 	for i, m := range old {
 		if i == 2 {
 			if err := p.leave(m); err != nil {
 				return err
 			}
-			if _, err := p.join(by, true, m); err != nil {
+			if err := p.join(by, true, m); err != nil {
 				return err
 			}
 		} else {
-			if _, err := p.join(by, i == 0, nil); err != nil {
+			if err := p.join(by, i == 0, nil); err != nil {
 				return err
 			}
 			if i == 1 {
@@ -558,37 +450,22 @@ func (p *mixture) replace(by string, half func() error) error {
 	return nil
 }
 
-// runMixed replaces three members that run the binary `before` with members that run `after`, and back, one member at a
+// mix replaces three members that run the binary `before` with members that run `after`, and back, one member at a
 // time and under load. While the cluster is mixed, it sends `operations` requests and tests every interaction between the
 // two kinds of members. With `short`, it uses a light load and does not change back.
-func runMixed(c *cluster, before, after string, operations, seed int64, short bool) error {
+func (r *run) mix(before, after string, operations int64, short bool) error {
 	kinds, err := describeBinaries(before, after)
 	if err != nil {
 		return err
 	}
-	const count, catchup = 500, 200
-	c.extra = append(c.extra, fmt.Sprintf("--snapshot-count=%d", count), fmt.Sprintf("--snapshot-catchup-entries=%d", catchup),
-		// Enable the members' own corruption checks, and lease checkpoints in the Raft log.
-		"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,LeaseCheckpoint=true,LeaseCheckpointPersist=true",
-		"--corrupt-check-time=5s", "--compact-hash-check-time=5s")
-	p := &mixture{c: c, before: before, after: after, kinds: kinds, rng: rand.New(rand.NewSource(seed)), names: len(c.members),
-		logKept: count + catchup, turns: 10, began: time.Now()}
-	for _, m := range c.members {
-		m.Binary = before
-	}
-	if err := c.startAll(); err != nil {
-		return err
-	}
-	if err := c.agree(time.Minute); err != nil {
-		return err
-	}
+	p := &mixture{run: r, before: before, after: after, kinds: kinds, turns: 10, began: time.Now()}
 	workers, idlePause, directions := 100, time.Duration(0), []string{after, before}
 	if short {
 		workers, idlePause, directions, p.turns = 16, 200*time.Millisecond, []string{after}, 4
 	}
-	p.load = newMixedLoad(c, seed, workers, idlePause)
+	p.load = newMixedLoad(r.Cluster, int64(r.rng.Int31()), workers, idlePause)
 	defer p.load.stop()
-	p.load.follow(c.members)
+	p.load.follow(r.Members)
 	if err := p.load.more(1000); err != nil {
 		return err
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"mainstay/tests/harness/cluster"
 )
 
 const mixedKeys = 300
@@ -31,7 +33,7 @@ var expectedErrors = []string{
 // mixedLoad sends requests of every kind through every member. The test checks their effects by
 // comparing the members' hashes.
 type mixedLoad struct {
-	c      *cluster
+	c      *cluster.Cluster
 	done   atomic.Int64 // The number of requests that have succeeded.
 	goal   atomic.Int64 // The value of `done` that the test is waiting for.
 	gate   sync.RWMutex // Each request holds the read lock, so pause can stop the load by taking the write lock.
@@ -39,8 +41,8 @@ type mixedLoad struct {
 	group  sync.WaitGroup
 
 	mu      sync.Mutex
-	clients map[*member]*clientv3.Client
-	members []*member
+	clients map[*cluster.Member]*clientv3.Client
+	members []*cluster.Member
 	kinds   map[string]int // Counts of successes and expected errors, by name.
 	fault   error
 	leases  []clientv3.LeaseID // Some recently granted leases.
@@ -48,13 +50,12 @@ type mixedLoad struct {
 
 // newMixedLoad starts the workers. While the test is not waiting for requests, each worker sleeps
 // for `idlePause` after every request, which saves processor time.
-func newMixedLoad(c *cluster, seed int64, workers int, idlePause time.Duration) *mixedLoad {
+func newMixedLoad(c *cluster.Cluster, seed int64, workers int, idlePause time.Duration) *mixedLoad {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &mixedLoad{c: c, cancel: cancel, clients: map[*member]*clientv3.Client{}, kinds: map[string]int{}}
+	l := &mixedLoad{c: c, cancel: cancel, clients: map[*cluster.Member]*clientv3.Client{}, kinds: map[string]int{}}
 	for i := range int64(workers) {
 		rng := rand.New(rand.NewSource(seed*1000 + i))
-		l.group.Add(1)
-		go func() { defer l.group.Done(); l.work(ctx, rng, idlePause) }()
+		l.group.Go(func() { l.work(ctx, rng, idlePause) })
 	}
 	return l
 }
@@ -69,16 +70,12 @@ func (l *mixedLoad) pause()  { l.gate.Lock() }
 func (l *mixedLoad) resume() { l.gate.Unlock() }
 
 // follow sets the members that receive requests from now on.
-func (l *mixedLoad) follow(members []*member) {
+func (l *mixedLoad) follow(members []*cluster.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.members = append([]*member(nil), members...)
+	l.members = append([]*cluster.Member(nil), members...)
 	for m, cl := range l.clients {
-		keep := false
-		for _, other := range members {
-			keep = keep || other == m
-		}
-		if !keep {
+		if !slices.Contains(members, m) {
 			cl.Close()
 			delete(l.clients, m)
 		}
@@ -112,7 +109,7 @@ func (l *mixedLoad) summary() string {
 	for kind, n := range l.kinds {
 		all = append(all, fmt.Sprintf("%s %d", kind, n))
 	}
-	sort.Strings(all)
+	slices.Sort(all)
 	return strings.Join(all, ", ")
 }
 
@@ -124,7 +121,7 @@ func (l *mixedLoad) client(rng *rand.Rand) (*clientv3.Client, error) {
 	}
 	m := l.members[rng.Intn(len(l.members))]
 	if l.clients[m] == nil {
-		cl, err := l.c.client(m)
+		cl, err := l.c.Connect(m)
 		if err != nil {
 			return nil, err
 		}

@@ -2,11 +2,12 @@ package main
 
 import (
 	"fmt"
-	"math/rand"
 	"os/exec"
 	"regexp"
 	"syscall"
 	"time"
+
+	"mainstay/tests/harness/cluster"
 )
 
 // describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.3.0 (COMMIT)".
@@ -30,40 +31,34 @@ func describeBinaries(binaries ...string) (map[string]string, error) {
 }
 
 // changeBinary returns a fault that ends m with the signal. Its repair starts m with `binary`.
-func changeBinary(m *member, binary string, signal syscall.Signal) fault {
-	return fault{name: "new binary", inject: func(c *cluster, _ *member, _ *rand.Rand) (func() error, error) {
-		return func() error { m.Binary = binary; return c.start(m) }, m.Stop(signal, time.Minute)
+func changeBinary(m *cluster.Member, binary string, signal syscall.Signal) fault {
+	return fault{name: "new binary", inject: func(*run, *cluster.Member) (func() error, error) {
+		return func() error { m.Binary = binary; return m.Launch() }, m.Stop(signal, time.Minute)
 	}}
 }
 
-// runUpgrade restarts the members one at a time under load, from the binary `before` to `after`. They
+// upgrade restarts the members one at a time under load, with the binary `after`. They
 // keep their data directories. After each member, it injects `rounds` other faults. The members are stopped with SIGTERM
 // and SIGKILL in turn, so that `after` opens both kinds of data directories.
-func runUpgrade(c *cluster, before, after string, rounds int, seed int64, roundMs int) error {
-	kinds, err := describeBinaries(before, after)
+func (r *run) upgrade(after string, rounds int) error {
+	kinds, err := describeBinaries(after)
 	if err != nil {
 		return err
 	}
-	for _, m := range c.members {
-		m.Binary = before
-	}
-	others := c.possibleFaults("kill,stop,pause,crash-all")
-	return withLoad(c, seed, roundMs, func(p *clusterProgram) error {
-		for turn, i := range p.rng.Perm(len(c.members)) {
-			m, signal := c.members[i], []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[turn%2]
-			plan := []fault{changeBinary(m, after, signal)}
-			for round := range rounds {
-				plan = append(plan, others[round%len(others)])
-			}
-			for _, f := range plan {
-				if err := p.round(f); err != nil {
-					return fmt.Errorf("%s, when %s changed to %s: %w", f.name, m.Name, kinds[after], err)
-				}
-			}
-			acked, replayed := p.check.Counts()
-			fmt.Printf("%s was %v and runs %s: %d writes acknowledged, %d revisions replayed\n", m.Name, signal, kinds[after],
-				acked, replayed)
+	for turn, i := range r.rng.Perm(len(r.Members)) {
+		m, signal := r.Members[i], []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[turn%2]
+		plan := []fault{changeBinary(m, after, signal)}
+		for round := range rounds {
+			plan = append(plan, processFaults[round%len(processFaults)])
 		}
-		return nil
-	})
+		for _, f := range plan {
+			if err := r.faultRound(f); err != nil {
+				return fmt.Errorf("%s, when %s changed to %s: %w", f.name, m.Name, kinds[after], err)
+			}
+		}
+		acked, replayed := r.check.Counts()
+		fmt.Printf("%s was %v and runs %s: %d writes acknowledged, %d revisions replayed\n", m.Name, signal, kinds[after],
+			acked, replayed)
+	}
+	return nil
 }

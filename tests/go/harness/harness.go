@@ -28,8 +28,10 @@ type Member struct {
 	Joins          bool              // If true, the member starts with --initial-cluster-state=existing.
 	Flags          []string          // These flags come last, so they override the generated ones.
 	Env            []string          // Variables to add to the environment, as NAME=VALUE.
-	CommandPrefix  []string          // A command that execs the server, such as "ip netns exec NAME".
+	CommandPrefix  []string          // A command that execs the server, such as "setsid".
 	Certificates   []tls.Certificate // The client certificates that Get presents.
+	// If set, Launch starts the process through OnHost, which runs a job on a thread in the member's network namespace.
+	OnHost func(job func() error) error
 
 	cmd     *exec.Cmd
 	exited  chan struct{} // Closed when the process has exited.
@@ -135,7 +137,12 @@ func (m *Member) Launch() error {
 	cmd.Env = append(os.Environ(), m.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	if m.OnHost != nil {
+		err = m.OnHost(cmd.Start)
+	} else {
+		err = cmd.Start()
+	}
+	if err != nil {
 		return err
 	}
 	m.cmd, m.exited = cmd, exited

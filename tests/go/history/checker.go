@@ -294,11 +294,7 @@ func (c *Checker) matches(o *operation, group []pair) bool {
 	}
 	for _, p := range group {
 		if p.deleted {
-			found := false
-			for _, key := range o.gone {
-				found = found || key == p.key
-			}
-			if !found {
+			if !slices.Contains(o.gone, p.key) {
 				return false
 			}
 		} else if value, asked := o.puts[p.key]; !asked || value != p.value || p.lease != o.lease {

@@ -92,7 +92,7 @@ type watch struct {
 }
 
 // startWatch starts a watch on a stream of its own, which the given member serves at first. It ends with ctx.
-func (c *client) startWatch(ctx context.Context, m *member, from int64) error {
+func (c *client) startWatch(ctx context.Context, member uint64, from int64) error {
 	w := &watch{Watcher: c.check.NewWatcher(from), done: make(chan struct{}),
 		arrived: map[int64]time.Time{}, deleted: map[string]time.Time{}}
 	var stream clientv3.Watcher
@@ -108,8 +108,8 @@ func (c *client) startWatch(ctx context.Context, m *member, from int64) error {
 	// The client chooses its endpoints in turn, so a few attempts reach the member.
 	err := harness.Eventually(patience, func() error {
 		reopen()
-		if created := <-responses; !created.Created || created.Header.GetMemberId() != m.id {
-			return fmt.Errorf("%s does not serve the watch of the client %s", m.Name, c.name)
+		if created := <-responses; !created.Created || created.Header.GetMemberId() != member {
+			return fmt.Errorf("member %x does not serve the watch of the client %s", member, c.name)
 		}
 		return nil
 	})

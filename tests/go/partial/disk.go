@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"mainstay/tests/harness/cluster"
 )
 
 // callKinds is a set of kinds of system calls.
@@ -77,7 +79,8 @@ func (f *diskFault) install(dataDir string) error {
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER|unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV,
 		uintptr(unsafe.Pointer(&unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})))
 	if errno != 0 {
-		return missing("seccomp notifications; use Linux 5.19 or later with CONFIG_SECCOMP_FILTER, outside another seccomp listener", errno)
+		return cluster.Missing("seccomp notifications; use Linux 5.19 or later with CONFIG_SECCOMP_FILTER, outside another seccomp listener",
+			errno)
 	}
 	go f.listen(listener, dataDir)
 	return nil

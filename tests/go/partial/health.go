@@ -47,9 +47,9 @@ func (r *run) askHealth() *health {
 	}
 	verdicts := map[string][]string{}
 	for name, check := range checks {
-		byMember := make([]string, len(r.members))
+		byMember := make([]string, len(r.Members))
 		verdicts[name] = byMember
-		for i := range r.members {
+		for i := range r.Members {
 			asking.Go(func() { byMember[i] = check(i) })
 		}
 	}
@@ -67,7 +67,7 @@ func (r *run) askHealth() *health {
 
 func (r *run) httpCheck(path string) func(i int) string {
 	return func(i int) string {
-		code, body := r.members[i].probe(path)
+		code, body := probe(r.Members[i], path)
 		log.Printf("%s %s: %d %q", memberName(i), path, code, body)
 		switch code {
 		case http.StatusOK:
@@ -81,7 +81,7 @@ func (r *run) httpCheck(path string) func(i int) string {
 
 func (r *run) grpcCheck(i int) string {
 	var response *healthpb.HealthCheckResponse
-	err := r.ask(i, 3*time.Second, func(ctx context.Context, client *clientv3.Client) (err error) {
+	err := r.Members[i].Ask(3*time.Second, func(ctx context.Context, client *clientv3.Client) (err error) {
 		response, err = healthpb.NewHealthClient(client.ActiveConnection()).Check(ctx, &healthpb.HealthCheckRequest{})
 		return err
 	})
@@ -98,9 +98,9 @@ func (r *run) grpcCheck(i int) string {
 func (r *run) runCtl(args ...string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), requestDeadline)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, r.ctl, append(args, "--endpoints", r.members[len(r.members)-1].ClientURL(),
-		"--cacert", r.certs.Path("ca"), "--cert", r.certs.Path("cert"), "--key", r.certs.Path("key"))...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // As for the members; see newCluster.
+	cmd := exec.CommandContext(ctx, r.ctl, append(args, "--endpoints", r.Members[len(r.Members)-1].ClientURL(),
+		"--cacert", r.Certs.Path("ca"), "--cert", r.Certs.Path("cert"), "--key", r.Certs.Path("key"))...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // As for the members; see Network.addHost.
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output() // The commands exit with an error when they find a problem.

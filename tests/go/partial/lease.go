@@ -45,7 +45,7 @@ func (l *lease) promise(sent time.Time, ttl int64) {
 
 // startLease grants a lease and keeps it alive until ctx ends. The renewals have a stream of their own, which the given
 // member serves at first.
-func (c *client) startLease(ctx context.Context, m *member, ttl int64) error {
+func (c *client) startLease(ctx context.Context, member uint64, ttl int64) error {
 	return harness.Eventually(patience, func() error {
 		l := &lease{ttl: ttl}
 		lessor := clientv3.NewLeaseFromLeaseClient(timedLeaseClient{clientv3.RetryLeaseClient(c.Client), l}, c.Client, dialTimeout+time.Second)
@@ -54,7 +54,7 @@ func (c *client) startLease(ctx context.Context, m *member, ttl int64) error {
 			if err != nil {
 				return err
 			}
-			renewals, err := renewThrough(ctx, lessor, id, m)
+			renewals, err := renewThrough(ctx, lessor, id, member)
 			if err != nil {
 				return err
 			}
@@ -73,13 +73,13 @@ func (c *client) startLease(ctx context.Context, m *member, ttl int64) error {
 }
 
 // renewThrough starts the renewals of a lease. It returns an error unless the given member confirms the first one.
-func renewThrough(ctx context.Context, lessor clientv3.Lease, id int64, m *member) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
+func renewThrough(ctx context.Context, lessor clientv3.Lease, id int64, member uint64) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
 	renewals, err := lessor.KeepAlive(ctx, clientv3.LeaseID(id))
 	if err != nil {
 		return nil, err
 	}
-	if first := <-renewals; first == nil || first.MemberId != m.id {
-		return nil, fmt.Errorf("%s does not serve the renewals of a lease", m.Name)
+	if first := <-renewals; first == nil || first.MemberId != member {
+		return nil, fmt.Errorf("member %x does not serve the renewals of a lease", member)
 	}
 	return renewals, nil
 }

@@ -53,7 +53,7 @@ func (r *run) steadyLoad(ctx context.Context) (stall time.Duration) {
 // disk, because the watches ask for it.
 func (r *run) updateOldKey(n int) error {
 	return within(requestDeadline, func(ctx context.Context) error {
-		return r.check.Txn(ctx, r.clients[len(r.members)-1], oldKey(n), r.oldRevisions[n], map[string]string{oldKey(n): "new"})
+		return r.check.Txn(ctx, r.clients[len(r.Members)-1], oldKey(n), r.oldRevisions[n], map[string]string{oldKey(n): "new"})
 	})
 }
 
@@ -76,7 +76,7 @@ func writeLargeValue(r *run) error {
 func (r *run) writeOldKeys() error {
 	const writers = 8
 	r.oldRevisions = make([]int64, oldKeys)
-	return r.ask(0, patience, func(_ context.Context, client *clientv3.Client) error {
+	return r.Members[0].Ask(patience, func(_ context.Context, client *clientv3.Client) error {
 		return inParallel(writers, func(writer int) (err error) {
 			for n := writer; n < oldKeys && err == nil; n += writers {
 				err = persist(func(ctx context.Context) (err error) {
@@ -94,8 +94,8 @@ func (r *run) prepareColdKeys() error {
 	if err := r.writeOldKeys(); err != nil {
 		return err
 	}
-	for _, m := range r.members {
-		if err := m.stop(syscall.SIGTERM); err != nil {
+	for _, m := range r.Members {
+		if err := stop(m, syscall.SIGTERM); err != nil {
 			return err
 		}
 	}

@@ -11,15 +11,14 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"log"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 
+	"mainstay/tests/harness/cluster"
 	"mainstay/tests/history"
 )
 
@@ -53,14 +52,6 @@ type result struct {
 	Stall float64 `json:"stall"`
 }
 
-// missingError says that the machine lacks a feature.
-type missingError struct{ error }
-
-// missing returns a missingError. `what` names the feature and says how to get it.
-func missing(what string, cause error) error {
-	return missingError{fmt.Errorf("this machine lacks %s (%w)", what, cause)}
-}
-
 // conclude sets the outcome from the violations and the error of the run.
 func (r *result) conclude(err error) {
 	if err != nil {
@@ -69,7 +60,7 @@ func (r *result) conclude(err error) {
 	switch {
 	case len(r.Violations) > 0:
 		r.Outcome = outcomeUnsafe
-	case errors.As(err, &missingError{}):
+	case errors.As(err, &cluster.MissingError{}):
 		r.Outcome = outcomeCannotRun
 	case err != nil:
 		r.Outcome = outcomeError
@@ -82,7 +73,7 @@ func runScenario(s scenario, server, ctl, dir string) *result {
 	outcome := &result{}
 	c, err := newCluster(s, server, dir)
 	if err == nil {
-		r := &run{scenario: s, cluster: c, ctl: ctl, check: history.NewChecker(true), result: outcome}
+		r := &run{scenario: s, Cluster: c, ctl: ctl, check: history.NewChecker(true), result: outcome}
 		err = r.execute()
 	}
 	outcome.conclude(err)
@@ -94,9 +85,6 @@ func writeJSON(to io.Writer, value any) {
 		log.Fatal(err)
 	}
 }
-
-// The main thread must stay in the clients' network namespace, so no host may be given that thread.
-func init() { runtime.LockOSThread() }
 
 func main() {
 	list := flag.Bool("list", false, "print the scenarios and the goals as JSON")

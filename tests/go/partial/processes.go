@@ -8,20 +8,20 @@ import (
 )
 
 func killLeader(r *run, end time.Time) error {
-	if err := r.members[0].stop(syscall.SIGKILL); err != nil {
+	if err := stop(r.Members[0], syscall.SIGKILL); err != nil {
 		return err
 	}
-	if err := r.awaitOtherLeader(); err != nil {
+	if _, _, err := r.Leader(); err != nil {
 		return err
 	}
 	time.Sleep(time.Until(end))
 	r.result.Effects.LeaderChanges++
-	return r.members[0].launch()
+	return r.Members[0].Launch()
 }
 
 func moveLeaderAround(r *run, end time.Time) error {
 	for next := 1; time.Now().Before(end); next++ {
-		if err := r.makeLeader(next % len(r.members)); err != nil {
+		if err := r.MakeLeader(r.Members[next%len(r.Members)]); err != nil {
 			return err
 		}
 		r.result.Effects.LeaderChanges++
@@ -33,7 +33,7 @@ func moveLeaderAround(r *run, end time.Time) error {
 func restartInTurn(r *run, end time.Time) error {
 	for time.Now().Before(end) {
 		for _, i := range []int{1, 2, 0} {
-			if err := r.members[i].restart(syscall.SIGTERM); err != nil {
+			if err := restart(r.Members[i], syscall.SIGTERM); err != nil {
 				return err
 			}
 			r.result.Effects.Restarts++

@@ -8,13 +8,14 @@ import (
 	"sync"
 	"time"
 
+	"mainstay/tests/harness/cluster"
 	"mainstay/tests/history"
 )
 
 // run is one execution of a scenario.
 type run struct {
 	scenario
-	*cluster
+	*cluster.Cluster
 	ctl          string // The path of mainstayctl, or empty for etcd.
 	check        *history.Checker
 	clients      []*client // The local clients in the order of their members, and then the client "all".
@@ -49,7 +50,7 @@ func (r *run) execute() error {
 		return err
 	}
 	err := r.faultUnderLoad()
-	r.result.Effects.DroppedPackets, r.result.Effects.DelayedPackets = r.network.dropped.Load(), r.network.delayed.Load()
+	r.result.Effects.DroppedPackets, r.result.Effects.DelayedPackets = r.Network.Dropped.Load(), r.Network.Delayed.Load()
 	if err != nil {
 		r.result.Violations = r.check.Failures()
 		return err
@@ -65,17 +66,17 @@ func (r *run) execute() error {
 }
 
 func (r *run) connectClients() error {
-	add := func(name string, members ...*member) error {
-		connection, err := r.connect(members)
+	add := func(name string, members ...*cluster.Member) error {
+		connection, err := r.Connect(members...)
 		r.clients = append(r.clients, &client{Client: connection, name: name, check: r.check})
 		return err
 	}
-	for _, m := range r.members {
+	for _, m := range r.Members {
 		if err := add(m.Name, m); err != nil {
 			return err
 		}
 	}
-	return add(clientAll, r.members...)
+	return add(clientAll, r.Members...)
 }
 
 // startStreams gives each client a watch and two leases on each of its members.
@@ -83,13 +84,17 @@ func (r *run) startStreams() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.stopStreams = cancel
 	from := max(r.check.Known(), 1) + 1
-	for i, m := range r.members {
-		for _, c := range []*client{r.clients[i], r.clients[len(r.members)]} {
-			if err := c.startWatch(ctx, m, from); err != nil {
+	for i, m := range r.Members {
+		id, err := m.ID()
+		if err != nil {
+			return err
+		}
+		for _, c := range []*client{r.clients[i], r.clients[len(r.Members)]} {
+			if err := c.startWatch(ctx, id, from); err != nil {
 				return err
 			}
 			for _, ttl := range []int64{shortLeaseTTL, longLeaseTTL} {
-				if err := c.startLease(ctx, m, ttl); err != nil {
+				if err := c.startLease(ctx, id, ttl); err != nil {
 					return err
 				}
 			}
@@ -110,11 +115,11 @@ func (r *run) faultUnderLoad() error {
 	defer stopLoad()
 	// The random part varies where the fault falls between two renewals of a lease.
 	time.Sleep(2*time.Second + rand.N(2*time.Second))
-	if err := r.makeLeader(0); err != nil {
+	if err := r.MakeLeader(r.Members[0]); err != nil {
 		return err
 	}
 	var err error
-	if _, r.termBefore, err = r.awaitLeader(); err != nil {
+	if _, r.termBefore, err = r.Leader(); err != nil {
 		return err
 	}
 	if err := r.injectFault(&load); err != nil {
@@ -130,7 +135,7 @@ func (r *run) injectFault(background *sync.WaitGroup) (err error) {
 	log.Print("the fault begins")
 	r.period.faultBegan = time.Now()
 	end := r.period.faultBegan.Add(r.length)
-	r.network.setFault(&r.packets)
+	r.Network.SetFault(&r.packets)
 	if r.disk != nil {
 		r.disk.begin()
 	}
@@ -146,7 +151,7 @@ func (r *run) injectFault(background *sync.WaitGroup) (err error) {
 		})
 		time.Sleep(time.Until(end))
 	}
-	r.network.setFault(nil)
+	r.Network.SetFault(nil)
 	if r.disk != nil {
 		r.result.Effects.HeldDiskCalls = r.disk.end()
 	}
@@ -157,13 +162,13 @@ func (r *run) injectFault(background *sync.WaitGroup) (err error) {
 
 // report adds to the result what the clients noticed. Call it after checkSafety.
 func (r *run) report() error {
-	leader, term, err := r.awaitLeader()
+	leader, term, err := r.Leader()
 	if err != nil {
 		return fmt.Errorf("after the checks: %w", err)
 	}
-	r.result.Leader, r.result.Elections = memberName(leader), term-r.termBefore
+	r.result.Leader, r.result.Elections = leader.Name, term-r.termBefore
 	r.result.FaultSeconds = r.period.faultEnded.Sub(r.period.faultBegan).Seconds()
-	r.result.PeerBytesPerSecond = int64(float64(r.network.peerBytes.Load()) / r.result.FaultSeconds)
+	r.result.PeerBytesPerSecond = int64(float64(r.Network.PeerBytes.Load()) / r.result.FaultSeconds)
 	for _, c := range r.clients {
 		if c.name != r.gone {
 			r.result.Clients = append(r.result.Clients, summarize(c, r.clients, r.period, r.check.Exists))

@@ -45,8 +45,8 @@ func (r *run) checkSafety() []string {
 
 // awaitRecovery waits until every member is ready, every client can write and read, and every watch has caught up.
 func (r *run) awaitRecovery() error {
-	for _, m := range r.members {
-		if err := m.awaitReady(); err != nil {
+	for _, m := range r.Members {
+		if err := awaitReady(m); err != nil {
 			return err
 		}
 	}
@@ -89,7 +89,7 @@ func watchesOf(clients []*client) (all []*watch) {
 // compareHashes retries while a member cannot be asked. It never retries after a difference, which a repair could hide.
 func (r *run) compareHashes() error {
 	var local []*clientv3.Client
-	for i := range r.members {
+	for i := range r.Members {
 		local = append(local, r.clients[i].Client)
 	}
 	var difference error
@@ -157,9 +157,9 @@ type effects struct {
 // prove returns an error if the scenario's fault had no effect, in which case passing the checks would mean nothing.
 func (e effects) prove(s scenario) error {
 	switch {
-	case s.packets.drop != nil && e.DroppedPackets == 0:
+	case s.packets.Drop != nil && e.DroppedPackets == 0:
 		return errors.New("the fault had no effect: no packet was dropped")
-	case s.packets.delay != nil && e.DelayedPackets == 0:
+	case s.packets.Delay != nil && e.DelayedPackets == 0:
 		return errors.New("the fault had no effect: no packet was delayed")
 	case s.disk != nil && len(e.HeldDiskCalls) == 0:
 		return errors.New("the fault had no effect: no disk call was held")

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"mainstay/tests/harness"
+	"mainstay/tests/harness/cluster"
 	"mainstay/tests/history"
 )
 
@@ -95,7 +96,8 @@ func TestAWatchThatStaysBehindHasNotRecovered(t *testing.T) {
 
 func TestAMemberThatHasExitedHasNotRecovered(t *testing.T) {
 	// The member was never launched, and its address is invalid, so that the probe reaches nobody.
-	r := &run{check: history.NewChecker(true), cluster: &cluster{members: []*member{{Member: &harness.Member{Name: "m0", Host: " "}}}}}
+	m := &cluster.Member{Member: &harness.Member{Name: "m0", Host: " "}}
+	r := &run{check: history.NewChecker(true), Cluster: &cluster.Cluster{Members: []*cluster.Member{m}}}
 	if got := r.checkSafety(); len(got) != 1 || !strings.Contains(got[0], "no recovery after the fault: m0 has exited") {
 		t.Errorf("violations: %q", got)
 	}
@@ -124,7 +126,7 @@ func TestOutcomes(t *testing.T) {
 		{[]string{"lost"}, nil, outcomeUnsafe},
 		{[]string{"lost"}, failure, outcomeUnsafe},
 		{nil, failure, outcomeError},
-		{nil, missing("tun", failure), outcomeCannotRun},
+		{nil, cluster.Missing("tun", failure), outcomeCannotRun},
 	} {
 		r := result{Violations: test.violations}
 		if r.conclude(test.err); r.Outcome != test.want {

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"mainstay/tests/harness/cluster"
 )
 
 // scenario describes one fault. The members are numbered from 0, and member 0 leads when the fault begins.
@@ -20,7 +22,7 @@ type scenario struct {
 	aftermath time.Duration // How long the load continues after the fault. The default is 6 s.
 	mtu       int           // The default is 1,500.
 
-	packets networkFault
+	packets cluster.NetworkFault
 	disk    *diskFault
 	act     func(r *run, end time.Time) error // Stops members or moves the leader until `end`.
 	trigger func(r *run) error                // Sends the request that meets the fault. That request may fail.
@@ -49,51 +51,53 @@ func scenarios() []scenario {
 	return all
 }
 
-func dropping(drop func(packet) bool) networkFault { return networkFault{drop: drop} }
+type packet = cluster.Packet
+
+func dropping(drop func(packet) bool) cluster.NetworkFault { return cluster.NetworkFault{Drop: drop} }
 
 // during reports whether the packet was sent in the first `span` of a period of 4 s.
-func (p packet) during(span time.Duration) bool { return p.elapsed%(4*time.Second) < span }
+func during(p packet, span time.Duration) bool { return p.Elapsed%(4*time.Second) < span }
 
 func chance(percent int) bool { return rand.IntN(100) < percent }
 
 // linkScenarios returns the network faults that do not exist for both a leader and a follower.
 func linkScenarios() []scenario {
-	link := func(p packet) bool { return p.at(0) && p.at(1) }
-	isolated := func(p packet) bool { return p.peerOf(1) }
-	star := func(p packet) bool { return p.peer() && !p.at(1) }
+	link := func(p packet) bool { return p.At(0) && p.At(1) }
+	isolated := func(p packet) bool { return p.PeerOf(1) }
+	star := func(p packet) bool { return p.Peer() && !p.At(1) }
 	all := []scenario{
 		{Name: "none", About: "no fault, as a control"},
 		{Name: "cut-link", About: "the link between the leader and one follower is down", packets: dropping(link)},
 		{Name: "cut-one-way", About: "packets from one follower to the leader are lost",
-			packets: dropping(func(p packet) bool { return p.from == 1 && p.to == 0 })},
+			packets: dropping(func(p packet) bool { return p.From == 1 && p.To == 0 })},
 		{Name: "flap-link", About: "the link between the leader and one follower is down for 2 s of every 4 s",
-			packets: dropping(func(p packet) bool { return link(p) && p.during(2*time.Second) })},
+			packets: dropping(func(p packet) bool { return link(p) && during(p, 2*time.Second) })},
 		{Name: "blip", About: "one follower is cut off from its peers for 0.7 s of every 4 s", length: 24 * time.Second,
-			packets: dropping(func(p packet) bool { return isolated(p) && p.during(700*time.Millisecond) })},
+			packets: dropping(func(p packet) bool { return isolated(p) && during(p, 700*time.Millisecond) })},
 		{Name: "firewall-peers", About: "a firewall forgets all peer connections, and allows new ones",
-			packets: dropping(func(p packet) bool { return p.peer() && p.old })},
+			packets: dropping(func(p packet) bool { return p.Peer() && p.Old })},
 		{Name: "firewall-all", About: "a firewall forgets all peer and client connections", length: 30 * time.Second,
-			packets: dropping(func(p packet) bool { return p.old })},
+			packets: dropping(func(p packet) bool { return p.Old })},
 		{Name: "bad-path", About: "every fourth peer connection takes a route that loses everything",
-			packets: dropping(func(p packet) bool { return p.peer() && p.ordinal%4 == 1 })},
+			packets: dropping(func(p packet) bool { return p.Peer() && p.Ordinal%4 == 1 })},
 		{Name: "heal-60", About: "one follower is cut off from its peers for a minute",
 			length: time.Minute, aftermath: 12 * time.Second, packets: dropping(isolated)},
 		{Name: "heal-60-all", About: "all members are cut off from each other for a minute",
-			length: time.Minute, aftermath: 12 * time.Second, packets: dropping(packet.peer)},
+			length: time.Minute, aftermath: 12 * time.Second, packets: dropping(packet.Peer)},
 		{Name: "vanish-leader5", About: "the host of the leader of five members stops responding", size: 5, gone: "m0",
-			packets: dropping(func(p packet) bool { return p.at(0) })},
+			packets: dropping(func(p packet) bool { return p.At(0) })},
 		{Name: "star5", About: "four of five members reach only the fifth, which is a follower", size: 5, packets: dropping(star)},
 		{Name: "star5-stale", About: "like star5, but the fifth member's log is behind and the leader is cut off", size: 5, gone: "m0",
 			packets: dropping(func(p packet) bool {
-				if p.elapsed < 500*time.Millisecond {
+				if p.Elapsed < 500*time.Millisecond {
 					return isolated(p)
 				}
-				return star(p) || p.peerOf(0)
+				return star(p) || p.PeerOf(0)
 			})},
 	}
 	for _, percent := range []int{1, 5, 10} {
 		all = append(all, scenario{Name: fmt.Sprint("loss-", percent), About: fmt.Sprintf("%d%% of all peer packets are lost", percent),
-			packets: dropping(func(p packet) bool { return p.peer() && chance(percent) })})
+			packets: dropping(func(p packet) bool { return p.Peer() && chance(percent) })})
 	}
 	return all
 }
@@ -102,23 +106,23 @@ func linkScenarios() []scenario {
 func memberScenarios(m int, role string) []scenario {
 	return forRole(role, []scenario{
 		{Name: "vanish", About: "the %s's host stops responding to peers and clients", gone: memberName(m),
-			packets: dropping(func(p packet) bool { return p.at(m) })},
+			packets: dropping(func(p packet) bool { return p.At(m) })},
 		{Name: "isolate", About: "the %s is cut off from its peers, but not from clients",
-			packets: dropping(func(p packet) bool { return p.peerOf(m) })},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) })},
 		{Name: "deaf", About: "the %s receives no packets from its peers",
-			packets: dropping(func(p packet) bool { return p.peer() && p.to == m })},
+			packets: dropping(func(p packet) bool { return p.Peer() && p.To == m })},
 		{Name: "port-in", About: "a firewall blocks the connections that peers make to the %s",
-			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.dialer != m })},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) && p.Dialer != m })},
 		{Name: "port-out", About: "a firewall blocks the connections that the %s makes to its peers",
-			packets: dropping(func(p packet) bool { return p.peer() && p.dialer == m })},
+			packets: dropping(func(p packet) bool { return p.Peer() && p.Dialer == m })},
 		{Name: "flap", About: "the %s is cut off from its peers for 2 s of every 4 s",
-			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.during(2*time.Second) })},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) && during(p, 2*time.Second) })},
 		{Name: "mtu", About: "the %s's peer links lose full packets, which every write needs",
-			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.size > 1500-tunnelHeader })},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) && p.Size > 1500-tunnelHeader })},
 		{Name: "jumbo", About: "the %s's peer links lose full jumbo frames, which only one large write needs", mtu: jumboMTU,
-			packets: dropping(func(p packet) bool { return p.peerOf(m) && p.size > jumboMTU-tunnelHeader }), trigger: writeLargeValue},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) && p.Size > jumboMTU-tunnelHeader }), trigger: writeLargeValue},
 		{Name: "lossy", About: "the %s's peer links lose one packet in five",
-			packets: dropping(func(p packet) bool { return p.peerOf(m) && chance(20) })},
+			packets: dropping(func(p packet) bool { return p.PeerOf(m) && chance(20) })},
 		{Name: "far", About: "a round trip between the %s and its peers takes 100 ms", packets: farAway(m)},
 	})
 }
@@ -157,9 +161,9 @@ func processScenarios() []scenario {
 }
 
 // farAway delays the peer packets of one member.
-func farAway(m int) networkFault {
-	return networkFault{delay: func(p packet) time.Duration {
-		if p.at(m) {
+func farAway(m int) cluster.NetworkFault {
+	return cluster.NetworkFault{Delay: func(p packet) time.Duration {
+		if p.At(m) {
 			return farRoundTrip / 2
 		}
 		return 0
