@@ -52,16 +52,18 @@ def _volumes(work):
 
 
 def create(work, log, image, etcd, helm_version):
-    """Creates the cluster, and returns its first node. `image` is Mainstay's OCI layout, and `etcd` is a binary."""
+    """Creates the cluster, and returns its first node. `image` is Mainstay's OCI layout, and `etcd` is a binary or None."""
     kubernetes = conda.kubernetes().parents[1]
     programs = [helm(helm_version), conda.install('coredns/1.8.4', ['coredns=1.8.4'], ['coredns']) / 'coredns']
     names = images.image_names(kubernetes, conda.KUBERNETES)
     first, second = nodes = start_nodes(work, 2, kubernetes, names['pause'], log)
-    control_plane, etcd_image = images.make_kubernetes_image(kubernetes, conda.KUBERNETES, work), images.make_etcd_image(etcd, work)
+    control_plane = images.make_kubernetes_image(kubernetes, conda.KUBERNETES, work)
+    etcd_image = images.make_etcd_image(etcd, work) if etcd else None
     for node in nodes:
         node.install_kubernetes(conda.KUBERNETES)
         node.import_image(control_plane, [names[name] for name in (*images.CONTROL_PLANE, 'pause')])
-        node.import_image(etcd_image, ['registry.example.com/etcd:3.5'])
+        if etcd_image:
+            node.import_image(etcd_image, ['registry.example.com/etcd:3.5'])
         node.import_image(image, [names['etcd'], f'{REPOSITORY}:{TAG}', f'{REPOSITORY}:next'], TAG)
     for program in programs:
         shutil.copy(program, first.path('/local/bin'))

@@ -9,12 +9,12 @@ import shutil
 import time
 
 from tests.harness import ROOT, golang
-from tests.harness.prepare import prepare, run_or_exit
-
+from tests.harness.prepare import prepare
 from tests.helm import kubernetes_cluster
-from tests.kubeadm.nodes import claim_nodes, stop_nodes
 from tests.helm.life_cycle import STAGES
 from tests.helm.release import Release
+from tests.kubeadm.images import find_or_build_package
+from tests.kubeadm.nodes import claim_nodes, stop_nodes
 
 WORK, LOGS = ROOT / 'build/chart/nodes', ROOT / 'build/chart/logs'
 
@@ -36,16 +36,15 @@ def main():
     args = parser.parse_args()
     if unknown := set(args.stages) - set(STAGES):
         parser.error(f'unknown stage {min(unknown)}')
+    names = [name for name in STAGES if name in ('install', *(args.stages or STAGES))]
     with claim_nodes(WORK):
-        if not args.package:
-            prepare('packaging Mainstay', lambda: run_or_exit(ROOT / 'tools/package'))
-        image = (args.package or ROOT / 'build/package') / 'image'
-        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
+        image = find_or_build_package(args.package) / 'image'
+        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd' if 'bitnami' in names else None
         shutil.rmtree(LOGS, ignore_errors=True)
         LOGS.mkdir()
         try:
             node = kubernetes_cluster.create(WORK, LOGS / 'commands.log', image, etcd, args.helm)
-            run_stages(node, [name for name in STAGES if name in ('install', *(args.stages or STAGES))])
+            run_stages(node, names)
         finally:
             stop_nodes(WORK, LOGS)
 

@@ -74,12 +74,10 @@ class Cluster:
         unpack = section_blocks('operations/install.md', 'Archive')[0]
         import_image = section_blocks('operations/install.md', 'Static pod')[0]
         local_name, name = re.search(r'--base-name (\S+)', import_image)[1], published_image()
-        documented_tag, tag = name.rpartition(':')[2], images.tag_of(package / 'image')
-        node.sh(unpack.replace(documented_tag, tag))
+        tag = name.rpartition(':')[2]
+        node.sh(unpack)
         node.sh(import_image)
-        # The published name stands for a pull. The image of an earlier release also needs the documented tag.
-        for alias in {name, f'{local_name}:{documented_tag}'} - {f'{local_name}:{tag}'}:
-            node.sh(f'ctr -n k8s.io images tag {local_name}:{tag} {alias}')
+        node.sh(f'ctr -n k8s.io images tag {local_name}:{tag} {name}')  # This stands for a pull of the published image.
 
     def _import_images(self, software, work):
         layouts = {}

@@ -1,12 +1,13 @@
-"""Makes the images that a real cluster would pull from Kubernetes' registry."""
-import json
+"""Makes the images that a real cluster would pull from a registry."""
 import pathlib
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 
-from tests.harness.prepare import run_or_exit
+from tests.harness import ROOT
+from tests.harness.prepare import prepare, run_or_exit
 
 REPOSITORY = 'registry.example.com/kubernetes'
 CONTROL_PLANE = ('kube-apiserver', 'kube-controller-manager', 'kube-scheduler')
@@ -19,10 +20,14 @@ def image_names(kubernetes, version):
     return {re.search(r'([\w-]+):[^:]+$', name)[1]: name for name in names}
 
 
-def tag_of(layout):
-    """Returns the only tag of the OCI layout."""
-    entry, = json.loads((layout / 'index.json').read_text())['manifests']
-    return entry['annotations']['org.opencontainers.image.ref.name']
+def find_or_build_package(directory):
+    """Returns a directory with Mainstay's image and archive. If `directory` is None, they are built from the working tree."""
+    if directory is None:
+        prepare('packaging Mainstay', lambda: run_or_exit(ROOT / 'tools/package', '--only', 'archive', '--only', 'image'))
+        return ROOT / 'build/package'
+    if not (directory / 'image/index.json').exists():
+        sys.exit(f'{directory} is not the output of tools/package')
+    return directory.resolve()
 
 
 def _pack(root, layout, *config):

@@ -10,11 +10,11 @@ import sys
 import time
 import traceback
 
-from tests.kubeadm import stages
+from tests.harness import ROOT, conda, golang
+from tests.harness.prepare import prepare
+from tests.kubeadm import images, stages
 from tests.kubeadm.checks import Checks
 from tests.kubeadm.cluster import KUBERNETES, OLD_KUBERNETES, Cluster, Software
-from tests.harness import ROOT, conda, golang, releases
-from tests.harness.prepare import prepare, run_or_exit
 from tests.kubeadm.nodes import claim_nodes, stop_nodes
 
 OUT = ROOT / 'build/kubeadm'
@@ -54,21 +54,6 @@ def select_stages(names):
     return [name for name in STAGES if name in selected]
 
 
-def build_package(args):
-    """Returns the output directory of tools/package for the version of Mainstay that the arguments select."""
-    if args.package:
-        if not (args.package / 'image/index.json').exists():
-            sys.exit(f'{args.package} is not the output of tools/package')
-        return args.package.resolve()
-    source, binaries = ROOT, args.bin
-    if args.release:
-        source, binaries = releases.source_of(args.release), releases.build_release(args.release)
-    if binaries and not (binaries.resolve().parent / 'CMakeCache.txt').exists():
-        sys.exit(f'{binaries} is not in a CMake build directory, which tools/package needs. Use --package instead.')
-    run_or_exit(source / 'tools/package', binaries.resolve().parent if binaries else 'release')
-    return source / 'build/package'
-
-
 def prepare_software(args, stores):
     """Builds and installs what the clusters with these `stores` need, and returns it."""
     conda.kubernetes(KUBERNETES)
@@ -76,7 +61,7 @@ def prepare_software(args, stores):
     if 'etcd' in stores:
         conda.kubernetes(OLD_KUBERNETES)
         etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
-    return Software(prepare('packaging Mainstay', lambda: build_package(args)), conda.PREFIXES / 'kubernetes', etcd)
+    return Software(images.find_or_build_package(args.package), conda.PREFIXES / 'kubernetes', etcd)
 
 
 def run_cluster(software, store, names, results):
@@ -107,10 +92,7 @@ def run_cluster(software, store, names, results):
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog='tools/dev kubeadm', description=__doc__)
-    source = parser.add_mutually_exclusive_group()
-    source.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='package the CMake build directory that contains DIR')
-    source.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
-    source.add_argument('--release', choices=releases.RELEASES, help='build and test this earlier release')
+    parser.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
     parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')
     args = parser.parse_args()
     if unknown := set(args.stages) - set(STAGES):
