@@ -13,22 +13,23 @@ import pathlib
 import re
 import shutil
 import signal
-import socket
 import struct
 import subprocess
 import sys
 import tempfile
-import threading
 import unittest
 
+import yaml
+
 from tests.harness import ROOT, Process, wait_until
+from tests.harness.dns import SRV, dns_name, dns_server
 from tests.harness.docs import section_blocks
 
 parser = argparse.ArgumentParser(prog='tools/dev package_tests', description=__doc__)
 parser.add_argument('debian12', type=os.path.abspath, help='a minimal Debian 12 root directory, made by debootstrap')
-parser.add_argument('debian13', type=os.path.abspath, help='the same for Debian 13')
+parser.add_argument('debian13', type=os.path.abspath, nargs='?', help='the same for Debian 13, which only one test needs')
 parser.add_argument('--build', type=os.path.abspath, default=ROOT / 'build/release', help='a build directory with the programs')
-parser.add_argument('-k', default='test', help='run only the tests whose name contains this text')
+parser.add_argument('-k', action='append', default=[], help='run only the tests whose name contains this text; can be repeated')
 ARGS = parser.parse_args()
 PACKAGES = ROOT / 'build/package'
 CLONE_NEWNET = 0x40000000
@@ -60,26 +61,7 @@ def eventually(script, inside=()):
 
 def needs(*tools):
     missing = [tool for tool in tools if not shutil.which(tool)]
-    return unittest.skipIf(missing, f'needs {", ".join(missing)}')
-
-
-def read_yaml(text):
-    import yaml
-    return yaml.safe_load(text)
-
-
-def serve_srv_records(server):
-    """Serves DNS SRV records: localhost:2379 for plaintext clients and localhost:23791 for TLS. An empty datagram
-    stops it.
-    """
-    while True:
-        query, sender = server.recvfrom(512)
-        if not query:
-            return
-        question = query[12:query.index(0, 12) + 5]
-        record = struct.pack('>3H', 0, 0, 23791 if b'-ssl' in question else 2379) + b'\x09localhost\0'
-        header = query[:2] + struct.pack('>5H', 0x8180, 1, 1, 0, 0)
-        server.sendto(header + question + struct.pack('>3HIH', 0xc00c, 33, 1, 0, len(record)) + record, sender)
+    return unittest.skipIf(missing, f'needs {", ".join(missing)} in the PATH')
 
 
 class PackageTest(unittest.TestCase):
@@ -276,17 +258,15 @@ class PackageTest(unittest.TestCase):
     def test_archive_in_debian_12(self):
         self.archive(ARGS.debian12)
 
+    @unittest.skipUnless(ARGS.debian13, 'needs a Debian 13 root directory')
     def test_archive_in_debian_13(self):
         self.archive(ARGS.debian13)
 
     def test_proxies_use_only_discovered_members_with_a_certificate_for_the_domain(self):
         self.archive(ARGS.debian12)
-        names = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
-        names.bind(('127.0.0.1', 53))
-        dns_thread = threading.Thread(target=serve_srv_records, args=[names], daemon=True)
-        dns_thread.start()
-        self.addCleanup(dns_thread.join)
-        self.addCleanup(names.sendto, b'', names.getsockname())
+        records = [(f'_{service}._tcp.{domain}', SRV, struct.pack('>3H', 0, 0, port) + dns_name('localhost'))
+                   for service, port in (('etcd-client', 2379), ('etcd-client-ssl', 23791)) for domain in ('m1', 'm2')]
+        self.enterContext(dns_server(records, port=53))
         sh('build/release/bin/mainstayutl cert server m1 m1 --out root; echo nameserver 127.0.0.1 >root/etc/resolv.conf')
         self.background('tls', ['chroot', 'root', 'etcd', 'grpc-proxy', 'start', '--listen-addr=127.0.0.1:23791',
                                 '--cert-file=server.crt', '--key-file=server.key'])
@@ -388,7 +368,7 @@ class PackageTest(unittest.TestCase):
     def test_compose(self):
         self.image()
         printed = sh('PATH=$PWD/build/release/bin:$PATH\n' + documented('Compose'))
-        services = read_yaml(re.sub(r'(?m)^Created .*', '', printed))['services']
+        services = yaml.safe_load(re.sub(r'(?m)^Created .*', '', printed))['services']
         for name, service in services.items():
             self.assertIn(f'docker-daemon:{service["image"]}\n', (ROOT / 'docs/operations/install.md').read_text())
             # Compose 1 prints a volume as "source:target", and Compose 2 as a mapping.
@@ -408,7 +388,7 @@ class PackageTest(unittest.TestCase):
     @needs('skopeo', 'umoci', 'kubectl', 'kube-apiserver')
     def test_static_pod(self):
         self.image()
-        pod = read_yaml(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
+        pod = yaml.safe_load(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
         sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; echo secret,admin,1,system:masters >tokens')
         self.background('member', self.container('pod', '0:0', {v['mountPath']: v['name'] for v in pod['volumeMounts']}) + pod['command'])
         for probe in ('startup', 'liveness', 'readiness'):
@@ -442,9 +422,10 @@ if os.getpid() != 1:
 os.environ.pop('TMPDIR', None)  # That directory does not exist in the Debian root directories.
 os.environ.update(DEBIAN_FRONTEND='noninteractive', LC_ALL='C.UTF-8', no_proxy='127.0.0.1,localhost,m1,m2,m3',
                   PATH=os.environ['PATH'] + ':/usr/local/bin:/usr/sbin')
-result = unittest.main(argv=['run', '-v', '-k', ARGS.k], exit=False).result
+result = unittest.main(argv=['run', '-v', *(f'-k={text}' for text in ARGS.k)], exit=False).result
 if result.skipped:
-    print('cannot run:', '; '.join(sorted({f'a test {reason} in the PATH' for _, reason in result.skipped})))
+    print('cannot run:', '; '.join(sorted({f'a test {reason}' for _, reason in result.skipped})))
 if not result.wasSuccessful() or result.skipped:
     sys.exit(77 if result.wasSuccessful() else 1)
-assert ARGS.k != 'test' or not not_yet_run, f'no check runs these sections of docs/operations/install.md: {not_yet_run}'
+assert result.testsRun, f'no test matches {ARGS.k}'
+assert ARGS.k or not not_yet_run, f'no check runs these sections of docs/operations/install.md: {not_yet_run}'
