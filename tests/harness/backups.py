@@ -13,6 +13,13 @@ def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
 
+def moment():
+    """Returns a time after all finished writes and before all later ones. The store records times in milliseconds."""
+    start = now()[:23]
+    wait_until(lambda: now()[:23] > start, interval=0.001)
+    return start + '999Z'
+
+
 def metric(member, name):
     return float(member.metrics().split(f'\nmainstay_backup_{name} ')[1].split('\n')[0])
 
@@ -27,13 +34,13 @@ def state(member):
 class BackupCluster(Cluster):
     """A cluster whose members write backups to `url`. The target is a local directory until configure() changes it."""
 
-    def __init__(self, size):
+    def __init__(self, size, encrypted=False):
         super().__init__(size)
         self.target, self.scratch, self.key_file = self.work / 'target', self.work / 'scratch', self.work / 'key'
         self.target.mkdir()
         self.scratch.mkdir()
         self.key_file.write_text('5e' * 32 + '\n')
-        self.configure(f'file://{self.target}')
+        self.configure(f'file://{self.target}', access=('--backup-key-file', self.key_file) if encrypted else ())
 
     def configure(self, url, *flags, access=()):
         """Sets the backup target and flags. `access` holds the flags that both the members and mainstayutl need."""
@@ -48,6 +55,11 @@ class BackupCluster(Cluster):
         present = state(member)
         wait_until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()), self.logs)
         return present
+
+    def save(self, member, pairs):
+        """Writes the pairs, waits until they can be restored from the target, and returns the member's state."""
+        member.put(pairs)
+        return self.wait_until_archived(member)
 
     def wait_for_backup(self, member):
         """Waits until a full backup contains the member's current state, and returns that state."""

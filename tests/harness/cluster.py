@@ -5,13 +5,15 @@ import http.client
 import json
 import os
 import pathlib
+import re
+import shutil
 import socket
 import ssl
 import subprocess
 import tempfile
 import time
 
-from .process import TIMEOUT_S, UNPRIVILEGED, Process, binary, check_output, wait_until
+from .process import TIMEOUT_S, UNPRIVILEGED, Process, binary, run, wait_until
 
 READY = 'ready to serve client requests'  # Both Mainstay and etcd log this line.
 
@@ -47,10 +49,20 @@ def http_request(port, method, path, body=None):
     return _exchange(_connection(port), method, path, body)
 
 
-def tls_context(ca_file):
+def post_on(connection, path, request, headers=()):
+    """Sends a gateway request on an open connection, expects success, and returns the body of the response."""
+    connection.request('POST', '/v3/' + path, json.dumps(request), dict(headers))
+    response = connection.getresponse()
+    assert response.status == 200, response.read()
+    return response.read()
+
+
+def tls_context(ca_file, cert_file=None, key_file=None):
     """Returns a client's SSLContext that trusts `ca_file`. With every Python, it verifies as strictly as Python 3.13 does."""
     context = ssl.create_default_context(cafile=ca_file)
     context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    if cert_file:
+        context.load_cert_chain(cert_file, key_file)
     return context
 
 
@@ -118,6 +130,10 @@ class Member(Process):
         self.launch(*flags)
         assert self.wait_ready(), self.log()
 
+    def restart(self, *flags):
+        self.stop()
+        self.start(*flags)
+
     def wait_for_fatal_error(self):
         """Expects the member to exit with status 1, and returns the error of its last fatal log line."""
         assert not self.wait_ready() and self.process.returncode == 1, self.log()
@@ -128,15 +144,31 @@ class Member(Process):
         self.launch(*flags)
         return self.wait_for_fatal_error()
 
+    def lose_disk(self):
+        self.kill()
+        shutil.rmtree(self.dir)
+
     def wal_segments(self):
         return sorted(self.wal.glob('*.wal'))
 
     # Methods that run the command-line client against the member.
 
+    def try_ctl(self, *arguments, **options):
+        """Runs mainstayctl against the member, and returns the CompletedProcess."""
+        return run('mainstayctl', '--endpoints', self.address, f'--command-timeout={TIMEOUT_S}s',
+                   f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+
     def ctl(self, *arguments, **options):
         """Runs mainstayctl against the member, expects success, and returns its standard output."""
-        return check_output('mainstayctl', '--endpoints', self.address, f'--command-timeout={TIMEOUT_S}s',
-                            f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+        done = self.try_ctl(*arguments, **options)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def ctl_error(self, *arguments, **options):
+        """Runs mainstayctl against the member, expects it to fail without output, and returns its standard error."""
+        done = self.try_ctl(*arguments, **options)
+        assert done.returncode != 0 and not done.stdout, done
+        return done.stderr
 
     def spawn_ctl(self, *arguments, **options):
         """Starts mainstayctl against the member in the background and returns its Process."""
@@ -148,6 +180,12 @@ class Member(Process):
     def connect(self, source='127.0.0.1'):
         """Returns an HTTP connection from the address `source`. It is closed with the cluster."""
         return self.cluster.close_later(_connection(self.port, self.tls, source_address=(source, 0)))
+
+    def send_raw(self, data):
+        """Sends bytes on a new connection. Returns its socket and a file that reads from it, which close with the cluster."""
+        connection = self.cluster.close_later(socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S))
+        connection.sendall(data)
+        return connection, self.cluster.close_later(connection.makefile('rb'))
 
     def get(self, path):
         """Sends a GET request. Returns the HTTP status and the body."""
@@ -176,6 +214,15 @@ class Member(Process):
 
     def metrics(self):
         return self.get('/metrics')[1]
+
+    def metric(self, name):
+        """Returns the sum of the series with this name. The name may include labels."""
+        values = re.findall(rf'\n{re.escape(name)}(?:{{.*}})? (\S+)', self.metrics())
+        assert values, f'there is no metric {name}'
+        return sum(map(float, values))
+
+    def lineage_id(self):
+        return wait_until(lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', self.metrics()), self.log)[1]
 
     def version(self):
         return json.loads(self.get('/version')[1])
@@ -208,6 +255,23 @@ class Member(Process):
         return self.headers['Authorization']
 
 
+def start_together(members, *flags):
+    """Starts members that need each other for a quorum, and waits until all serve clients."""
+    for member in members:
+        member.launch(*flags)
+    for member in members:
+        assert member.wait_ready(), member.log()
+
+
+@contextlib.contextmanager
+def paused(*members):
+    for member in members:
+        member.pause()
+    yield
+    for member in members:
+        member.resume()
+
+
 class Cluster:
     """Owns `size` members named m1, m2, ..., their ports, a working directory, and helper processes.
 
@@ -231,8 +295,11 @@ class Cluster:
     def close(self):
         """Kills all processes, releases the ports, and removes the temporary directory."""
         with self._cleanups:
-            for member in self.members:
-                member.kill()
+            self.kill()
+
+    def kill(self):
+        for member in self.members:
+            member.kill()
 
     def close_later(self, resource):
         """Arranges for resource.close() to be called when the cluster is closed. Returns the resource."""
@@ -255,10 +322,8 @@ class Cluster:
 
         Also waits until each member has saved its copy of the member list, which it needs to recover from a lost store.
         """
+        start_together(self.members)
         for member in self.members:
-            member.launch()
-        for member in self.members:
-            assert member.wait_ready(), member.log()
             wait_until((member.dir / 'member' / 'members.copy').exists, member.log)
         return sorted(self.members, key=lambda member: not member.is_leader())
 

@@ -41,8 +41,7 @@ def write_history(member, *flags):
     member.call('lease/grant', {'ID': LEASE, 'TTL': 100000})
     learner = member.call('cluster/member/add', {**learner, 'peerURLs': ['http://127.0.0.1:2']})['member']['ID']
     member.call('auth/enable', {})
-    member.stop()
-    member.start(LAZY_DATABASE, *flags)
+    member.restart(LAZY_DATABASE, *flags)
     member.log_in()
     member.call('kv/put', {'key': encode('leased'), 'value': encode('x'), 'lease': LEASE})
     member.put({'key0': 'only in the log', 'large': 'v' * 5000})

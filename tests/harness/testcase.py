@@ -4,7 +4,7 @@ import sys
 import unittest
 
 from .cluster import Cluster
-from .process import set_bin_dir
+from .process import check_output, set_bin_dir
 
 
 class TestCase(unittest.TestCase):
@@ -19,6 +19,13 @@ class TestCase(unittest.TestCase):
         """Starts a new single-member cluster and returns the member. The flags apply to this first startup only."""
         member, = self.cluster(1).members
         member.start(*flags)
+        return member
+
+    def member_from_snapshot(self, source, *flags):
+        """Restores a snapshot file or a data directory into a new single-member cluster, and returns the running member."""
+        member, = self.cluster(1).members
+        check_output('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
+        member.start()
         return member
 
 

@@ -30,20 +30,11 @@ def switch(member, binaries, how=signal.SIGKILL):
 class DataTest(TestCase):
     def backup_cluster(self, size, binaries):
         """Starts a cluster that runs the server in the directory `binaries` and writes encrypted backups."""
-        cluster = self.enterContext(BackupCluster(size))
-        cluster.configure(cluster.url, access=['--backup-key-file', cluster.key_file])
+        cluster = self.enterContext(BackupCluster(size, encrypted=True))
         for member in cluster.members:
             member.binary = binaries / 'mainstay'
         cluster.start()
         return cluster
-
-    def restored(self, cluster, binaries, *flags):
-        """Restores the cluster's backups with the programs in the directory `binaries`. Returns the running member."""
-        member, = self.cluster(1).members
-        check_output(binaries / 'mainstayutl', 'restore', '--from', cluster.url, *cluster.access, *member.identity_flags(),
-                     '--bump-revision=0', *flags)
-        switch(member, binaries)
-        return member
 
     def test_the_two_versions_are_different_builds(self):
         self.assertNotEqual(check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version'))
@@ -64,13 +55,12 @@ class DataTest(TestCase):
                 self.assertEqual(describe(member), expected)
 
     def test_an_old_snapshot_is_restored(self):
-        source, restored = (self.cluster(1).members[0] for _ in range(2))
+        source, = self.cluster(1).members
         switch(source, OLD)
         source.put({'small': 'v', 'large': LARGE})
         path = source.cluster.work / 'snapshot.db'
         check_output(OLD / 'mainstayctl', '--endpoints', source.address, 'snapshot', 'save', path)
-        check_output(new() / 'mainstayutl', 'snapshot', 'restore', path, *restored.identity_flags())
-        switch(restored, new())
+        restored = self.member_from_snapshot(path)
         self.assertEqual((state(restored), restored.contents()), (state(source), source.contents()))
 
     def test_old_backups_are_restored(self):
@@ -85,8 +75,8 @@ class DataTest(TestCase):
         member.call('kv/deleterange', {'key': encode('in the full backup')})
         last, contents = cluster.wait_until_archived(member), member.contents()
         member.kill()
-        self.assertEqual(state(self.restored(cluster, new(), '--at', early_time)), early)
-        restored = self.restored(cluster, new(), '--at', 'latest')
+        self.assertEqual(cluster.restored_state('--at', early_time), early)
+        restored = self.enterContext(cluster.restored('--at', 'latest'))
         self.assertEqual((state(restored), restored.contents()), (last, contents))
         self.assertEqual(restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')])
 
@@ -95,13 +85,12 @@ class DataTest(TestCase):
         states = [cluster.wait_until_archived(cluster.members[0])]
         for member in cluster.members:
             switch(member, new(), signal.SIGTERM)
-            member.put({f'key{len(states)}': LARGE})
-            states.append(cluster.wait_until_archived(member))
+            states.append(cluster.save(member, {f'key{len(states)}': LARGE}))
         for member in cluster.members:
             member.stop()
         self.assertEqual(len(cluster.lineages()), 1)
         for expected in states[1:]:
-            self.assertEqual(state(self.restored(cluster, new(), '--revision', expected[0])), expected)
+            self.assertEqual(cluster.restored_state('--revision', expected[0]), expected)
 
     def test_a_prefix_quota_holds_on_members_of_both_versions(self):
         cluster = self.cluster(3)

@@ -9,7 +9,7 @@ import pathlib
 import re
 import signal
 
-from tests.harness import FastTestCase, binary, check_output, encode, main, run, wait_until
+from tests.harness import FastTestCase, binary, check_output, encode, main, run, start_together, wait_until
 from tests.harness.backups import now, state
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve() / 'mainstay'
@@ -74,13 +74,6 @@ def free(member):
 def export(member, etcd, *flags):
     check_output('mainstayutl', 'export', '--in-place', '--data-dir', member.dir, '--storage-version', release_of(etcd), *flags)
     member.binary = etcd
-
-
-def start_together(members):
-    for member in members:
-        member.launch()
-    for member in members:
-        assert member.wait_ready(), member.log()
 
 
 class Fixture(FastTestCase):

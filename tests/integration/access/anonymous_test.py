@@ -7,6 +7,7 @@ import shutil
 import socket
 
 from tests.harness import ROOT, TIMEOUT_S, FastTestCase, Member, encode, http2, main, wait_until
+from tests.harness.protobuf import field
 
 SECRET = 'confidential'
 STUCK = 'serving only status and health requests'
@@ -14,10 +15,6 @@ PUBLIC = r'/grpc\.|.*/AuthStatus$|auth/status$'  # As in etcd, these methods nee
 DENIED = 'user name is empty|authentication failed'
 UNAVAILABLE = DENIED + '|store is faulty|has not caught up|no connection available'
 CLOSED = 'the connection was closed'
-
-
-def field(number, content):
-    return bytes([number << 3 | 2, len(content)]) + content
 
 
 # The requests of the methods that would reject an empty request before they check a permission.

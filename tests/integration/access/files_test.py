@@ -1,10 +1,9 @@
 """Tests that the programs do not write through planted links, and that a revocation locks out a renewed key."""
 import gzip
 import shutil
-import ssl
 import subprocess
 
-from tests.harness import FastTestCase, check_output, http_get, main, wait_until
+from tests.harness import FastTestCase, check_output, http_get, main, tls_context, wait_until
 
 
 class FilesTest(FastTestCase):
@@ -70,9 +69,7 @@ class FilesTest(FastTestCase):
         certs = self.work / 'certs'
 
         def context(name):
-            tls = ssl.create_default_context(cafile=certs / name / 'ca.crt')
-            tls.load_cert_chain(certs / name / 'client.crt', certs / name / 'client.key')
-            return tls
+            return tls_context(certs / name / 'ca.crt', certs / name / 'client.crt', certs / name / 'client.key')
         self.server.tls, thief = context('admin'), context('thief')
         self.server.start(f'--cert-file={certs}/m1/server.crt', f'--key-file={certs}/m1/server.key',
                           f'--trusted-ca-file={certs}/m1/ca.crt', f'--client-crl-file={certs}/crl.pem')

@@ -107,8 +107,7 @@ class WithdrawnTest(FastTestCase):
     def test_a_jwt_survives_an_unrelated_change_and_a_restart(self):
         self.start_with_jwt()
         self.server.call('auth/role/add', {'name': 'unrelated'})
-        self.server.stop()
-        self.server.start(*(flag for flag in map(str, self.server.process.args) if flag.startswith('--auth-token')))
+        self.server.restart(*(flag for flag in map(str, self.server.process.args) if flag.startswith('--auth-token')))
         self.assertIn('"TTL"', self.call('lease/grant', {'TTL': 60}))
 
     def test_an_observer_ends_with_its_permission(self):

@@ -1,4 +1,5 @@
 """Imitations of what surrounds a bucket in a cloud account: credential services, access control and an HTTP proxy."""
+import base64
 import contextlib
 import http.server
 import json
@@ -8,22 +9,19 @@ import socket
 import threading
 import urllib.parse
 
+from tests.harness.servers import Background
 from tests.integration.backup.s3_servers import BUCKET, KEY_ID, SECRET, Handler, authorization, error, exchange, xml
 
 WEB_TOKEN, CONTAINER_TOKEN, METADATA_TOKEN = 'hush-web/token+', 'hush-container-token', 'hush-metadata-token'
 
 
-class Server(http.server.ThreadingHTTPServer):
+class Server(Background, http.server.ThreadingHTTPServer):
     """Runs a Handler class on a free port until close()."""
 
     def __init__(self, handler):
         super().__init__(('127.0.0.1', 0), handler)
         self.url = f'http://127.0.0.1:{self.server_port}'
-        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
+        self.start()
 
 
 class Account(Server):
@@ -109,17 +107,18 @@ class Proxy(Server):
     `seen` collects the method and the host of each request.
     """
 
-    def __init__(self, ports):
+    def __init__(self, ports, password='hush'):
+        self.authorization = 'Basic ' + base64.b64encode(f'me:{password}'.encode()).decode()
         self.ports, self.seen = ports, set()
         super().__init__(ProxyHandler)
-        self.url = self.url.replace('//', '//me:hush@')
+        self.url = self.url.replace('//', f'//me:{urllib.parse.quote(password)}@')
 
 
 class ProxyHandler(Handler):
     def admit(self, host):
         """Returns the local port for `host`, or None if the request is refused."""
         self.server.seen.add((self.command, host))
-        return self.server.ports.get(host) if self.headers['proxy-authorization'] == 'Basic bWU6aHVzaA==' else None
+        return self.server.ports.get(host) if self.headers['proxy-authorization'] == self.server.authorization else None
 
     def response(self):
         url, body = urllib.parse.urlsplit(self.path), self.read_body()

@@ -4,32 +4,18 @@ Tests backups under the conditions of a cloud account: roles instead of keys, pr
 """
 import contextlib
 import os
-import random
 import socket
-import ssl
 import unittest.mock
 
 from tests.integration.backup.cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
-from tests.harness import Cluster, TestCase, main, self_signed_certificate, wait_until
+from tests.harness import main, self_signed_certificate, wait_until
 from tests.harness.backups import BackupCluster, metric
-from tests.integration.backup.s3_servers import BUCKET, KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.integration.backup.s3_servers import BUCKET, KEYS, FaultyLink, S3TestCase, error, fill_before_backups, refuse
 
-KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
 SSE = 'x-amz-server-side-encryption'
 
 
-def refuse(request, *response):
-    request.read_body()
-    return error(*response)
-
-
-class CloudTest(TestCase):
-    @classmethod
-    def setUpClass(cls):
-        host = cls.enterClassContext(Cluster(0))
-        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
-        cls.s3.start()
-
+class CloudTest(S3TestCase):
     def setUp(self):
         self.enterContext(unittest.mock.patch.dict(os.environ))  # Members and tools inherit what a test sets.
         self.link, self.account = self.keep(FaultyLink(self.s3)), self.keep(Account())
@@ -45,23 +31,10 @@ class CloudTest(TestCase):
         (self.c.work / name).write_text(text)
         return str(self.c.work / name)
 
-    def tls_link(self, *names):
-        """Returns a link that serves HTTPS under the host names, and the path of its certificate."""
-        cert, tls = self_signed_certificate(self.c.work, 's3', dns_names=names), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(cert)
-        return self.keep(FaultyLink(self.s3, tls)), str(cert)
-
     def use_web_identity(self):
         os.environ.update(AWS_WEB_IDENTITY_TOKEN_FILE=self.file('token', WEB_TOKEN), AWS_ROLE_ARN='arn:aws:iam::1:role/backup',
                           AWS_ENDPOINT_URL_STS=self.account.url)
         self.link.fault = self.account.guard
-
-    def fill(self):
-        """Stores enough data for a multipart upload."""
-        self.m.start('--backup-to=')
-        for i in range(6):
-            self.m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
-        self.m.stop()
 
     def assert_no_failures(self):
         self.assertEqual([metric(self.m, f'failures_total{{step="{s}"}}') for s in ('backup', 'log', 'prune')], [0] * 3, self.m.log())
@@ -70,8 +43,7 @@ class CloudTest(TestCase):
         """Starts the member, and checks that a backup and a later write can be restored."""
         self.m.start('--log-level=debug')
         self.c.wait_for_backup(self.m)
-        self.m.put({'a': '1'})
-        self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
+        self.assertEqual(self.c.save(self.m, {'a': '1'}), self.c.restored_state())
         self.assert_no_failures()
         self.assertNotIn('hush', self.m.log())
 
@@ -82,8 +54,7 @@ class CloudTest(TestCase):
         # The member has two clients, and the restore has one. None of them asks STS twice.
         self.assertEqual(self.account.issued, ['AssumeRoleWithWebIdentity'] * 3)
         self.account.expire_all()
-        self.m.put({'b': '2'})
-        self.c.wait_until_archived(self.m)
+        self.c.save(self.m, {'b': '2'})
         self.assert_no_failures()
 
     def test_credentials_that_are_always_rejected_cause_an_error_without_the_token(self):
@@ -127,7 +98,8 @@ class CloudTest(TestCase):
 
     def test_a_china_region_is_reached_through_a_tunnel_and_sts_through_the_plain_proxy(self):
         host = f'{BUCKET}.s3.cn-north-1.amazonaws.com.cn'
-        link, cert = self.tls_link(host)
+        cert = str(self_signed_certificate(self.c.work, 's3', dns_names=[host]))
+        link = self.keep(FaultyLink(self.s3, cert))
         proxy = self.keep(Proxy({host: link.server_port, 'sts.test': self.account.server_port}))
         self.use_web_identity()
         os.environ.update(HTTPS_PROXY=proxy.url, http_proxy=proxy.url, AWS_CA_BUNDLE=cert, AWS_REGION='cn-north-1',
@@ -165,7 +137,7 @@ class CloudTest(TestCase):
                 return encrypted.add(request.command)
             return refuse(request, 403, 'AccessDenied') if creates else SSE in request.headers and refuse(request, 400, 'InvalidArgument')
         self.link.fault = policy
-        self.fill()
+        fill_before_backups(self.m, 6)
         self.m.start()
         self.assertRegex(self.m.expect_log('add sse= to the backup URL'), 'PutObject s3://bucket/.*HTTP 403 AccessDenied.*s3:PutObject')
         self.m.stop()

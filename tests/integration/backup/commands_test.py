@@ -10,9 +10,9 @@ import signal
 import threading
 import urllib.parse
 
-from tests.harness import TIMEOUT_S, Cluster, TestCase, main, run, wait_until
+from tests.harness import TIMEOUT_S, TestCase, main, run, wait_until
 from tests.harness.backups import BackupCluster, state
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3TestCase, refuse
 from tests.integration.backup.write_once import NO_REASON, WriteOnceLink
 
 TESTS = ['list', 'put', 'get', 'overwrite', 'delete', 'multipart', 'list uploads', 'abort uploads', 'key']
@@ -99,8 +99,7 @@ class DirectoryTest(CommandsTest):
         self.wait_until_healthy(member)
         revisions = []
         for key in 'abc':
-            member.put({key: '1'})
-            revisions.append(self.c.wait_until_archived(member)[0])
+            revisions.append(self.c.save(member, {key: '1'})[0])
         next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
         code, status = wait_until(lambda: (seen := report(member, 'status'))[0] and seen)
         self.assertEqual([span['to_revision'] for span in status['spans']], revisions[:1])
@@ -190,17 +189,7 @@ def operation(request):
     return request.command.lower()
 
 
-def refusal(request):
-    request.read_body()
-    return error(403, 'AccessDenied')
-
-
-class BucketTest(CommandsTest):
-    @classmethod
-    def setUpClass(cls):
-        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(cls.enterClassContext(Cluster(0)))))
-        cls.s3.start()
-
+class BucketTest(CommandsTest, S3TestCase):
     def prepare(self, size, link=FaultyLink):
         self.link = self.enterContext(contextlib.closing(link(self.s3)))
         self.c = self.enterContext(BackupCluster(size))
@@ -239,7 +228,7 @@ class BucketTest(CommandsTest):
                 ('abort uploads', 's3:AbortMultipartUpload', {'abort uploads': 'warning'}),
                 ('delete', 's3:DeleteObject', {'delete': 'warning', 'cleanup': 'warning'})]:
             with self.subTest(denied):
-                code, result, forwarded = self.check_locally(lambda request: operation(request) == denied and refusal(request))
+                code, result, forwarded = self.check_locally(lambda request: operation(request) == denied and refuse(request))
                 self.assertEqual((code, remarks(result)), (int('failure' in expected.values()), expected))
                 self.assertIn(permission, next(one['summary'] for one in result['report']['findings'] if one['check'] == denied))
                 self.assertNotIn(SECRET, str(result))
@@ -298,7 +287,7 @@ class BucketTest(CommandsTest):
         def hide_lease_after_manifest(request):
             if request.command == 'PUT' and re.search(r'/snapshots/.*\.json$', request.path):
                 written.set()
-            return written.is_set() and request.path.endswith('/duty.json') and refusal(request)
+            return written.is_set() and request.path.endswith('/duty.json') and refuse(request)
         self.link.fault = hide_lease_after_manifest
         failed = backup(member, 'now')
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
@@ -311,7 +300,7 @@ class BucketTest(CommandsTest):
         def hide_lease_after_second_manifest(request):
             if re.search(r'/snapshots/.*\.json$', request.path):
                 {'PUT': manifests, 'DELETE': deleted}.get(request.command, []).append(request.path)
-            return len(manifests) > 1 and request.path.endswith('/duty.json') and refusal(request)
+            return len(manifests) > 1 and request.path.endswith('/duty.json') and refuse(request)
         self.link.fault = hide_lease_after_second_manifest
         member, = self.c.members
         member.start('--backup-every=1s', '--backup-keep=1s')
@@ -326,7 +315,7 @@ class BucketTest(CommandsTest):
         def fault(request):
             if request.command == 'DELETE':
                 denied.set()
-                return refusal(request)
+                return refuse(request)
             if denied.is_set() and request.command == 'PUT' and '.db.' in request.path:
                 uploading.set()
                 release.wait(TIMEOUT_S)
@@ -338,7 +327,7 @@ class BucketTest(CommandsTest):
 
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)
-        self.link.fault = lambda request: operation(request) == 'put' and refusal(request)
+        self.link.fault = lambda request: operation(request) == 'put' and refuse(request)
         member = self.c.start()[0]
         failed = backup(member, 'now')
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
@@ -350,7 +339,7 @@ class BucketTest(CommandsTest):
 
         self.link.heal()
         self.wait_until_healthy(member)
-        self.link.fault = lambda request: operation(request) == 'put' and '.db.' in request.path and refusal(request)
+        self.link.fault = lambda request: operation(request) == 'put' and '.db.' in request.path and refuse(request)
         self.assertRegex(backup(member, 'now').stderr, r'failed to make the backup: .*AccessDenied')
         code, status = report(member, 'status')
         self.assertRegex(f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied')

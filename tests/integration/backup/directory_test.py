@@ -11,7 +11,7 @@ import subprocess
 import unittest
 import unittest.mock
 
-from tests.harness import ALL_KEYS, Cluster, TestCase, encode, main, run, wait_until
+from tests.harness import ALL_KEYS, Cluster, TestCase, encode, main, run, self_signed_certificate, start_together, wait_until
 from tests.harness.backups import BackupCluster, enable_auth, everything_on, metric, now, state
 
 
@@ -40,8 +40,14 @@ class OneMemberTest(TestCase):
         return self.c.wait_until_archived(self.m)
 
     def save(self, pairs):
-        self.m.put(pairs)
-        return self.c.wait_until_archived(self.m)
+        return self.c.save(self.m, pairs)
+
+    def restore(self, *flags):
+        """Stops the member, and restores it into a new directory. Returns the state with which it starts again."""
+        self.m.stop()
+        self.m.dir = self.m.dir.with_name(self.m.dir.name + '.restored')
+        self.c.utl('restore', '--from', self.c.url, *self.m.identity_flags(), *flags)
+        return self.start()
 
     def files(self, pattern):
         return sorted(self.c.target.glob('*/' + pattern))
@@ -114,18 +120,16 @@ class OneMemberTest(TestCase):
 
     def test_a_certificate_that_names_no_user_adds_nothing_to_the_wal(self):
         m, c = self.m, self.c
-        for name, subject in ('stranger', '/CN=stranger'), ('nameless', '/O=nameless'), ('root', '/CN=root'):
-            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', subject,
-                            '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', f'{name}.key', '-out', f'{name}.crt'],
-                           cwd=c.work, check=True, capture_output=True)
+        subjects = {'stranger': '/CN=stranger', 'nameless': '/O=nameless', 'root': '/CN=root'}
+        pems = [self_signed_certificate(c.work, name, subject) for name, subject in subjects.items()]
         ca, url = c.work / 'ca.pem', f'https://127.0.0.1:{c.reserve_port()}'
-        ca.write_text(''.join(path.read_text() for path in c.work.glob('*.crt')))
+        ca.write_text(''.join(path.read_text() for path in pems))
         self.start('--bcrypt-cost=4', f'--listen-client-urls=http://127.0.0.1:{m.port},{url}', '--client-cert-auth',
-                   f'--trusted-ca-file={ca}', f'--cert-file={c.work}/root.crt', f'--key-file={c.work}/root.key')
+                   f'--trusted-ca-file={ca}', f'--cert-file={c.work}/root.pem', f'--key-file={c.work}/root.pem')
         enable_auth(m)
 
         def ctl(name, *arguments):
-            done = run('mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.crt', f'--key={name}.key',
+            done = run('mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.pem', f'--key={name}.pem',
                        '--dial-timeout=60s', '--command-timeout=60s', *arguments, cwd=c.work)
             return done.stdout + done.stderr
         index = m.call('maintenance/status', {})['raftIndex']
@@ -233,14 +237,11 @@ class OneMemberTest(TestCase):
         self.assertIn('needs --backup-key-file', c.restore_error())
 
     def test_a_restored_cluster_starts_a_new_lineage_and_keeps_the_old_one(self):
-        m, c = self.m, self.c
+        c = self.c
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
-        m.stop()
         first, = c.backups()
-        shutil.rmtree(m.dir)
-        c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', common[0], '--bump-revision=0')
-        self.start()
+        self.restore('--revision', common[0], '--bump-revision=0')
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
         self.assertIn('each of them has the requested moment', c.restore_error('--revision', old[0]))
@@ -251,11 +252,8 @@ class OneMemberTest(TestCase):
         self.start()
         old, old_time = self.save({'k': 'old'}), now()
         wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs)
-        m.stop()
-        original = m.dir.rename(c.work / 'original')
-        c.utl('restore', '--from', c.url, *m.identity_flags(), '--initial-cluster-token=other', '--bump-revision=1000',
-              '--mark-compacted')
-        self.start()
+        original = m.dir
+        self.restore('--initial-cluster-token=other', '--bump-revision=1000', '--mark-compacted')
         self.save({'k': 'new'})
         m.stop()
         first, second = c.lineages()
@@ -286,10 +284,8 @@ class OneMemberTest(TestCase):
         self.start()
         moment, revisions = self.save({'k': 'original'})[0], []
         for value in 'first', 'second':
-            m.stop()
-            previous = m.dir.rename(c.work / f'before-{value}')
-            c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', moment, '--bump-revision=1000', '--mark-compacted')
-            self.start()
+            previous = m.dir
+            self.restore('--revision', moment, '--bump-revision=1000', '--mark-compacted')
             revisions.append(self.save({'k': value})[0])
         m.stop()
         original, first, second = c.lineages()
@@ -345,8 +341,7 @@ class OneMemberTest(TestCase):
         ours = self.save({'k': 'ours'})
         other.start()
         for value in 'ab':
-            other.put({'k': value})
-            twin.wait_until_archived(other)
+            twin.save(other, {'k': value})
         other.stop()
         foreign = shutil.copy(max(twin.target.glob('*/log/*')), self.files('log')[0])
         self.assertIn('belongs to another lineage', c.restore_error())
@@ -483,8 +478,7 @@ class ThreeMembersTest(TestCase):
         self.follower_with_backup_lease(c.members).put({'after': 'the move'})
         last = c.wait_until_archived(first)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
-        for member in c.members:
-            member.kill()
+        c.kill()
         plan = json.loads(c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', '--dry-run',
                                 '--data-dir', c.work / 'planned', '-w', 'json'))
         for member in c.members:
@@ -525,8 +519,7 @@ class ThreeMembersTest(TestCase):
         for member in others:
             member.launch(*flags)
         saver.start()
-        saver.put({'before': 'the gap'})
-        before = c.wait_until_archived(saver)
+        before = c.save(saver, {'before': 'the gap'})
         saver.stop()
         others[0].put({f'k{i}': 'v' for i in range(20)})
         # Restart the other members, so that they drop the applied entries from their Raft logs. The
@@ -534,14 +527,11 @@ class ThreeMembersTest(TestCase):
         # snapshot, so the entries that it missed leave a gap in the archived WAL.
         for member in others:
             member.stop()
-        for member in others:
-            member.launch(*flags)
-        self.assertTrue(all(member.wait_ready() for member in others))
+        start_together(others, *flags)
         saver.start()
         c.wait_for_backup(saver)
         self.assertIn('a new timeline begins', saver.log())
-        saver.put({'after': 'the gap'})
-        self.assertEqual(c.wait_until_archived(saver), c.restored_state())
+        self.assertEqual(c.save(saver, {'after': 'the gap'}), c.restored_state())
         self.assertIn(f'the last state before that is revision {before[0]},', c.restore_error('--revision', before[0] + 5))
         self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
 

@@ -18,7 +18,7 @@ import threading
 
 from tests.harness import encode, ignore_cloud_settings, set_bin_dir, wait_until
 from tests.harness.backups import BackupCluster, metric, state
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+from tests.integration.backup.s3_servers import KEYS, FaultyLink, S3Server
 from tests.integration.backup.write_once import WriteOnceLink
 
 
@@ -93,8 +93,7 @@ class Drill:
         self.rng.choice(self.c.members).kill()
 
     def kill_cluster(self):
-        for member in self.c.members:
-            member.kill()
+        self.c.kill()
 
     def kill_backup(self):
         with self.inside_request('(PUT|DELETE) .*/snapshots/'):
@@ -155,7 +154,7 @@ def main():
     parser.add_argument('--write-once', type=float, metavar='SECONDS', help='make each object immutable for this long')
     o = parser.parse_args()
     ignore_cloud_settings()
-    os.environ.update(AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET)
+    os.environ.update(KEYS)
     closing = contextlib.closing
     set_bin_dir(o.bin_dir)
     with (BackupCluster(3) as c, closing(S3Server(c)) as s3,

@@ -9,7 +9,7 @@ import re
 import shutil
 import subprocess
 
-from tests.harness import TestCase, check_output, encode, main, run, wait_until
+from tests.harness import TestCase, check_output, encode, main, start_together, wait_until
 from tests.harness.backups import BackupCluster, enable_auth, everything_on, now, state
 
 ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
@@ -21,11 +21,9 @@ class EtcdTest(TestCase):
         m, = c.members
         m.start('--backup-to=')
         m.put({f'k{i}': 'v' * 500000 for i in range(10)})
-        m.stop()
-        m.start()
+        m.restart()
         states = {'zstd.db': c.wait_until_archived(m)}
-        m.put({'k': 'from the log'})
-        states['unpacked.db'] = c.wait_until_archived(m)
+        states['unpacked.db'] = c.save(m, {'k': 'from the log'})
         m.stop()
         subprocess.run(['zstd', '-qd', *c.target.glob('*/snapshots/*.zst'), '-o', c.work / 'zstd.db'], check=True)
         c.utl('snapshot', 'unpack', c.url, c.work / 'unpacked.db')
@@ -58,13 +56,11 @@ class EtcdTest(TestCase):
         mainstay, *others = c.members
         for member in others:
             member.binary = ETCD
-            member.launch(f'--quota-backend-bytes={1 << 30}')
-        self.assertTrue(all(member.wait_ready() for member in others))
+        start_together(others, f'--quota-backend-bytes={1 << 30}')
         mainstay.start()
         wait_until(lambda: re.search('Reserve: +off until .*: m., m.\n', mainstay.ctl('quota', 'status')), c.logs)
-        self.assertIn('runs etcd', run('mainstayctl', '--endpoints', others[0].address, 'quota', 'list').stderr)
-        wait_until(lambda: re.search(r'(?s)3 of 3 voters.*etcd 3.7.*etcd 3.7',
-                                     run('mainstayctl', '--endpoints', mainstay.address, 'status').stdout), c.logs)
+        self.assertIn('runs etcd', others[0].try_ctl('quota', 'list').stderr)
+        wait_until(lambda: re.search(r'(?s)3 of 3 voters.*etcd 3.7.*etcd 3.7', mainstay.try_ctl('status').stdout), c.logs)
         mainstay.ctl('quota', 'set', 'k', '--keys=1')
         mainstay.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
         self.assertIn('database space exceeded', mainstay.post('kv/put', {'key': encode('k'), 'value': encode('v' * 1_000_000)})[1])
@@ -78,15 +74,14 @@ class EtcdTest(TestCase):
         (saver, *others), flags, c.flags = c.members, c.flags, []
         for member in others:
             member.binary = ETCD
-            member.launch()
-        self.assertTrue(all(member.wait_ready() for member in others))
+        start_together(others)
         saver.start(*flags)
         c.wait_until_archived(saver)
         others[0].put({'by': 'etcd'})
         c.wait_until_archived(saver)
         self.assertRegex(saver.ctl('backup', 'now'), f'Revision: {state(others[0])[0]}\n')
         self.assertIn('Not included: m2 runs etcd', saver.ctl('backup', 'status'))
-        self.assertIn('runs etcd', run('mainstayctl', '--endpoints', others[0].address, 'backup', 'now').stderr)
+        self.assertIn('runs etcd', others[0].try_ctl('backup', 'now').stderr)
         early, early_time = state(others[0]), now()
         others[1].call('lease/grant', {'ID': 7, 'TTL': 3})
         others[1].call('kv/put', {'key': encode('expires'), 'value': encode('v'), 'lease': 7})

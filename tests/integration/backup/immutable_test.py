@@ -4,12 +4,11 @@ Tests backups to a bucket whose objects can be neither replaced nor deleted.
 """
 import contextlib
 import os
-import random
 import unittest.mock
 
-from tests.harness import Cluster, TestCase, main, wait_until
+from tests.harness import main, wait_until
 from tests.harness.backups import BackupCluster, metric, state
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, S3Server, error
+from tests.integration.backup.s3_servers import KEYS, S3TestCase, error, fill_before_backups
 from tests.integration.backup.write_once import ALIBABA, CLOUDFLARE, NO_REASON, WriteOnceLink
 
 STEPS = 'backup', 'log', 'prune'
@@ -19,13 +18,9 @@ def failures(member):
     return {step: count for step in STEPS if (count := metric(member, f'failures_total{{step="{step}"}}'))}
 
 
-class ImmutableTest(TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.enterClassContext(unittest.mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET))
-        host = cls.enterClassContext(Cluster(0))
-        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
-        cls.s3.start()
+class ImmutableTest(S3TestCase):
+    def setUp(self):
+        self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
     def backup_cluster(self, size, *flags, **lock):
         self.link = self.enterContext(contextlib.closing(WriteOnceLink(self.s3, **lock)))
@@ -37,13 +32,11 @@ class ImmutableTest(TestCase):
         c = self.backup_cluster(3)
         first = c.start()[0]
         c.wait_until_archived(first)
-        first.put({'a': '1'})
-        before = c.wait_until_archived(first)
+        before = c.save(first, {'a': '1'})
         holder = wait_until(lambda: next((m for m in c.members if metric(m, 'on_duty')), None), c.logs)
         holder.kill()
         survivor = c.running()[0]
-        survivor.put({'b': '2', 'c': '3'})
-        after = c.wait_until_archived(survivor)
+        after = c.save(survivor, {'b': '2', 'c': '3'})
         self.assertEqual(c.restored_state(), after)
         self.assertEqual(c.restored_state('--revision', before[0]), before)
         c.utl('drill', '--from', c.url)
@@ -88,8 +81,7 @@ class ImmutableTest(TestCase):
         m, = c.start()
         c.wait_until_archived(m)
         with c.restored() as copy:
-            copy.stop()
-            copy.start(*c.flags)
+            copy.restart(*c.flags)
             wait_until(lambda: metric(copy, 'revision'), copy.log)
         # The original cluster is idle, so only its lease records show that it is still running.
         records = len(self.link.names('/lease/'))
@@ -101,10 +93,7 @@ class ImmutableTest(TestCase):
             with self.subTest(mebibytes=mebibytes):
                 c = self.backup_cluster(1, refusal=ALIBABA)
                 m, answered = c.members[0], set()
-                m.start('--backup-to=')
-                for i in range(mebibytes):
-                    m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
-                m.stop()
+                fill_before_backups(m, mebibytes)
 
                 def lose_response(request):
                     if request.command in ('PUT', 'POST') and request.path not in answered:
@@ -114,8 +103,7 @@ class ImmutableTest(TestCase):
                 self.link.fault = lose_response
                 m.start()
                 c.wait_for_backup(m)
-                m.put({'k': 'v'})
-                self.assertEqual(c.wait_until_archived(m), c.restored_state())
+                self.assertEqual(c.save(m, {'k': 'v'}), c.restored_state())
                 self.assertEqual((failures(m), self.link.refused['POST'] > 0), ({}, mebibytes > 0))
                 m.stop()
 
@@ -135,8 +123,7 @@ class ImmutableTest(TestCase):
         c.wait_for_backup(m)
         m.put({'a': '1'})
         middle = state(m)
-        m.put({'b': '2'})
-        self.assertEqual(c.wait_until_archived(m), c.restored_state())
+        self.assertEqual(c.save(m, {'b': '2'}), c.restored_state())
         self.assertEqual(c.restored_state('--revision', middle[0]), middle)
         self.assertEqual(failures(m), {'backup': 1, 'log': 1})
         self.assertEqual((len(c.backups()), len(self.link.names('.db.enc'))), (1, 2))

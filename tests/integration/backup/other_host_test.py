@@ -11,7 +11,6 @@ import re
 import shutil
 import signal
 import socket
-import ssl
 import subprocess
 import sys
 import unittest.mock
@@ -21,7 +20,7 @@ from tests.harness.backups import BackupCluster
 from tests.harness.cluster import http_get, tls_context
 from tests.harness.dns import A, dns_server
 from tests.harness.process import wait_until
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+from tests.integration.backup.s3_servers import KEYS, FaultyLink, S3Server
 
 HOSTS = [f'{name}.cluster.test' for name in ('m1', 'm2', 'm3', 's3')]
 RHEL_BUNDLE = 'etc/pki/tls/certs/ca-bundle.crt'
@@ -83,9 +82,8 @@ class OtherHostTest(TestCase):
             member.peer_url = listen.replace('127.0.0.1', host)
         client = self.issue('client', 'root')
         for member in self.c.members:
-            member.tls = tls_context(client / 'ca.crt')
+            member.tls = tls_context(client / 'ca.crt', client / 'client.crt', client / 'client.key')
             member.tls.check_hostname = False  # The harness itself connects by address.
-            member.tls.load_cert_chain(client / 'client.crt', client / 'client.key')
         return client
 
     def use_s3(self):
@@ -94,10 +92,8 @@ class OtherHostTest(TestCase):
         s3.start()
         certificate = self.public_certificate(HOSTS[3])
         shutil.copy(certificate, self.inside(RHEL_BUNDLE))
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(certificate)
-        self.c.configure(self.enterContext(contextlib.closing(FaultyLink(s3, tls))).url.replace('127.0.0.1', HOSTS[3]))
-        self.enterContext(unittest.mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET))
+        self.c.configure(self.enterContext(contextlib.closing(FaultyLink(s3, certificate))).url.replace('127.0.0.1', HOSTS[3]))
+        self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
     def public_certificate(self, *hosts):
         return self_signed_certificate(self.c.work, 'public', dns_names=hosts)

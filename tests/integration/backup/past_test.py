@@ -8,18 +8,11 @@ import subprocess
 import threading
 import unittest
 
-from tests.harness import TIMEOUT_S, TestCase, binary, main, run, wait_until
-from tests.harness.backups import BackupCluster, enable_auth, now, state
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server
+from tests.harness import TIMEOUT_S, TestCase, binary, main, wait_until
+from tests.harness.backups import BackupCluster, enable_auth, moment, state
+from tests.integration.backup.s3_servers import KEYS, FaultyLink, S3Server
 
 WEB = '/registry/deployments/shop/web'
-
-
-def moment():
-    """Returns a time after all finished writes and before all later ones."""
-    start = now()[:23]
-    wait_until(lambda: now()[:23] > start, interval=0.001)
-    return start + '999Z'
 
 
 def stored(kind, manager, spec, status=0, **metadata):
@@ -45,8 +38,7 @@ class PastTest(TestCase):
         self.m.ctl('backup', 'now')
 
     def ctl(self, *arguments, code=0, **variables):
-        done = run('mainstayctl', '--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s',
-                   *arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables)
+        done = self.m.try_ctl(*arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables)
         self.assertEqual((done.returncode, list(self.c.scratch.iterdir())), (code, []), done)
         return done
 
@@ -108,14 +100,12 @@ class PastTest(TestCase):
 
     def test_the_listed_time_of_a_write_selects_that_write(self):
         self.start()
-        self.m.stop()
-        self.m.start('--backup-to=')  # A segment that began during the write would give it a later time.
+        self.m.restart('--backup-to=')  # A segment that began during the write would give it a later time.
         self.m.put({'k': 'one'})
         listed = self.ctl('history', 'k').stdout.splitlines()[-1].split()[1]
         self.m.put({'k': 'two'})
         self.compact()
-        self.m.stop()
-        self.m.start()
+        self.m.restart()
         self.assertEqual(self.ctl('get', 'k', '--at', listed).stdout, 'k\none\n')
 
     def test_a_namespace_shows_the_edits_without_the_noise(self):
@@ -147,8 +137,7 @@ class PastTest(TestCase):
         self.start()
         self.m.put({'k': 'old'})
         then = moment()
-        self.m.put({'k': 'last'})
-        self.c.wait_until_archived(self.m)
+        self.c.save(self.m, {'k': 'last'})
         self.m.stop()
         parent, = self.c.lineages()
         self.m.dir = self.c.work / 'restored'
@@ -165,7 +154,7 @@ class PastTest(TestCase):
         s3.start()
         link = self.enterContext(contextlib.closing(FaultyLink(s3)))
         self.c.configure(link.url)
-        self.m.environment = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
+        self.m.environment = KEYS
         self.start()
         self.m.put({'k': 'old', 'other': ''})
         self.m.ctl('del', 'k')

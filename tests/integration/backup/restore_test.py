@@ -10,8 +10,9 @@ import shlex
 import shutil
 import subprocess
 
-from tests.harness import TestCase, encode, main, run, wait_until
+from tests.harness import TestCase, encode, main, run, start_together, wait_until
 from tests.harness.backups import BackupCluster, now, state
+from tests.harness.member_state import files
 
 BUMP = 1_000_000_000
 
@@ -20,15 +21,13 @@ class RestoreTestCase(TestCase):
     size = 1
 
     def setUp(self):
-        self.c = self.enterContext(BackupCluster(self.size))
+        self.c = self.enterContext(BackupCluster(self.size, encrypted=True))
         self.m = self.c.members[0]
-        self.c.configure(self.c.url, access=('--backup-key-file', self.c.key_file))
         self.variables = {'MAINSTAY_BACKUP_TO': self.c.url, 'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file)}
         self.c.wait_until_archived(self.c.start()[0])
 
     def save(self, pairs):
-        self.m.put(pairs)
-        return self.c.wait_until_archived(self.m)
+        return self.c.save(self.m, pairs)
 
     def attempt(self, *arguments, **variables):
         """Runs mainstayutl with the backup settings in its environment instead of its flags."""
@@ -58,18 +57,13 @@ class RestoreTestCase(TestCase):
 
     def lose_all_members(self):
         for member in self.c.members:
-            member.kill()
-            shutil.rmtree(member.dir)
+            member.lose_disk()
 
     def env_file(self, member, *lines):
         """Writes the member's settings to NAME.env, and returns the path."""
         path = self.c.work / f'{member.name}.env'
         path.write_text('\n'.join([f'ETCD_NAME={member.name}', f'ETCD_DATA_DIR={member.dir}', *lines]))
         return path
-
-
-def contents_of(directory):
-    return {path: path.read_bytes() for path in directory.rglob('*') if path.is_file()}
 
 
 class SourceTest(RestoreTestCase):
@@ -186,10 +180,10 @@ class OneMemberTest(RestoreTestCase):
         self.assertIn('ETCD_CONFIG_FILE is set', self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'))
         self.assertIn('a member is running in', self.error('restore', '--data-dir', m.dir))
         m.kill()
-        before = contents_of(m.dir)
+        before = files(m.dir)
         self.assertIn('move the old directory aside', self.error('restore', '--data-dir', m.dir))
         self.assertIn('move the old directory aside', self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(m.wal)))
-        self.assertEqual(contents_of(m.dir), before)
+        self.assertEqual(files(m.dir), before)
 
     def test_a_directory_is_never_guessed_from_the_current_directory(self):
         data, wal = self.c.work / 'data', self.c.work / 'wal'
@@ -237,8 +231,7 @@ class OneMemberTest(RestoreTestCase):
     def test_members_that_changed_after_the_restored_time_must_be_listed(self):
         m = self.m
         revision = self.save({'k': 'v'})[0]
-        m.stop()
-        m.start('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
+        m.restart('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
         self.save({'k': 'later'})
         wait_until(lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log)
         self.assertRegex(self.error('restore', '--dry-run', '--data-dir=new', '--revision', revision),
@@ -344,10 +337,10 @@ class ThreeMembersTest(RestoreTestCase):
         self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
         c.wait_until_archived(self.m)
         self.lose_all_members()
-        target = contents_of(c.target)
+        target = files(c.target)
         self.assertEqual([self.utl(*shlex.split(command)).split('\n')[0] for command in commands],
                          [f'Restored member {member.name}.' for member in c.members])
-        self.assertEqual(contents_of(c.target), target)
+        self.assertEqual(files(c.target), target)
         for member in c.start():
             self.assertEqual((state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'}))
             self.assertNotIn('leases', member.call('lease/leases', {}))
@@ -360,8 +353,7 @@ class ThreeMembersTest(RestoreTestCase):
         *early, late = c.members
         for member in early:
             self.utl('restore', '--plan', plan, '--env-file', self.env_file(member))
-            member.launch()
-        self.assertTrue(all(member.wait_ready() for member in early), c.logs())
+        start_together(early)
         restored = c.wait_for_backup(self.m)
         self.assertNotIn('including lineage', self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)))
         late.start()

@@ -4,8 +4,9 @@ import os
 import pty
 import subprocess
 
-from tests.harness import TIMEOUT_S, main, run
-from tests.integration.backup.undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted, field
+from tests.harness import main
+from tests.harness.protobuf import field
+from tests.integration.backup.undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted
 
 
 def secret(password):
@@ -18,12 +19,9 @@ def widget(**metadata):
 
 
 class RevertTest(UndeleteTestCase):
-    def arguments(self, *arguments):
-        return ['--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', 'revert', *map(str, arguments)]
-
     def revert(self, *arguments, code=0):
         """Returns all output, without the line breaks."""
-        done = run('mainstayctl', *self.arguments(*arguments), stdin=subprocess.DEVNULL, env=ENVIRONMENT)
+        done = self.m.try_ctl('revert', *arguments, stdin=subprocess.DEVNULL, env=ENVIRONMENT)
         self.assertEqual(done.returncode, code, done)
         return ' '.join((done.stdout + done.stderr).split())
 

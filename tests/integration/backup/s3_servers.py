@@ -4,6 +4,7 @@ S3Server runs SeaweedFS if MAINSTAY_WEED names its binary, and otherwise the min
 in front of either server injects faults. Running this file with the arguments DIRECTORY PORT starts the minimal
 server.
 """
+import base64
 import contextlib
 import hashlib
 import hmac
@@ -12,18 +13,20 @@ import http.server
 import json
 import os
 import pathlib
+import random
 import re
 import shutil
 import subprocess
 import sys
-import threading
 import time
 import urllib.parse
 import uuid
 
-from tests.harness import TIMEOUT_S, Process, wait_until
+from tests.harness import TIMEOUT_S, Cluster, Process, TestCase, encode, wait_until
+from tests.harness.servers import Background, server_context
 
 KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
+KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
 
 
 def authorization(method, target, headers, key_id=KEY_ID, secret=SECRET, region_and_service='us-east-1/s3'):
@@ -52,6 +55,11 @@ def xml(name, *children):
 
 def error(status, code, message=''):
     return status, xml('Error', xml('Code', code), xml('Message', message))
+
+
+def refuse(request, status=403, code='AccessDenied'):
+    request.read_body()
+    return error(status, code)
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -203,28 +211,43 @@ class Relay(Handler):
         return self.server.fault(self) or self.forward()
 
 
-class FaultyLink(http.server.ThreadingHTTPServer):
+class FaultyLink(Background, http.server.ThreadingHTTPServer):
     """An HTTP proxy in front of an S3 server that calls `fault(request)` for each request.
 
     The hook may block, raise ConnectionError, or return the arguments for reply(). If it returns a false value, the
-    request is forwarded.
+    request is forwarded. With a `certificate`, the link serves HTTPS.
     """
 
-    def __init__(self, behind, tls=None):
+    def __init__(self, behind, certificate=None):
         super().__init__(('127.0.0.1', 0), Relay)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        if certificate:
+            self.socket = server_context(certificate).wrap_socket(self.socket, server_side=True)
         self.behind = behind
         self.heal()
-        self.url = f's3://{BUCKET}/a prefix+/{uuid.uuid4().hex}?endpoint=http{"s" if tls else ""}://127.0.0.1:{self.server_port}'
-        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        self.url = f's3://{BUCKET}/a prefix+/{uuid.uuid4().hex}?endpoint=http{"s" if certificate else ""}://127.0.0.1:{self.server_port}'
+        self.start()
 
     def heal(self):
         self.fault = lambda request: None
 
-    def close(self):
-        self.shutdown()
-        self.server_close()
+
+class S3TestCase(TestCase):
+    """Runs one S3 server for all tests of the class."""
+
+    @classmethod
+    def setUpClass(cls):
+        host = cls.enterClassContext(Cluster(0))
+        cls.s3 = host.close_later(S3Server(host))
+        cls.s3.start()
+
+
+def fill_before_backups(member, mebibytes):
+    """Gives a stopped member incompressible data. Six mebibytes are enough for a multipart upload."""
+    member.start('--backup-to=')
+    for i in range(mebibytes):
+        value = random.Random(i).randbytes(1 << 20)
+        member.call('kv/put', {'key': encode(f'large{i}'), 'value': base64.b64encode(value).decode()})
+    member.stop()
 
 
 if __name__ == '__main__':

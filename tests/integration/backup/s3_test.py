@@ -8,22 +8,15 @@ import os
 import pathlib
 import random
 import re
-import ssl
 import threading
 import unittest.mock
 
-from tests.harness import Cluster, TestCase, main, run, self_signed_certificate, wait_until
+from tests.harness import main, run, self_signed_certificate, wait_until
 from tests.harness.backups import BackupCluster, metric, state
-from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3Server, error
+from tests.integration.backup.s3_servers import KEYS, KEY_ID, SECRET, FaultyLink, S3TestCase, error, fill_before_backups, refuse
 
 
-class S3Test(TestCase):
-    @classmethod
-    def setUpClass(cls):
-        host = cls.enterClassContext(Cluster(0))
-        cls.s3 = cls.enterClassContext(contextlib.closing(S3Server(host)))
-        cls.s3.start()
-
+class S3Test(S3TestCase):
     def setUp(self):
         self.link = self.enterContext(contextlib.closing(FaultyLink(self.s3)))
         self.c = self.enterContext(BackupCluster(1))
@@ -35,16 +28,8 @@ class S3Test(TestCase):
         self.credentials.write_text(f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key={secret}\n'
                                     '[other]\naws_secret_access_key = no\n')
 
-    def fill(self, mebibytes):
-        self.m.start('--backup-to=')
-        for i in range(mebibytes):
-            self.m.ctl('put', f'large{i}', input=random.Random(i).randbytes(1 << 20), text=False)
-        self.m.stop()
-
     def test_the_contract_of_all_targets(self):
-        env = {'MAINSTAY_TEST_S3_URL': self.link.url, 'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
-        with unittest.mock.patch.dict(os.environ, env):
-            done = run('objstore_test', '--gtest_filter=*TargetContractTest*')
+        done = run('objstore_test', '--gtest_filter=*TargetContractTest*', env=os.environ | KEYS | {'MAINSTAY_TEST_S3_URL': self.link.url})
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertRegex(done.stdout, r'OK \] .*/S3')
 
@@ -64,10 +49,8 @@ class S3Test(TestCase):
 
     def test_https_with_credentials_from_the_environment(self):
         cert = self_signed_certificate(self.c.work, 's3')
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(cert)
-        link = self.enterContext(contextlib.closing(FaultyLink(self.s3, tls)))
-        self.enterContext(unittest.mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID=KEY_ID, AWS_SECRET_ACCESS_KEY=SECRET))
+        link = self.enterContext(contextlib.closing(FaultyLink(self.s3, cert)))
+        self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
         self.c.configure(f'{link.url}&ca-file={cert}')
         self.m.start()
         self.c.wait_until_archived(self.m)
@@ -75,7 +58,7 @@ class S3Test(TestCase):
         self.assertIn('certificate', self.c.restore_error('--from', link.url))
 
     def test_a_full_bucket_loses_no_backup_and_no_revision(self):
-        self.fill(2)
+        fill_before_backups(self.m, 2)
         self.m.start('--backup-every=1s', '--backup-keep=1s')
         before = self.c.wait_until_archived(self.m)
         self.addCleanup(self.s3.set_full, False)
@@ -97,7 +80,7 @@ class S3Test(TestCase):
         self.assertEqual(self.c.restored_state('--revision', during[0]), during)
 
     def test_a_multipart_upload_survives_a_disconnect_in_every_request_and_every_response(self):
-        self.fill(6)
+        fill_before_backups(self.m, 6)
         attempts = collections.Counter()
 
         def cut(request):
@@ -114,7 +97,7 @@ class S3Test(TestCase):
         self.assertEqual(metric(self.m, 'failures_total{step="backup"}'), 0)
 
     def test_a_slow_link_delays_neither_compaction_nor_shutdown_and_leaves_no_partial_upload(self):
-        self.fill(6)
+        fill_before_backups(self.m, 6)
         uploading, finished = threading.Event(), threading.Event()
         self.addCleanup(finished.set)
 
@@ -144,7 +127,7 @@ class S3Test(TestCase):
     def test_a_wal_backlog_is_archived_in_small_segments_over_a_slow_link(self):
         self.m.start()
         self.c.wait_until_archived(self.m)
-        self.link.fault = lambda request: (request.read_body(), error(503, 'SlowDown'))[1]
+        self.link.fault = lambda request: refuse(request, 503, 'SlowDown')
         self.m.put({f'k{i}': random.Random(i).randbytes(100000).hex() for i in range(4)})
         sizes = []
 

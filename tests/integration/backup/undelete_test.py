@@ -12,7 +12,9 @@ import subprocess
 import zlib
 
 from tests.harness import TIMEOUT_S, TestCase, encode, main, run, wait_until
-from tests.harness.backups import BackupCluster, enable_auth, now, state
+from tests.harness.backups import BackupCluster, enable_auth, moment, state
+from tests.harness.member_state import crc32c_update
+from tests.harness.protobuf import field, varint
 
 NAMESPACE = '/registry/namespaces/shop'
 ACCOUNT = '/registry/serviceaccounts/shop/default'
@@ -21,18 +23,6 @@ REPLICA_SET = '/registry/replicasets/shop/web-1'
 POD = '/registry/pods/shop/web-1-a'
 MANAGER_LEASE = '/registry/leases/kube-system/kube-controller-manager'
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith('ETCD')}
-
-
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
-def field(number, value):
-    """Encodes one protobuf field."""
-    if isinstance(value, int):
-        return varint(number << 3) + varint(value)
-    value = value.encode() if isinstance(value, str) else value
-    return varint(number << 3 | 2) + varint(len(value)) + value
 
 
 def stored(uid, owner=None, terminating=False, spec=b''):
@@ -53,17 +43,14 @@ def encrypted(value):
 
 
 def compressed(value, algorithm=1):
-    head, body, crc = b'\0k8s' + bytes([algorithm]), varint(len(value)) + zlib.compress(value)[2:-4], 0xFFFFFFFF
-    for byte in head + body:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    head, body = b'\0k8s' + bytes([algorithm]), varint(len(value)) + zlib.compress(value)[2:-4]
+    crc = crc32c_update(0xFFFFFFFF, head + body)
     return head + (crc ^ 0xFFFFFFFF).to_bytes(4, 'little') + body
 
 
 class UndeleteTestCase(TestCase):
-    def start(self, *flags, backups=False):
-        self.c = self.enterContext(BackupCluster(1))
+    def start(self, *flags, backups=False, encrypted=False):
+        self.c = self.enterContext(BackupCluster(1, encrypted))
         self.m, = self.c.members
         if not backups:
             self.c.flags = ['--unsafe-no-fsync']
@@ -208,22 +195,16 @@ class KeysTest(UndeleteTestCase):
         self.start('--max-request-bytes=4000000')
         self.put({'/p/a': 'a', '/p/large': 'x' * 30000, '/p/huge': 'x' * 2200000, '/p/z': 'z'})
         self.delete_prefix('/p/')
-        self.m.stop()
-        self.m.start('--max-request-bytes=20000')
+        self.m.restart('--max-request-bytes=20000')
         done = self.attempt('/p/', '--prefix', '--yes')
         self.assertEqual((done.returncode, list(self.live())), (1, ['/p/a', '/p/z']), done.stderr)
         for key in ('/p/large', '/p/huge'):
             self.assertIn(f'{key}: it is too large', done.stdout)
-        self.m.stop()
-        self.m.start('--max-request-bytes=4000000')
+        self.m.restart('--max-request-bytes=4000000')
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], ['/p/large', '/p/huge'])
 
     def test_only_root_undeletes_from_encrypted_backups_if_authentication_is_enabled(self):
-        self.c = self.enterContext(BackupCluster(1))
-        self.m, = self.c.members
-        self.c.configure(self.c.url, access=('--backup-key-file', str(self.c.key_file)))
-        self.m.start()
-        self.c.wait_for_backup(self.m)
+        self.start(backups=True, encrypted=True)
         self.m.call('auth/user/add', {'name': 'app', 'password': 'secret'})
         self.m.call('auth/role/add', {'name': 'app'})
         self.m.ctl('role', 'grant-permission', 'app', 'readwrite', '/', '--prefix')
@@ -248,8 +229,7 @@ class KeysTest(UndeleteTestCase):
         prefix = ('/p/', '--prefix', '--dry-run')
         self.assertEqual(self.undelete(*prefix, '--gap=0s')['restored'], ['/p/c'])
         self.assertEqual(self.undelete(*prefix, '--gap=1h')['restored'], ['/p/a', '/p/b', '/p/c'])
-        self.m.stop()
-        self.m.start('--backup-to=')
+        self.m.restart('--backup-to=')
         partial = self.undelete(*prefix, '--gap=1h')
         self.assertEqual(partial['restored'], ['/p/b', '/p/c'])
         self.assertRegex(partial['notes'], 'may have begun.*backups would have had the answer')
@@ -259,32 +239,30 @@ class KeysTest(UndeleteTestCase):
         self.start('--backup-every=1s', '--backup-keep=1000s', backups=True)
         self.put({'/a': 'first'})
         first = self.revision()
-        between = now()
-        wait_until(lambda: now()[:22] > between[:22])  # The store records times in milliseconds.
+        between = moment()
         self.put({'/a': 'last'})
         self.delete('/a')
         for _ in range(2):
             self.compact()
             self.c.wait_for_backup(self.m)
-        for moment in ((), ('--revision', first)):
-            self.assertIn('the backups', self.undelete('/a', *moment, '--dry-run')['source'])
-        for moment, value in (((), b'last'), (('--revision', first), b'first')):
-            self.assertNotIn('"level"', self.attempt('/a', *moment, '--dry-run', '--from', self.c.url).stderr)
-            self.assertIn('the backups', self.undelete('/a', *moment, MAINSTAY_BACKUP_TO=self.c.url)['source'])
+        for flags in ((), ('--revision', first)):
+            self.assertIn('the backups', self.undelete('/a', *flags, '--dry-run')['source'])
+        for flags, value in (((), b'last'), (('--revision', first), b'first')):
+            self.assertNotIn('"level"', self.attempt('/a', *flags, '--dry-run', '--from', self.c.url).stderr)
+            self.assertIn('the backups', self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.c.url)['source'])
             self.assertEqual(self.values(), {'/a': value})
             self.delete('/a')
-        self.assertEqual(self.undelete('/a', '--at', between[:22] + '9Z', '--from', self.c.url)['revision'], first)
+        self.assertEqual(self.undelete('/a', '--at', between, '--from', self.c.url)['revision'], first)
 
     def test_without_archived_wal_a_key_comes_from_the_last_backup_that_has_it(self):
         self.start('--backup-every=1s', '--backup-keep=1000s', '--backup-keep-log=0', backups=True)
         self.put({'/p/a': 'a'})
         saved = self.c.wait_for_backup(self.m)[0]
-        self.m.stop()
-        self.m.start('--backup-to=')
+        self.m.restart('--backup-to=')
         self.delete('/p/a')
         self.compact()
-        for moment in ((), ('--revision', saved), ('--at=-1h',)):
-            self.assertRegex(self.refusal('/p/a', *moment), 'compacted.* backups would have had the answer.* --backup-to')
+        for flags in ((), ('--revision', saved), ('--at=-1h',)):
+            self.assertRegex(self.refusal('/p/a', *flags), 'compacted.* backups would have had the answer.* --backup-to')
         self.assertIn(f'add --revision {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
         self.assertIn('The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes'])
         self.assertEqual(self.values(), {'/p/a': b'a'})
@@ -363,8 +341,7 @@ class SpaceTest(UndeleteTestCase):
             (plan / name).write_bytes(intact[:-1] + b'!')
             self.assertIn('is damaged', self.refusal('/p/', '--prefix'))
             (plan / name).write_bytes(intact)
-        self.m.stop()
-        self.m.start('--data-dir', str(self.c.work / 'other'))  # The cluster ID stays the same.
+        self.m.restart('--data-dir', str(self.c.work / 'other'))  # The cluster ID stays the same.
         self.assertIn('no deletion was found', self.refusal('/p/', '--prefix'))
 
 

@@ -74,8 +74,7 @@ def kill_soon(rng, process, within_s):
 def restore(rng, member):
     snapshot = member.cluster.work / 'snapshot.db'
     member.ctl('snapshot', 'save', snapshot)
-    member.kill()
-    shutil.rmtree(member.dir)
+    member.lose_disk()
     arguments = ['snapshot', 'restore', snapshot, *member.identity_flags()]
     with subprocess.Popen([binary('mainstayutl'), *arguments], stderr=subprocess.PIPE) as process:
         process.stderr.readline()  # Waits until the restore has begun.
@@ -100,8 +99,7 @@ def one_round(rng, cluster, written):
         restore(rng, member)
     earlier = files_of(member)
     if rng.random() < 0.3:  # A clean shutdown flushes the store, which creates SST files.
-        member.stop()
-        member.start()
+        member.restart()
     write()
     member.kill()
     hit = damage(rng, member, earlier)

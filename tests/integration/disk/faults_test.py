@@ -8,21 +8,15 @@ import http.client
 import os
 import pathlib
 import random
-import re
 import shutil
-import socket
 import tarfile
 
-from tests.harness import TIMEOUT_S, TestCase, check_output, encode, http2, main, run, wait_until
+from tests.harness import TestCase, check_output, encode, http2, main, run, start_together, wait_until
 from tests.harness.member_state import crc32c_update, files
 
 
 def pairs(prefix, count, size=100):
     return {f'{prefix}{i}': 'v' * size for i in range(count)}
-
-
-def lineage_id(member):
-    return wait_until(lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', member.metrics()), member.log)[1]
 
 
 def zero_a_block(path):
@@ -37,10 +31,8 @@ def repair_wal(member, *flags):
 
 def stall_range(member):
     """Requests all keys over gRPC, but never extends the initial flow-control window of 65,535 bytes."""
-    connection = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
-    connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/Range', bytes([0x0a, 1, 0, 0x12, 1, 0])))
-    with connection.makefile('rb') as response:
-        assert len(response.read(32768)) == 32768
+    _, response = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/Range', bytes([0x0a, 1, 0, 0x12, 1, 0])))
+    assert len(response.read(32768)) == 32768
 
 
 class DiskFaultTest(TestCase):
@@ -111,8 +103,7 @@ class DiskFaultTest(TestCase):
         leader, follower, _ = self.cluster(3).start()
         wait_until(lambda: (leader.dir / 'member' / 'members.copy').read_text().count('clientURLs') == 3, leader.log)
         leader.stop()
-        follower.kill()
-        shutil.rmtree(follower.dir)
+        follower.lose_disk()
         shutil.copytree(leader.dir, follower.dir)
         self.assertRegex(follower.startup_error(), f'directory of member {leader.name} .* flags are those of member {follower.name}')
 
@@ -137,8 +128,7 @@ class DiskFaultTest(TestCase):
         held = leader.call('lock/lock', {'name': encode('lock')})
         follower.contents()
         # Restart the follower to empty its caches, so that the read below goes to the damaged file.
-        follower.stop()
-        follower.start()
+        follower.restart()
         waiter = follower.begin_call('lock/lock', {'name': encode('lock')})
         wait_until(lambda: len(leader.contents()) == 3, leader.log)
         wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
@@ -164,8 +154,7 @@ class DiskFaultTest(TestCase):
         leader.put({'first': os.urandom(50000).hex(), **pairs('large', 24, 1 << 20)})
         follower.contents()
         # Restart the follower to empty its caches, so that the read below goes to the damaged file.
-        follower.stop()
-        follower.start()
+        follower.restart()
         snapshot = follower.begin_call('maintenance/snapshot', {}).getresponse()
         self.assertIn(b'"blob"', snapshot.readline())
         stall_range(follower)
@@ -230,8 +219,7 @@ class DiskFaultTest(TestCase):
             odd.ctl('snapshot', 'save', snapshot)
         for odd_snapshot in None, snapshots[0]:
             for member in cluster.members:
-                member.kill()
-                shutil.rmtree(member.dir)
+                member.lose_disk()
             if odd_snapshot:
                 check_output('mainstayutl', 'snapshot', 'restore', odd_snapshot, *odd.identity_flags())
             odd.launch()
@@ -243,8 +231,7 @@ class DiskFaultTest(TestCase):
             self.assertTrue(restored[0].wait_ready())
             self.assertEqual(restored[0].contents(), written)
             self.assertNotIn('ready to serve', odd.log())
-        odd.kill()
-        shutil.rmtree(odd.dir)
+        odd.lose_disk()
         odd.start('--initial-cluster-state', 'existing')
         self.assertEqual(odd.contents(), written)
 
@@ -255,17 +242,16 @@ class DiskFaultTest(TestCase):
         saved = old.put(pairs('saved', 5))
         old.ctl('snapshot', 'save', snapshot)
         old.put(pairs('later', 100))
-        old_id = lineage_id(old)
+        old_id = old.lineage_id()
         for member in cluster.members:
             member.stop()
         for member in restored:
             shutil.rmtree(member.dir)
             check_output('mainstayutl', 'snapshot', 'restore', snapshot, *member.identity_flags(),
                          '--bump-revision=1000000000', '--mark-compacted')
-            member.launch()
-        self.assertTrue(restored[0].wait_ready() and restored[1].wait_ready())
+        start_together(restored)
         written = saved | restored[0].put(pairs('new', 20))
-        new_id = lineage_id(restored[0])
+        new_id = restored[0].lineage_id()
         self.assertNotEqual(new_id, old_id)
         old.launch()
         self.assertTrue(old.wait_for_log('refusing a member of another lineage'))
@@ -281,7 +267,7 @@ class DiskFaultTest(TestCase):
         old.stop()
         shutil.rmtree(old.dir)
         old.start('--initial-cluster-state', 'existing')
-        self.assertEqual((old.contents(), lineage_id(old)), (written, new_id))
+        self.assertEqual((old.contents(), old.lineage_id()), (written, new_id))
         self.assertIn('mainstay_history_refused_peers 0', restored[0].metrics())
 
     def test_members_without_a_lineage_id_agree_on_one(self):
@@ -289,7 +275,7 @@ class DiskFaultTest(TestCase):
         for member in cluster.start():
             member.stop()
             (member.dir / 'member' / 'history').unlink()
-        self.assertEqual(len({lineage_id(member) for member in cluster.start()}), 1)
+        self.assertEqual(len({member.lineage_id() for member in cluster.start()}), 1)
 
     def test_promotion_through_the_peer_port_requires_root(self):
         member, = self.cluster(1, '--bcrypt-cost=4').start()
@@ -334,8 +320,7 @@ class DiskFaultTest(TestCase):
         older = shutil.copytree(follower.dir, follower.cluster.work / 'older')
         follower.start()
         written = follower.put(pairs('k', 5))
-        follower.kill()
-        shutil.rmtree(follower.dir)
+        follower.lose_disk()
         older.rename(follower.dir)
         self.assertRegex(follower.startup_error(), 'older than what the member has acknowledged.*--replace')
         follower.start()

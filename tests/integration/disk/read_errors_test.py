@@ -56,8 +56,7 @@ class Fixture(TestCase):
         self.written = members[0].put({'a': 'first', 'b': 'second'})
         for member in members:  # Restarts one at a time, so that no member falls behind and receives a snapshot.
             catch_up(member)
-            member.stop()
-            member.start()
+            member.restart()
         for member in members:
             catch_up(member)
         return sorted(members, key=lambda member: not member.is_leader())
@@ -90,8 +89,7 @@ class ReadErrorTest(Fixture):
 
     def test_a_member_restarts_itself_when_read_errors_keep_blocking_an_entry(self):
         member, = self.members_with_values_on_disk(1)
-        member.stop()
-        member.start('--force-new-cluster')
+        member.restart('--force-new-cluster')
         fail_reads(member, 'eio', '.rec')
         member.begin_call('kv/put', {'key': encode('b'), 'value': encode('third'), 'prev_kv': True})
         self.assertTrue(member.wait_for_log('failed to read the data directory; trying again'), member.log())
@@ -141,8 +139,7 @@ class ReadErrorTest(Fixture):
         member.begin_call('maintenance/defragment', {}).getresponse()
         self.assertFalse(control_file(member).exists())
         member.call('maintenance/defragment', {})
-        member.stop()
-        member.start()
+        member.restart()
         self.assert_no_data_was_discarded(member)
 
     def test_a_flush_waits_until_it_can_read_its_new_sst_file(self):
@@ -162,8 +159,7 @@ class ReadErrorTest(Fixture):
     def test_a_rocksdb_compaction_that_fails_does_not_stop_writes(self):
         member, = self.members_with_values_on_disk(1)
         member.put({'b': 'third'})
-        member.stop()
-        member.start()
+        member.restart()
         # Hash the store so that RocksDB opens all SST files now. The injected error then hits the
         # RocksDB compaction rather than the opening of a file.
         member.call('maintenance/hashkv', {})

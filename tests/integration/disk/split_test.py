@@ -7,9 +7,8 @@ import contextlib
 import http.client
 import json
 import os
-import shutil
 
-from tests.harness import TestCase, check_output, main, wait_until
+from tests.harness import TestCase, check_output, main, paused, start_together, wait_until
 from tests.harness.cluster import READY
 
 FORCE = '--force-new-cluster'
@@ -18,20 +17,6 @@ REJOINING = 'rejoining the cluster instead of creating a new one'
 
 def initial_cluster(*members):
     return ['--initial-cluster', ','.join(f'{m.name}={m.peer_url}' for m in members)]
-
-
-def lose_disk(member):
-    member.kill()
-    shutil.rmtree(member.dir, ignore_errors=True)
-
-
-@contextlib.contextmanager
-def paused(*members):
-    for member in members:
-        member.pause()
-    yield
-    for member in members:
-        member.resume()
 
 
 def exit_error(member):
@@ -43,7 +28,6 @@ def exit_error(member):
 def grow(first, *others):
     """Adds the members one at a time. As under kubeadm, each one's flags list only the members of that time."""
     for count, member in enumerate(others, 1):
-        lose_disk(member)
         first.call('cluster/member/add', {'peerURLs': [member.peer_url]})
         for earlier in others[:count - 1]:
             earlier.contents()  # The new member may ask any member, so all must have applied the change.
@@ -70,7 +54,7 @@ class SplitTestCase(TestCase):
         self.assertEqual(member.contents(), written)
 
     def check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(self, founder, m2, m3, written):
-        lose_disk(founder)
+        founder.lose_disk()
         with paused(m2, m3):
             founder.start()
             founder.put({'stray': 'v'})
@@ -85,25 +69,25 @@ class SplitTestCase(TestCase):
 class SplitTest(SplitTestCase):
     def test_each_member_of_a_grown_cluster_returns_from_a_lost_disk_with_its_old_flags(self):
         founder, *others, written = self.grown()
-        lose_disk(founder)
+        founder.lose_disk()
         founder.launch('--wal-dir', founder.cluster.work / 'wal')
         self.assert_rejoins(founder, written)
         founder.expect_log('the Raft log is complete again')
         for member in others:
-            lose_disk(member)
+            member.lose_disk()
             member.start()
             self.assertEqual(member.contents(), written)
             member.expect_log('the Raft log is complete again')
 
     def test_a_member_returns_although_an_upgrade_has_left_only_itself_in_its_flags(self):
         _, m2, _, written = self.grown()
-        lose_disk(m2)
+        m2.lose_disk()
         m2.launch(*initial_cluster(m2), '--initial-cluster-state=new')
         self.assert_rejoins(m2, written)
 
     def test_a_new_token_creates_a_new_cluster_that_the_old_one_does_not_disturb(self):
         founder, m2, _, written = self.grown()
-        lose_disk(founder)
+        founder.lose_disk()
         founder.start('--initial-cluster-token=new')
         m2.expect_log('cluster ID mismatch')
         self.assertEqual((founder.contents(), m2.contents()), ({}, written))
@@ -111,9 +95,8 @@ class SplitTest(SplitTestCase):
     def test_emptied_members_do_not_create_a_cluster_beside_a_forced_or_restored_one(self):
         m1, m2, m3 = self.cluster(3).start()
         for member in m2, m3:
-            lose_disk(member)
-        m1.stop()
-        m1.start(FORCE)
+            member.lose_disk()
+        m1.restart(FORCE)
         self.assertRegex(m2.startup_error(), 'was removed from the running cluster.*--join')
         m1.stop()
         check_output('mainstayutl', 'snapshot', 'restore', m1.dir.rename(m1.cluster.work / 'source'), *m1.identity_flags())
@@ -134,7 +117,7 @@ class SplitTest(SplitTestCase):
         m1, m2, m3 = self.cluster(3).start()
         written = m1.put({'old': 'v'})
         m2.contents()
-        lose_disk(m1)
+        m1.lose_disk()
         with paused(m3):
             self.assertIn('has already been bootstrapped', m1.startup_error())
         m1.launch()
@@ -149,7 +132,7 @@ class SplitTest(SplitTestCase):
 
     def test_a_founder_that_is_reached_late_rejoins_if_nobody_has_written_to_it(self):
         founder, m2, m3, written = self.grown()
-        lose_disk(founder)
+        founder.lose_disk()
         with paused(m2, m3):
             founder.start()
         founder.expect_log('restarting the member')
@@ -160,7 +143,7 @@ class SplitTest(SplitTestCase):
 
     def test_a_founder_remembers_a_peer_that_has_no_quorum(self):
         founder, m2, _ = self.grown(2)
-        lose_disk(founder)
+        founder.lose_disk()
         founder.launch()
         self.assertIn('has already been bootstrapped', exit_error(founder))
         m2.kill()
@@ -179,8 +162,7 @@ class SplitTest(SplitTestCase):
     def test_members_that_were_forced_out_stop_and_stay_stopped(self):
         forced, *others = self.cluster(3).start()
         written = forced.put({'old': 'v'})
-        forced.stop()
-        forced.start(FORCE, '--force-new-cluster-despite-quorum')
+        forced.restart(FORCE, '--force-new-cluster-despite-quorum')
         for member in others:
             self.assertRegex(exit_error(member), 'restored or forced without this member.*bootstrapped.*forced.*--join')
         self.assertEqual(forced.contents(), written)
@@ -196,6 +178,8 @@ class SplitTest(SplitTestCase):
         m1, m2, m3 = self.cluster(3).start()
         for member in m1, m2, m3:
             member.stop()
+        for member in m2, m3:
+            member.lose_disk()
         m1.start(FORCE)
         grow(m1, m2, m3)
         written = m1.put({'old': 'v'})
@@ -223,7 +207,7 @@ class SplitTest(SplitTestCase):
         snapshot = founder.cluster.work / 'snapshot.db'
         founder.ctl('snapshot', 'save', snapshot)
         founder.put({'mistake': 'v'})
-        lose_disk(founder)
+        founder.lose_disk()
         check_output('mainstayutl', 'snapshot', 'restore', snapshot, *founder.identity_flags(), *initial_cluster(founder))
         founder.start()
         for member in m2, m3:
@@ -270,12 +254,9 @@ class MixedSplitTest(SplitTestCase):
     def test_members_stop_if_an_etcd_member_is_forced(self):
         etcd, *ours = self.cluster(3).members
         etcd.binary = os.environ['MAINSTAY_ETCD']
-        for member in etcd, *ours:
-            member.launch()
-        self.assertTrue(all(member.wait_ready() for member in (etcd, *ours)))
+        start_together([etcd, *ours])
         etcd.put({'old': 'v'})
-        etcd.stop()
-        etcd.start(FORCE)
+        etcd.restart(FORCE)
         for member in ours:
             self.assertIn('restored or forced without this member', exit_error(member))
 

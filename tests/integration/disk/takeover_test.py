@@ -63,8 +63,7 @@ class TakeoverTest(TestCase):
     def test_a_configuration_error_prevents_the_takeover(self):
         member, _ = self.unpack('3.5')
         work, before = member.cluster.work, files(member.dir)
-        busy = socket.create_server(('127.0.0.1', 0))
-        self.addCleanup(busy.close)
+        busy = self.enterContext(socket.create_server(('127.0.0.1', 0)))
         busy_url, free = f'http://127.0.0.1:{busy.getsockname()[1]}', '127.0.0.1:0'
         for name, days in ('good', '1'), ('expired', '0'):
             subprocess.run(f'openssl req -new -newkey ed25519 -nodes -keyout {name}.key -subj /CN=a | '
@@ -149,15 +148,12 @@ class TakeoverTest(TestCase):
             # one.
             if learner.get('isLearner'):
                 member.call('cluster/member/remove', {'ID': learner['ID']})
-        member.stop()
-        member.start()
+        member.restart()
         self.assertTrue(member.wait_for_log('keeping the current cluster version'))
         self.assertEqual(cluster_version(member), '3.5')
-        member.stop()
-        member.start('--raise-cluster-version')
+        member.restart('--raise-cluster-version')
         wait_until(lambda: cluster_version(member) == '3.7', member.log)
-        member.stop()
-        member.start()
+        member.restart()
         member.log_in()
         # Enabling a downgrade lowers the cluster version to 3.6, and canceling it must restore 3.7.
         # Mainstay normally raises the cluster version only with --raise-cluster-version, but

@@ -5,20 +5,18 @@ import lzma
 import shutil
 import subprocess
 
-from tests.harness import TestCase, encode, main, run
+from tests.harness import TestCase, encode, main, paused, run
 
 WARNING = 'this directory seems to be a copy of a running member; later writes are missing'
 
 
 def live_copy(member):
     """Copies the member's directory as a slow `cp -r` does, with a write between the WAL and the sync mark."""
-    member.pause()  # Otherwise a temporary file could vanish during the copy.
-    copy = shutil.copytree(member.dir, member.cluster.work / 'copy')
-    member.resume()
+    with paused(member):  # Otherwise a temporary file could vanish during the copy.
+        copy = shutil.copytree(member.dir, member.cluster.work / 'copy')
     member.put({'during the copy': 'v'})
     shutil.copy(member.dir / 'member/log.synced', copy / 'member')
-    for each in member.cluster.members:
-        each.kill()
+    member.cluster.kill()
     return copy
 
 

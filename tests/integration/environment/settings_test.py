@@ -5,7 +5,7 @@ import shutil
 import socket
 import time
 
-from tests.harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, wait_until
+from tests.harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, paused, wait_until
 
 IGNORED = 'unrecognized environment variable'
 BACKED_UP = 'made and verified a backup'
@@ -109,8 +109,7 @@ class HabitTest(Fixture):
             return int(self.m.call('kv/range', ALL_KEYS)['header']['raft_term'])
 
         for _ in range(3):
-            self.m.stop()
-            self.m.start()
+            self.m.restart()
         before = term()
         self.m.ctl('snapshot', 'save', self.work / 'saved.db')
         self.m.stop()
@@ -121,14 +120,11 @@ class HabitTest(Fixture):
 
     def test_a_write_whose_client_has_left_does_not_wait_for_a_leader(self):
         *others, alone = self.cluster(3).start()
-        for member in others:
-            member.pause()
-        wait_until(lambda: '\netcd_server_has_leader 0\n' in alone.metrics())
-        connection = alone.begin_call('kv/put', {'key': encode('abandoned')})
-        connection.sock.shutdown(socket.SHUT_WR)
-        connection.sock.recv(1)  # This returns once the call has ended.
-        for member in others:
-            member.resume()
+        with paused(*others):
+            wait_until(lambda: alone.metric('etcd_server_has_leader') == 0)
+            connection = alone.begin_call('kv/put', {'key': encode('abandoned')})
+            connection.sock.shutdown(socket.SHUT_WR)
+            connection.sock.recv(1)  # This returns once the call has ended.
         self.assertEqual(alone.put({'awaited': 'value'}), alone.contents())
 
 

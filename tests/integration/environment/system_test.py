@@ -4,9 +4,7 @@ Usage: system_test.py BIN_DIR ODD_SYSTEM_LIBRARY [TEST...]
 """
 import errno
 import os
-import pathlib
 import re
-import shutil
 import signal
 import socket
 import struct
@@ -15,6 +13,7 @@ import sys
 
 from tests.harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
 from tests.harness.dns import PTR, SRV, dns_name, dns_server
+from tests.harness.member_state import unpack_etcd_member
 
 
 def odd(**settings):
@@ -138,10 +137,7 @@ class FileSystemTest(FastTestCase):
 
     def test_a_takeover_works_where_a_directory_with_open_files_cannot_be_renamed(self):
         member, = self.cluster(1).members
-        work = member.cluster.work
-        shutil.unpack_archive(pathlib.Path(__file__).parents[1] / 'disk/etcd-3.7.tar.gz', work)
-        for path in work.rglob('*'):
-            shutil.chown(path, os.geteuid())
+        unpack_etcd_member(member.cluster, '3.7')
         member.environment = odd(smb=1)
         member.start()
         self.assertIn('took over the data directory', member.log())

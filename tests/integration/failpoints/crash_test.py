@@ -12,10 +12,9 @@ import contextlib
 import http.client
 import os
 import re
-import socket
 import sys
 
-from tests.harness import READY, TIMEOUT_S, Cluster, TestCase, encode, http2, main, wait_until
+from tests.harness import READY, Cluster, TestCase, encode, http2, main, wait_until
 from tests.harness.failpoints import DAMAGE, Failpoints
 from tests.harness.member_state import describe, files, revision, unpack_etcd_member
 
@@ -273,8 +272,7 @@ class CrashTest(TestCase):
         rig = self.started(1)
 
         def read_all_keys():
-            connection = rig.cluster.close_later(socket.create_connection(('127.0.0.1', rig.victim.port), TIMEOUT_S))
-            connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/RangeStream', bytes([0x0a, 1, 0, 0x12, 1, 0])))
+            rig.victim.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/RangeStream', bytes([0x0a, 1, 0, 0x12, 1, 0])))
         self.crash_while_running(rig, names, read_all_keys)
 
     @scenario('backup.*')
@@ -320,8 +318,7 @@ class CrashTest(TestCase):
             # A member that has sent a snapshot retains the later entries for 30 seconds, unless it is restarted.
             for member in rig.others:
                 if 'created a snapshot' in member.log():
-                    member.stop()
-                    member.start()
+                    member.restart()
             rig.victim.kill()
             for member in rig.others:
                 rig.failpoints[member].enable(SNAPSHOT_RECORD, 'off')

@@ -75,9 +75,7 @@ class ProtocolTest(FastTestCase):
 
     def test_a_sleep_before_a_watch_response_delays_no_write(self):
         member, failpoints = self.start()
-        connection = member.connect()
-        connection.request('POST', '/v3/watch', '{"create_request": {"key": "%s"}}' % encode('key'))
-        responses = connection.getresponse()
+        responses = member.begin_call('watch', {'create_request': {'key': encode('key')}}).getresponse()
         self.assertIn(b'"created":true', responses.readline())
         member.put({'key': 'first'})
         self.assertIn(b'"events"', responses.readline())  # This response must have passed the failpoint.

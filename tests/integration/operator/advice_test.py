@@ -18,8 +18,7 @@ class AdviceTest(FastTestCase):
             check_output('mainstayutl', 'cert', *arguments, cwd=self.c.work)
         certs = self.c.work / 'certs'
         self.m.peer_url = self.m.peer_url.replace('http:', 'https:')
-        self.m.tls = tls_context(certs / 'admin/ca.crt')
-        self.m.tls.load_cert_chain(certs / 'admin/client.crt', certs / 'admin/client.key')
+        self.m.tls = tls_context(certs / 'admin/ca.crt', certs / 'admin/client.crt', certs / 'admin/client.key')
         self.m.start('--certs-dir', certs / 'm1')
         return certs
 

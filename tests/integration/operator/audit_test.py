@@ -95,8 +95,7 @@ class AuditTest(FastTestCase):
 
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
         certificate = self_signed_certificate(self.m.cluster.work, 'apiserver')
-        self.m.tls = tls_context(certificate)
-        self.m.tls.load_cert_chain(certificate)
+        self.m.tls = tls_context(certificate, certificate)
         self.m.start('--audit-log-exclude-users=apiserver', '--client-cert-auth', f'--trusted-ca-file={certificate}',
                      f'--cert-file={certificate}', f'--key-file={certificate}')
         self.m.put({'/a': ''})

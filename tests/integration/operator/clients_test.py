@@ -5,31 +5,15 @@ import socket
 import ssl
 import subprocess
 
-from tests.harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, run, self_signed_certificate,
-                           tls_context, wait_until)
+from tests.harness import (TIMEOUT_S, FastTestCase, encode, http2, http_get, main, post_on, run, self_signed_certificate,
+                           start_together, tls_context, wait_until)
+from tests.harness.protobuf import field
 
 COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'
 
 
-def ctl(member, *arguments):
-    return run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', '--dial-timeout=60s', *arguments)
-
-
 def address_of(sock):
     return '{}:{}'.format(*sock.getsockname())
-
-
-def post(connection, path, request, headers=()):
-    """Sends a gateway request on an open connection, and returns the response."""
-    connection.request('POST', '/v3/' + path, json.dumps(request), dict(headers))
-    response = connection.getresponse()
-    body = response.read()
-    assert response.status == 200, body
-    return json.loads(body)
-
-
-def field(number, data):
-    return bytes([number << 3 | 2, len(data)]) + data
 
 
 class ClientsTest(FastTestCase):
@@ -41,11 +25,9 @@ class ClientsTest(FastTestCase):
 
     def watch_without_reading(self, member, key, range_end=b''):
         """Opens a watch whose client grants no flow-control credit beyond the initial 64 KiB. Returns the socket."""
-        sock = self.enterContext(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
         request = field(1, field(1, key) + field(2, range_end))
-        sock.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.Watch/Watch') +
-                     http2.frame(http2.DATA, 0, 1, len(request).to_bytes(5, 'big') + request))
-        return sock
+        return member.send_raw(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.Watch/Watch') +
+                               http2.frame(http2.DATA, 0, 1, len(request).to_bytes(5, 'big') + request))[0]
 
     def test_one_endpoint_finds_what_clients_of_other_members_do(self):
         first, second, third = self.cluster(3).start()
@@ -61,14 +43,14 @@ class ClientsTest(FastTestCase):
             while stalled.recv(1 << 20):
                 pass
             self.shown(third, 'Showing 1 of 2 watchers', 'watchers', '--limit=1')
-            self.assertIn('no connection has this ID', ctl(third, 'clients', 'kill', match[1]).stderr)
+            self.assertIn('no connection has this ID', third.try_ctl('clients', 'kill', match[1]).stderr)
 
         with self.subTest('a heavy client'):
             heavy = second.connect()
 
             def is_first():
                 for _ in range(3):
-                    post(heavy, 'kv/range', {'key': encode('/'), 'range_end': encode('0')})
+                    post_on(heavy, 'kv/range', {'key': encode('/'), 'range_end': encode('0')})
                 return re.match(rf'ID.*\n\w{{8}} +{second.name} +{address_of(heavy.sock)} .* MB\n',
                                 third.ctl('clients', '--connections'))
             wait_until(is_first, lambda: third.ctl('clients'))
@@ -76,9 +58,9 @@ class ClientsTest(FastTestCase):
         with self.subTest('a lease leak'):
             leaker = first.connect()
             for i in range(30):
-                lease = post(leaker, 'lease/grant', {'TTL': 7200})['ID']
-                post(leaker, 'kv/put', {'key': encode(f'/sessions/{i}'), 'lease': lease})
-            post(leaker, 'lease/revoke', {'ID': lease})
+                lease = json.loads(post_on(leaker, 'lease/grant', {'TTL': 7200}))['ID']
+                post_on(leaker, 'kv/put', {'key': encode(f'/sessions/{i}'), 'lease': lease})
+            post_on(leaker, 'lease/revoke', {'ID': lease})
             for member in first, second, third:
                 member.call('lease/grant', {'TTL': 600})
             self.shown(third, rf'\ALEASES.*\n29 +29 +2h +\w{{8}} +{address_of(leaker.sock)} +- +/sessions/\d+\n'
@@ -87,9 +69,9 @@ class ClientsTest(FastTestCase):
         with self.subTest('a contended lock'):
             # The waiter's key sorts first, so only the create revisions give the right order.
             holder, waiter = first.connect(), second.connect()
-            post(holder, 'lease/grant', {'TTL': 600, 'ID': 0xbb})
-            post(holder, 'lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xbb})
-            post(waiter, 'lease/grant', {'TTL': 600, 'ID': 0xaa})
+            post_on(holder, 'lease/grant', {'TTL': 600, 'ID': 0xbb})
+            post_on(holder, 'lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xbb})
+            post_on(waiter, 'lease/grant', {'TTL': 600, 'ID': 0xaa})
             second.begin_call('lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xaa})
             self.shown(third, rf'\ANAME.*\njobs/nightly +holds +0+bb +10m +\w{{8}} +{address_of(holder.sock)}\n'
                        rf'jobs/nightly +waits \(1\) +0+aa +10m +\w{{8}} +{address_of(waiter.sock)}\n\Z', 'locks')
@@ -97,7 +79,7 @@ class ClientsTest(FastTestCase):
 
         with self.subTest('a renewal moves a lease to the renewing client'):
             renewer = third.connect()
-            post(renewer, 'lease/keepalive', {'ID': 0xbb})
+            post_on(renewer, 'lease/keepalive', {'ID': 0xbb})
             self.shown(first, f'holds .* {address_of(renewer.sock)}$', 'locks')
 
         with self.subTest('a member is down'):
@@ -120,8 +102,7 @@ class ClientsTest(FastTestCase):
         cluster = self.cluster(1)
         member, = cluster.members
         pem = self_signed_certificate(cluster.work, 'api-server')
-        member.tls = tls_context(pem)
-        member.tls.load_cert_chain(pem)
+        member.tls = tls_context(pem, pem)
         metrics_port = cluster.reserve_port()
         member.start('--cert-file', pem, '--key-file', pem, '--trusted-ca-file', pem, '--client-cert-auth',
                      f'--listen-metrics-urls=http://127.0.0.1:{metrics_port}')
@@ -156,15 +137,13 @@ class ClientsTest(FastTestCase):
             leaf.write_text(openssl('req', '-x509', '-key', own, '-CA', ca, '-CAkey', ca, '-subj', '/CN=api-server'))
             bundle += ca.read_text()
             issuers[name] = openssl('x509', '-in', ca, '-noout', '-fingerprint', '-sha256').partition('=')[2][:11]
-            contexts[name] = tls_context(own)
-            contexts[name].load_cert_chain(leaf, own)
+            contexts[name] = tls_context(own, leaf, own)
         trusted = cluster.work / 'trusted.pem'
         trusted.write_text(bundle)
         first, second = cluster.members
         for member in first, second:
             member.tls = contexts['new']
-            member.launch('--cert-file', own, '--key-file', own, '--trusted-ca-file', trusted, '--client-cert-auth')
-        self.assertTrue(first.wait_ready() and second.wait_ready(), cluster.logs())
+        start_together(cluster.members, '--cert-file', own, '--key-file', own, '--trusted-ca-file', trusted, '--client-cert-auth')
 
         def connect(member, ca, session=None):
             sock = socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S)
@@ -184,16 +163,16 @@ class ClientsTest(FastTestCase):
                    *clients, '--issuer', issuers['old'].lower())
         self.shown(second, rf'{address_of(resumed)} .* {issuers["old"]}$', *clients, '--connections')
         self.shown(second, r'\ANo connections with this issuer', *clients, '--issuer=00:00:00:00')
-        self.assertIn('needs a fingerprint', ctl(second, *clients, '--issuer=etcd-ca').stderr)
+        self.assertIn('needs a fingerprint', second.try_ctl(*clients, '--issuer=etcd-ca').stderr)
 
     def test_the_commands_need_the_root_role(self):
         member = self.member()
         member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
         for command in *([name] for name in COMMANDS), ['clients', 'kill', '01234567']:
-            self.assertIn('permission denied', ctl(member, '--user=alice:secret', *command).stderr)
+            self.assertIn('permission denied', member.try_ctl('--user=alice:secret', *command).stderr)
         connection = member.connect()
-        post(connection, 'kv/range', {'key': encode('k')}, {'Authorization': member.log_in()})
+        post_on(connection, 'kv/range', {'key': encode('k')}, {'Authorization': member.log_in()})
         self.shown(member, f'{address_of(connection.sock)} +root ', '--user=root:secret', 'clients', '--connections')
 
     def test_abbreviations_keep_the_meaning_that_they_have_in_etcdctl(self):

@@ -1,15 +1,13 @@
 """Tests how mainstayctl connects to members, how it explains connection failures, and how it compares members."""
-import base64
 import concurrent.futures
-import contextlib
 import json
 import os
-import select
 import socket
 import subprocess
 import threading
 
 from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until
+from tests.integration.backup.cloud_servers import Proxy
 
 FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 
@@ -27,43 +25,20 @@ def last_lines(*commands):
 
 
 class ConnectingTest(FastTestCase):
-    def connect_proxy(self, member):
-        """Starts an HTTP proxy that tunnels every CONNECT to the member. Returns its port and the list of its requests."""
-        listener, requests = socket.create_server(('127.0.0.1', 0)), []
-        self.addCleanup(listener.close)
-
-        def tunnel(near):
-            with near, socket.create_connection(('127.0.0.1', member.port)) as far, contextlib.suppress(OSError):
-                head = b''
-                while not head.endswith(b'\r\n\r\n') and (byte := near.recv(1)):
-                    head += byte
-                requests.append(head.decode())
-                near.sendall(b'HTTP/1.1 200 OK\r\n\r\n')
-                while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
-                    (far if ready is near else near).sendall(data)
-
-        def accept():
-            with contextlib.suppress(OSError):
-                while True:
-                    threading.Thread(target=tunnel, args=listener.accept()[:1], daemon=True).start()
-        threading.Thread(target=accept, daemon=True).start()
-        return listener.getsockname()[1], requests
-
     def assert_reaches(self, endpoint, *flags, **variables):
         done = run('mainstayctl', '--endpoints', endpoint, '--command-timeout=20s', *flags, 'put', 'k', 'v', env=environment(**variables))
         self.assertEqual(done.stdout, 'OK\n', done.stderr)
 
     def test_proxy_environment_variables_work_as_in_go(self):
         member = self.member()
-        port, requests = self.connect_proxy(member)
-        proxy = f'http://me:p%40ss@127.0.0.1:{port}'
+        server = member.cluster.close_later(Proxy({'behind.invalid:2379': member.port}, password='p@ss'))
+        proxy = server.url
         self.assert_reaches(member.address, http_proxy=proxy, https_proxy=proxy, grpc_proxy=proxy)
         self.assert_reaches(f'0.0.0.0:{member.port}', http_proxy=proxy, HTTP_PROXY=proxy)
         self.assert_reaches(f'0.0.0.0:{member.port}', https_proxy=proxy, NO_PROXY='0.0.0.0/8')
-        self.assertEqual(requests, [])
+        self.assertEqual(server.seen, set())
         self.assert_reaches('behind.invalid:2379', HTTPS_PROXY=proxy, no_proxy='hind.invalid')
-        self.assertIn('CONNECT behind.invalid:2379 ', requests[0])
-        self.assertIn('Basic ' + base64.b64encode(b'me:p@ss').decode(), requests[0])
+        self.assertEqual(server.seen, {('CONNECT', 'behind.invalid:2379')})
 
     def test_grpc_proxy_and_gateway_connect_directly_to_an_endpoint_without_a_host(self):
         member = self.member()

@@ -6,15 +6,9 @@ import re
 import subprocess
 import tarfile
 
-from tests.harness import TIMEOUT_S, TestCase, encode, main, run, self_signed_certificate, tls_context, wait_until
+from tests.harness import TIMEOUT_S, TestCase, encode, main, self_signed_certificate, tls_context, wait_until
 
 EXIT_CODES = {'ok': 0, 'unknown': 0, 'warning': 8, 'failure': 9}
-
-
-def ctl(member, *arguments, **options):
-    endpoint = f'{"https" if member.tls else "http"}://{member.address}'
-    return run('mainstayctl', '--endpoints', endpoint, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', *arguments,
-               **options)
 
 
 class DoctorTest(TestCase):
@@ -26,7 +20,7 @@ class DoctorTest(TestCase):
 
         def found():
             nonlocal lines
-            done = ctl(member, 'doctor', '-w', 'json', *flags)
+            done = member.try_ctl('doctor', '-w', 'json', *flags)
             if not done.stdout:
                 lines = done.stderr
                 return False
@@ -41,7 +35,7 @@ class DoctorTest(TestCase):
         """Writes a support bundle. Returns the command's output, and the bundle's files by their path below its directory."""
         path = member.cluster.work / 'bundle.tar.gz'
         path.unlink(missing_ok=True)
-        done = ctl(member, 'support-bundle', path, *flags)
+        done = member.try_ctl('support-bundle', path, *flags)
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual(path.stat().st_mode & 0o777, 0o600)
         with tarfile.open(path) as archive:
@@ -49,14 +43,14 @@ class DoctorTest(TestCase):
 
     def test_a_bundle_goes_to_standard_output_but_not_into_a_data_directory(self):
         member = self.member()
-        self.assertIn('is a data directory', ctl(member, 'support-bundle', cwd=member.dir).stderr)
-        done = ctl(member, 'support-bundle', '-', cwd=member.dir, text=False)
+        self.assertIn('is a data directory', member.try_ctl('support-bundle', cwd=member.dir).stderr)
+        done = member.try_ctl('support-bundle', '-', cwd=member.dir, text=False)
         self.assertIn(b'data of 1 of 1 members', done.stderr)
         with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
             self.assertIn('doctor.txt', [name.partition('/')[2] for name in archive.getnames()])
         self.assertEqual([path.name for path in member.dir.iterdir()], ['member'])
         with open('/dev/full', 'wb') as full:
-            done = ctl(member, 'support-bundle', '-', capture_output=False, stdout=full, stderr=subprocess.PIPE)
+            done = member.try_ctl('support-bundle', '-', capture_output=False, stdout=full, stderr=subprocess.PIPE)
         self.assertEqual(done.returncode, 1, done.stderr)
         self.assertIn('cannot write the bundle', done.stderr)
 
@@ -85,7 +79,7 @@ class DoctorTest(TestCase):
         m3.kill()
         self.expect_findings(m1, ['failure quorum .* no quorum', 'warning members m3 does not respond', 'unknown settings',
                                   r'\w+ disk-speed m1'])
-        self.assertLessEqual(max(map(len, ctl(m1, 'doctor').stdout.splitlines())), 100)
+        self.assertLessEqual(max(map(len, m1.try_ctl('doctor').stdout.splitlines())), 100)
         output, files = wait_until(lambda: (bundle := self.read_bundle(m1)) and 'members/m1/server.log' in bundle[1] and bundle)
         self.assertIn('Not included: m2 does not respond', output)
         self.assertIn('Not included: m2 does not respond', files['README.txt'])
@@ -136,7 +130,7 @@ class DoctorTest(TestCase):
                                'failure': [{'request_range': {'key': encode('/planted/key')}}]})
 
         for command in 'doctor', 'support-bundle':
-            self.assertIn('permission denied', ctl(member, command, '--user=alice:SECRET-alice').stderr)
+            self.assertIn('permission denied', member.try_ctl(command, '--user=alice:SECRET-alice').stderr)
         output, files = wait_until(lambda: (bundle := self.read_bundle(member, '--user=root:SECRET-root')) and
                                    'data of 1 of 2 members' in bundle[0] and bundle)
         own = f'members/{json.loads(files["status.json"])["members"][0]["id"]:x}/'
@@ -157,7 +151,7 @@ class DoctorTest(TestCase):
             for secret in 'SECRET-', *encoded, token, '5ec2e7' * 2, '$2a$', '$2b$', pem.read_text().splitlines()[2]:
                 self.assertEqual([line for line in content.splitlines() if secret in line], [], name)
 
-        refused = ctl(member, 'support-bundle', pem, '--user=root:SECRET-root')
+        refused = member.try_ctl('support-bundle', pem, '--user=root:SECRET-root')
         self.assertEqual((refused.returncode, 'PRIVATE KEY' in pem.read_text()), (1, True), refused.stderr)
 
 

@@ -1,30 +1,17 @@
 """Tests `mainstayctl history` and `mainstayctl get --at`."""
-import datetime
 import json
 import time
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, self_signed_certificate, wait_until
+from tests.harness.backups import moment
 
 
 def revisions(member, key, *arguments):
     return json.loads(member.ctl('history', key, '-w', 'json', *arguments)).get('revisions', [])
 
 
-def error_of(member, *arguments):
-    done = run('mainstayctl', '--endpoints', member.address, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', *arguments)
-    assert done.returncode != 0 and not done.stdout, done
-    return done.stderr
-
-
 def now_ms():
     return time.time_ns() // 1_000_000
-
-
-def moment():
-    """Returns an RFC 3339 time after all finished writes and before all later ones."""
-    start = now_ms()
-    wait_until(lambda: now_ms() > start, interval=0.001)
-    return (datetime.datetime.fromtimestamp(0, datetime.timezone.utc) + datetime.timedelta(milliseconds=start)).isoformat()
 
 
 class HistoryTest(FastTestCase):
@@ -35,7 +22,7 @@ class HistoryTest(FastTestCase):
         self.assertEqual(member.ctl(*get), value + '\n')
         self.assertEqual(member.ctl(*get, '--decode'), 'apiVersion: v1\ndata:\n  a: (hidden)\nkind: Secret\n')
         self.assertIn('a: eA==', member.ctl(*get, '--decode', '--show-secrets'))
-        self.assertIn('need --decode', error_of(member, *get, '--show-secrets=false'))
+        self.assertIn('need --decode', member.ctl_error(*get, '--show-secrets=false'))
 
     def test_history_names_who_wrote_and_deleted_in_every_way(self):
         member = self.member('--heartbeat-interval=20', '--election-timeout=200')
@@ -67,8 +54,8 @@ class HistoryTest(FastTestCase):
         self.assertRegex(member.ctl(root, 'history', 'k', '--deletes', '--limit=1', f'--rev={listed[5]["revision"]}'),
                          r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
                          r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--rev=6')
-        self.assertIn('permission denied', error_of(member, alice, 'history', 'k'))
-        self.assertIn('permission denied', error_of(member, alice, 'get', 'k', '--at=-0s'))
+        self.assertIn('permission denied', member.ctl_error(alice, 'history', 'k'))
+        self.assertIn('permission denied', member.ctl_error(alice, 'get', 'k', '--at=-0s'))
 
         # The writer of a key is known for as long as its version exists.
         member.call('kv/compaction', {'revision': listed[0]['revision'], 'physical': True})
@@ -99,17 +86,17 @@ class HistoryTest(FastTestCase):
         self.assertEqual(json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'], '@@ -1,1 +0,0 @@\n-old\n')
         for at, error in ((start, 'before the first write'), ('-10h', 'before the first write'), ('2199-01-01T00:00:00Z', 'in the future'),
                           ('10m', 'negative duration'), ('', 'negative duration')):
-            self.assertIn(error, error_of(member, 'get', 'app/a', '--at', at))
-        self.assertIn('choose one', error_of(member, 'get', 'app/a', '--at=-1s', '--rev=2'))
+            self.assertIn(error, member.ctl_error('get', 'app/a', '--at', at))
+        self.assertIn('choose one', member.ctl_error('get', 'app/a', '--at=-1s', '--rev=2'))
 
         member.ctl('compaction', '5')
-        self.assertRegex(error_of(member, 'get', 'app/a', '--at', first), r'has been compacted; the earliest .* \(revision 5\)')
+        self.assertRegex(member.ctl_error('get', 'app/a', '--at', first), r'has been compacted; the earliest .* \(revision 5\)')
         self.assertIn('"web"', member.ctl('get', 'app/a', '--at', second))
         self.assertIn('+  "image": "db"', member.ctl('history', 'app/a', '--diff'))
-        self.assertIn('revision 2 has been compacted', error_of(member, 'history', 'app/a', '--from=2'))
+        self.assertIn('revision 2 has been compacted', member.ctl_error('history', 'app/a', '--from=2'))
         self.assertRegex(member.ctl('history', 'nothing'),
                          '^The search is incomplete.*\nNote: .* revision 5 has been compacted; backups would')
-        self.assertIn('backups would have had the answer', error_of(member, 'get', 'app/a', '--at', first))
+        self.assertIn('backups would have had the answer', member.ctl_error('get', 'app/a', '--at', first))
 
     def test_a_member_without_records_asks_the_others_and_never_guesses(self):
         cluster = self.cluster(3)
@@ -143,7 +130,7 @@ class HistoryTest(FastTestCase):
         second.kill()
         self.assertRegex(third.ctl('history', 'k', '--consistency=s'),
                          r'unknown +put +3 B +unknown +unknown\n\nUnknown: No member has a record.*\nNot included: m1 ')
-        self.assertRegex(error_of(third, 'get', 'k', '--at', between, '--consistency=s'), 'have no recorded time.*The member m2 ')
+        self.assertRegex(third.ctl_error('get', 'k', '--at', between, '--consistency=s'), 'have no recorded time.*The member m2 ')
 
 
 if __name__ == '__main__':

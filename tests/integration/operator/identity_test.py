@@ -11,10 +11,6 @@ def ctl(members, command):
     return done.returncode, done.stdout + done.stderr
 
 
-def lineage_of(member):
-    return wait_until(lambda: re.search(r'history_id="(\w+)"', member.metrics()))[1]
-
-
 class IdentityTest(FastTestCase):
     def assert_fails(self, members, command, *texts):
         with self.subTest(command):
@@ -31,7 +27,7 @@ class IdentityTest(FastTestCase):
             member.stop()
         for member in cluster.members:  # With new peer ports, the two sides never meet.
             member.start('--force-new-cluster', f'--listen-peer-urls=http://127.0.0.1:{cluster.reserve_port()}')
-        lineages = lineage_of(first), lineage_of(lone)
+        lineages = first.lineage_id(), lone.lineage_id()
         for command in ('status', 'status --can-stop m1', 'doctor', 'endpoint health', 'endpoint health --cluster', 'endpoint status',
                         'endpoint hashkv --compare', 'move-leader m1', 'recover-quorum'):
             self.assert_fails([first, lone], command, *lineages)
@@ -43,7 +39,7 @@ class IdentityTest(FastTestCase):
         stranger, = self.cluster(1).members
         stranger.port = gone.port
         stranger.start()
-        self.assert_fails([first], 'endpoint health --cluster', 'different clusters', lineage_of(first), lineage_of(stranger))
+        self.assert_fails([first], 'endpoint health --cluster', 'different clusters', first.lineage_id(), stranger.lineage_id())
 
     def test_status_says_that_a_member_belongs_to_another_lineage(self):
         source = self.member()
@@ -69,8 +65,7 @@ class IdentityTest(FastTestCase):
         self.assert_fails([first, first], 'endpoint hashkv --compare', 'are the same member')
         self.assertEqual(ctl([first, second], 'endpoint hashkv --compare')[0], 0)
 
-        second.stop()
-        second.start('--advertise-client-urls', f'http://{first.address},http://{second.address}')
+        second.restart('--advertise-client-urls', f'http://{first.address},http://{second.address}')
         self.assertEqual(ctl([first], 'endpoint hashkv --compare --cluster')[0], 0)
 
 

@@ -27,8 +27,7 @@ class JoinTest(FastTestCase):
             cert(cluster.work, 'member', member.name, '127.0.0.1')
             certs = cluster.work / 'certs' / member.name
             member.peer_url = member.peer_url.replace('http:', 'https:')
-            member.tls = tls_context(certs / 'ca.crt')
-            member.tls.load_cert_chain(certs / 'server.crt', certs / 'server.key')
+            member.tls = tls_context(certs / 'ca.crt', certs / 'server.crt', certs / 'server.key')
             if member is not first:
                 member.flags += ['--certs-dir', certs, '--join', f'https://{first.address}']
         # Give the first member etcd's own flags, so that it can run either server.

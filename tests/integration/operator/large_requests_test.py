@@ -9,12 +9,12 @@ import json
 import os
 import pathlib
 import re
-import socket
 import subprocess
 import sys
 
-from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, http2, main, wait_until
+from tests.harness import FastTestCase, binary, encode, http2, main, wait_until
 from tests.harness.member_state import crc32c_update, revision
+from tests.harness.protobuf import decode, field
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--no-rss', action='store_true')
@@ -26,36 +26,19 @@ PUT, TXN = 4, 6  # Fields of InternalRaftRequest.
 PREFIX = {'key': encode('k'), 'range_end': encode('l')}
 
 
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
-
-
 def message(fields):
     """Encodes a protobuf message from a dict of field numbers. A value is a number, bytes, a dict, or a list of those."""
     out = []
     for number, values in fields.items():
         for value in values if isinstance(values, list) else [values]:
-            value = message(value) if isinstance(value, dict) else value
-            out += [varint(number << 3), varint(value)] if isinstance(value, int) else [varint(number << 3 | 2), varint(len(value)), value]
+            out.append(field(number, message(value) if isinstance(value, dict) else value))
     return b''.join(out)
 
 
 def select(data, number, *path):
     """Returns all values of the field `number` of a protobuf message, or of the fields at `path` inside them."""
-    data, at, found = memoryview(data), 0, []
-
-    def read_varint():
-        nonlocal at
-        at += 1
-        return data[at - 1] if data[at - 1] < 128 else data[at - 1] & 127 | read_varint() << 7
-
-    while at < len(data):
-        tag, value = read_varint(), read_varint()
-        if tag & 7 == 2:
-            value, at = data[at:at + value], at + value
-        if tag >> 3 == number:
-            found += select(value, *path) if path else [value]
-    return found
+    values = decode(memoryview(data))[number]
+    return [inner for value in values for inner in select(value, *path)] if path else values
 
 
 def keys(count):
@@ -90,16 +73,10 @@ def append_to_wal(member, requests, uncommitted=0):
             wal.write(len(record).to_bytes(7, 'little') + bytes([padding and 128 | padding]) + record + bytes(padding))
 
 
-def connect(member, first_bytes):
-    connection = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
-    connection.sendall(first_bytes)
-    return connection, member.cluster.close_later(connection.makefile('rb'))
-
-
 def responses(member, method, request):
     """Makes a gRPC call, and yields its encoded responses."""
     windows = b''.join(http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big')) for stream in (0, 1))
-    _, frames = connect(member, http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.' + method, message(request)) + windows)
+    _, frames = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.' + method, message(request)) + windows)
     body = bytearray()
     while True:
         kind, flags, stream, payload = http2.read_frame(frames)
@@ -136,8 +113,7 @@ class LargeRequestsTest(FastTestCase):
         """Returns a member that has just started, with `count` keys in its store."""
         member = self.member_with_long_wal(count)
         member.start()
-        member.stop()
-        member.start(*flags)
+        member.restart(*flags)
         return member
 
     def assert_peak(self, mib, more_than_idle):
@@ -192,7 +168,7 @@ class LargeRequestsTest(FastTestCase):
         member = self.member_with_values(12)
         deleted_at = member.call('kv/deleterange', PREFIX)['header']['revision']
         request = {'create_request': {**PREFIX, 'prev_kv': True, 'start_revision': deleted_at}}
-        connection, frames = connect(member, b'GET /v3/watch HTTP/1.1\r\nHost: m\r\nConnection: upgrade\r\nUpgrade: websocket\r\n'
+        connection, frames = member.send_raw(b'GET /v3/watch HTTP/1.1\r\nHost: m\r\nConnection: upgrade\r\nUpgrade: websocket\r\n'
                                              b'Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n')
         while frames.readline().strip():
             pass

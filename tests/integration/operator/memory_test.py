@@ -7,10 +7,10 @@ sanitizers inflate.
 import argparse
 import pathlib
 import re
-import socket
 import sys
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, wait_until
+from tests.harness import FastTestCase, check_output, encode, http2, main, wait_until
+from tests.harness.protobuf import field
 
 parser = argparse.ArgumentParser()
 parser.add_argument('--puts', type=int, default=12000)
@@ -18,11 +18,6 @@ parser.add_argument('--no-rss', action='store_true')
 OPTIONS, sys.argv[1:] = parser.parse_known_args()
 
 MIB = 1 << 20
-
-
-def field(number, payload):
-    """Encodes a protobuf field of fewer than 128 bytes."""
-    return bytes([number << 3 | 2, len(payload)]) + payload
 
 
 LARGE_KEYS = field(1, b'large') + field(2, b'largf')
@@ -42,9 +37,7 @@ class StalledCall:
     """A gRPC call whose client accepts only the first 65,535 bytes of the response."""
 
     def __init__(self, member, method, request):
-        self.socket = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
-        self.input = member.cluster.close_later(self.socket.makefile('rb'))
-        self.socket.sendall(http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request))
+        self.socket, self.input = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request))
         self.body = bytearray()
         while len(self.body) < 65535:
             assert self.receive() is None, 'the call has ended'
@@ -63,13 +56,6 @@ class StalledCall:
         while not (end := self.receive()):
             pass
         return end
-
-
-def metric(member, name):
-    """Returns the sum of the series with this name."""
-    values = re.findall(rf'^{name}(?:{{.*}})? (\S+)$', member.metrics(), re.MULTILINE)
-    assert values, f'there is no metric {name}'
-    return sum(map(float, values))
 
 
 def revision(member):
@@ -128,7 +114,7 @@ class MemoryTest(FastTestCase):
             # Also limit the growth during the puts. A short run leaves the caches mostly empty, so
             # a leak could still fit within the total budget.
             self.assertLessEqual(peak - before, 12e6 + 400 * OPTIONS.puts)
-        self.assertEqual(metric(member, 'mainstay_readers_waiting'), 1)
+        self.assertEqual(member.metric('mainstay_readers_waiting'), 1)
         self.assert_complete(stalled)
 
     def test_no_kind_of_stalled_read_keeps_replaced_index_nodes_alive(self):
@@ -139,8 +125,8 @@ class MemoryTest(FastTestCase):
         # memory.
         self.put_one_at_a_time(member, 'k' * 50000, 1, 200)
         member.call('kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')})
-        self.assertEqual(metric(member, 'mainstay_readers_waiting'), len(calls))
-        wait_until(lambda: metric(member, 'mainstay_readers_retained_bytes') <= 4 * MIB, member.metrics)
+        self.assertEqual(member.metric('mainstay_readers_waiting'), len(calls))
+        wait_until(lambda: member.metric('mainstay_readers_retained_bytes') <= 4 * MIB, member.metrics)
         for call in calls:
             self.assert_complete(call)
 
@@ -160,38 +146,37 @@ class MemoryTest(FastTestCase):
         # The metric counts the stalled calls that the server aborted, which is all of them except
         # RangeStream. That call needs no abort, because it fails by itself with the "compacted"
         # error, as in etcd.
-        self.assertEqual(metric(member, 'mainstay_readers_ended_total'), len(calls) - 1)
+        self.assertEqual(member.metric('mainstay_readers_ended_total'), len(calls) - 1)
 
     def test_previous_values_queued_after_an_unread_range_count_toward_the_client_budget(self):
         member = self.member_with_large_keys()
         member.put({'old': 'v' * (3 * MIB // 2 - 1000)})
         delete_with_prev_kv = field(1, b'old') + bytes([3 << 3, 1])
         StalledCall(member, 'Txn', field(2, field(1, LARGE_KEYS)) + field(2, field(3, delete_with_prev_kv)))
-        wait_until(lambda: metric(member, 'mainstay_network_memory_bytes') > 3 * MIB // 2, lambda: 'they are not counted')
+        wait_until(lambda: member.metric('mainstay_network_memory_bytes') > 3 * MIB // 2, lambda: 'they are not counted')
 
     def test_budgets_follow_the_memory_unless_a_flag_sets_them(self):
         for flags, client_mib in ([], 64), ([f'--max-client-memory-bytes={100 * MIB}'], 100):
             member = self.member(f'--memory-limit-bytes={256 * MIB}', *flags)
-            self.assertEqual(metric(member, 'mainstay_memory_limit_bytes'), 256 * MIB)
-            self.assertEqual(metric(member, 'mainstay_network_memory_limit_bytes{port="client"}'), client_mib * MIB)
+            self.assertEqual(member.metric('mainstay_memory_limit_bytes'), 256 * MIB)
+            self.assertEqual(member.metric('mainstay_network_memory_limit_bytes{port="client"}'), client_mib * MIB)
 
     def test_requests_and_json_responses_beyond_the_client_budget_succeed(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
         check_output(*load(member, 'fill', 'large', 40, 500000)[:-1], '--streams=40')
         found = member.call('kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39})
         self.assertEqual((len(found['kvs']), found['more'], found['count']), (39, True, '40'))
-        self.assertEqual(metric(member, 'mainstay_network_memory_refusals_total'), 0)
+        self.assertEqual(member.metric('mainstay_network_memory_refusals_total'), 0)
 
     def test_client_that_stops_sending_large_requests_does_not_block_others(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
         for _ in range(200):
-            stalled = member.cluster.close_later(socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S))
-            stalled.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put') +
+            member.send_raw(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put') +
                             http2.frame(http2.DATA, 0, 1, (2 * MIB).to_bytes(5, 'big')))
-        wait_until(lambda: metric(member, 'mainstay_network_memory_waiting') > 150, member.log)
+        wait_until(lambda: member.metric('mainstay_network_memory_waiting') > 150, member.log)
         self.fill(member, 'large', 1, MIB)
         member.put({'json': 'v' * (MIB // 2)})
-        self.assertGreater(metric(member, 'mainstay_network_memory_waiting'), 0)
+        self.assertGreater(member.metric('mainstay_network_memory_waiting'), 0)
 
 
 if __name__ == '__main__':

@@ -4,10 +4,10 @@ import json
 import os
 import shutil
 import signal
-import ssl
 import threading
 
 from tests.harness import READY, Process, TestCase, binary, main, run, self_signed_certificate, wait_until
+from tests.harness.servers import Background, server_context
 
 LIMIT_S = 180
 
@@ -49,18 +49,14 @@ class KubernetesApi(http.server.BaseHTTPRequestHandler):
         pass
 
 
-class ApiServer(http.server.ThreadingHTTPServer):
+class ApiServer(Background, http.server.ThreadingHTTPServer):
     replicas, record, down, loses_responses = 1, None, False, False
 
     def __init__(self, tls):
         super().__init__(('127.0.0.1', 0), KubernetesApi)
         self.lock = threading.Lock()
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=self.serve_forever).start()
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
+        self.start()
 
 
 class PodTest(TestCase):
@@ -73,8 +69,7 @@ class PodTest(TestCase):
         self.addCleanup(self.stop_all)
         for name in ('token', 'namespace'):
             (self.work / name).write_text('test')
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(self_signed_certificate(self.work, 'api').rename(self.work / 'ca.crt'))
+        tls = server_context(self_signed_certificate(self.work, 'api').rename(self.work / 'ca.crt'))
         self.api = cluster.close_later(ApiServer(tls))
         self.flags, self.variables = [], {}
 

@@ -4,12 +4,9 @@ import re
 import subprocess
 
 from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
+from tests.harness.backups import BackupCluster
 
 WRITES = {f'k{i}': 'v' for i in range(20)}
-
-
-def gauge(member, name):
-    return float(re.search(rf'(?m)^{name} (.*)', member.metrics())[1])
 
 
 def recover(members, *arguments):
@@ -64,10 +61,10 @@ class QuorumLossTest(FastTestCase):
         leader.log_in()
         other.pause()
         leader.begin_call('kv/put', {'key': encode('last'), 'value': encode('v')})
-        wait_until(lambda: gauge(leader, 'mainstay_raft_last_entry_index') > gauge(leader, 'etcd_server_proposals_committed_total'))
+        wait_until(lambda: leader.metric('mainstay_raft_last_entry_index') > leader.metric('etcd_server_proposals_committed_total'))
         other.kill()
         # While the member still leads, the command would try to log in until its dial timeout.
-        wait_until(lambda: gauge(leader, 'etcd_server_has_leader') == 0)
+        wait_until(lambda: leader.metric('etcd_server_has_leader') == 0)
         self.follow(self.plan([leader], '--user=root:secret'), leader)
         leader.log_in()
         self.assertEqual(leader.contents(), {'last': 'v'})
@@ -77,10 +74,10 @@ class QuorumLossTest(FastTestCase):
         deposed, *others = cluster.start()
         for member in others:
             member.pause()
-        committed = gauge(deposed, 'etcd_server_proposals_committed_total')
+        committed = deposed.metric('etcd_server_proposals_committed_total')
         for key in WRITES:
             deposed.begin_call('kv/put', {'key': encode(key)})
-        wait_until(lambda: gauge(deposed, 'mainstay_raft_last_entry_index') >= committed + len(WRITES))
+        wait_until(lambda: deposed.metric('mainstay_raft_last_entry_index') >= committed + len(WRITES))
         deposed.stop()
         for member in others:
             member.kill()
@@ -101,10 +98,8 @@ class QuorumLossTest(FastTestCase):
         self.assertIn('Newest:', self.plan([first], f'http://{second.address}'))
 
     def test_an_archive_that_is_ahead_of_the_survivors_is_restored(self):
-        cluster = self.cluster(3)
-        target = cluster.work / 'backups'
-        target.mkdir()
-        cluster.flags += (f'--backup-to=file://{target}', '--backup-log-every=100ms', '--backup-keep-log=1d')
+        cluster = self.enterContext(BackupCluster(3))
+        target = cluster.target
         leader, other, behind = cluster.start()
         behind.stop()
         leader.put(WRITES)

@@ -4,15 +4,8 @@ import json
 import re
 import shutil
 
-from tests.harness import ALL_KEYS, FastTestCase, check_output, encode, main, run, wait_until
+from tests.harness import ALL_KEYS, FastTestCase, encode, main, run, wait_until
 from tests.harness.backups import BackupCluster
-
-
-def error_of(member, *arguments, **options):
-    """Runs mainstayctl, expects it to fail, and returns its standard error."""
-    done = run('mainstayctl', '--endpoints', member.address, *arguments, **options)
-    assert done.returncode != 0, done.stdout
-    return done.stderr
 
 
 class QuotaTest(FastTestCase):
@@ -21,7 +14,7 @@ class QuotaTest(FastTestCase):
         self.assertEqual(member.ctl('quota', 'list'), '')
         member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--bytes=1.5MiB')
         member.put({'/registry/pods/a': '1', '/registry/pods/b': '2', '/registry/jobs/a': '3'})
-        self.assertRegex(error_of(member, 'put', '/registry/pods/c', '3'), '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys')
+        self.assertRegex(member.ctl_error('put', '/registry/pods/c', '3'), '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys')
         self.assertEqual(member.wait_for_entry('a write exceeds a prefix quota; delete keys under the prefix or raise the quota')['prefix'],
                          '/registry/pods/')
         self.assertRegex(member.ctl('quota', 'list'), r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2')
@@ -34,15 +27,15 @@ class QuotaTest(FastTestCase):
         member.put({'/registry/pods/c': '3'})
         self.assertIn('\nmainstay_prefix_quota_warnings_total 1\n', member.metrics())
         member.ctl('quota', 'delete', '/registry/*/')
-        self.assertIn('no quota has this pattern', error_of(member, 'quota', 'delete', '/registry/*/'))
+        self.assertIn('no quota has this pattern', member.ctl_error('quota', 'delete', '/registry/*/'))
         wait_until(lambda: '\nmainstay_prefix_quota_used_ratio 0\n' in member.metrics())
 
     def test_bad_input_gets_a_clear_error(self):
         member = self.member()
-        self.assertIn('whole path component', error_of(member, 'quota', 'set', '/registry/*', '--keys=1'))
-        self.assertIn('needs a positive limit', error_of(member, 'quota', 'set', '/registry/'))
+        self.assertIn('whole path component', member.ctl_error('quota', 'set', '/registry/*', '--keys=1'))
+        self.assertIn('needs a positive limit', member.ctl_error('quota', 'set', '/registry/'))
         for size in '', '-1', '1X', '1.2.3', '1GiBB', '99999999T':
-            self.assertIn('--bytes must be a size', error_of(member, 'quota', 'set', '/a/', f'--bytes={size}'))
+            self.assertIn('--bytes must be a size', member.ctl_error('quota', 'set', '/a/', f'--bytes={size}'))
         for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,', '--protected-prefixes=/a*':
             self.assertIn(flag.split('=')[0], run('mainstay', flag).stderr)
 
@@ -52,7 +45,7 @@ class QuotaTest(FastTestCase):
         self.assertEqual(member.contents(), {})
         self.assertEqual(member.call('kv/deleterange', ALL_KEYS)['header']['revision'], '1')
         member.put({'b1': ''})
-        self.assertIn('prefix quota exceeded', error_of(member, 'put', 'b2', ''))
+        self.assertIn('prefix quota exceeded', member.ctl_error('put', 'b2', ''))
 
     def test_simultaneous_changes_all_count(self):
         member = self.member()
@@ -90,7 +83,7 @@ class QuotaTest(FastTestCase):
         member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
         for command in ['set', '/a/', '--keys=1'], ['list'], ['status'], ['delete', '/a/']:
-            self.assertIn('permission denied', error_of(member, '--user=alice:secret', 'quota', *command))
+            self.assertIn('permission denied', member.ctl_error('--user=alice:secret', 'quota', *command))
             member.ctl('--user=root:secret', 'quota', *command)
 
     def test_quotas_survive_a_snapshot_and_its_restore(self):
@@ -99,18 +92,15 @@ class QuotaTest(FastTestCase):
         member.put({'/a/1': ''})
         snapshot = member.dir.parent / 'snapshot.db'
         member.ctl('snapshot', 'save', snapshot)
-        restored, = self.cluster(1).members
-        check_output('mainstayutl', 'snapshot', 'restore', snapshot, '--data-dir', restored.dir, '--name', restored.name,
-                     '--initial-advertise-peer-urls', restored.peer_url, '--initial-cluster', f'{restored.name}={restored.peer_url}')
-        restored.start()
-        self.assertIn('prefix quota exceeded', error_of(restored, 'put', '/a/2', ''))
+        restored = self.member_from_snapshot(snapshot)
+        self.assertIn('prefix quota exceeded', restored.ctl_error('put', '/a/2', ''))
 
     def test_a_full_store_names_its_largest_prefix_and_keeps_a_reserve(self):
         member = self.member(f'--quota-backend-bytes={16 << 20}', '--protected-prefixes=/vital/*/')
         member.put({f'/registry/secrets/{i}': 'x' * 1_000_000 for i in range(17)})
-        self.assertIn('database space exceeded', error_of(member, 'put', '/registry/secrets/last', input='x' * 1_000_000))
+        self.assertIn('database space exceeded', member.ctl_error('put', '/registry/secrets/last', input='x' * 1_000_000))
         wait_until(lambda: 'alarm:NOSPACE' in member.ctl('alarm', 'list'))
-        self.assertIn('database space exceeded', error_of(member, 'put', '/vital/a', ''))
+        self.assertIn('database space exceeded', member.ctl_error('put', '/vital/a', ''))
         member.put({'/vital/a/b': '', '/tenant/leases/team/a': ''})
         self.assertIn('ALARM NOSPACE', member.get('/health')[1])
         self.assertEqual(member.get('/health?exclude=NOSPACE')[0], 200)
@@ -131,10 +121,9 @@ class QuotaTest(FastTestCase):
 
     def test_a_user_without_a_role_cannot_raise_the_alarm(self):
         member = self.member('--quota-backend-bytes=100000', '--bcrypt-cost=4')
-        for user in 'root', 'guest':
-            member.ctl('user', 'add', f'{user}:secret')
-        member.ctl('auth', 'enable')
-        self.assertIn('permission denied', error_of(member, '--user=guest:secret', 'put', 'key', input='x' * 200_000))
+        member.ctl('user', 'add', 'guest:secret')
+        member.enable_auth()
+        self.assertIn('permission denied', member.ctl_error('--user=guest:secret', 'put', 'key', input='x' * 200_000))
         member.ctl('--user=root:secret', 'put', 'key', 'value')
 
 

@@ -1,18 +1,10 @@
 """Tests that the server log alone identifies the clients and requests that make a member slow."""
-import json
 import re
 
-from tests.harness import ALL_KEYS, FastTestCase, encode, main, self_signed_certificate, wait_until
+from tests.harness import ALL_KEYS, FastTestCase, encode, main, post_on, self_signed_certificate, wait_until
 
 COSTS, STATS, SLOW_APPLY = 'clients that cost most', 'request stats', 'apply request took too long'
 ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'
-
-
-def post_on(connection, path, request):
-    connection.request('POST', '/v3/' + path, json.dumps(request))
-    response = connection.getresponse()
-    assert response.status == 200, response.read()
-    return response.read()
 
 
 def seconds(duration):

@@ -13,7 +13,7 @@ import unittest.mock
 import zipfile
 
 from tests.harness import FastTestCase, binary, check_output, docs, main, run
-from tests.harness.member_state import describe, files, revision
+from tests.harness.member_state import describe, files, revision, unpack_etcd_member
 
 
 def utl(*arguments):
@@ -21,12 +21,6 @@ def utl(*arguments):
 
 
 class SnapshotTest(FastTestCase):
-    def restored(self, source, *flags):
-        member, = self.cluster(1).members
-        check_output('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
-        member.start()
-        return member
-
     def restore_error(self, source, *flags):
         target = self.cluster(1).work / 'never'
         done = run('mainstayutl', 'snapshot', 'restore', source, '--data-dir', target, *flags)
@@ -38,8 +32,7 @@ class DeadMemberTest(SnapshotTest):
     def test_every_acknowledged_write_is_restored_and_the_directory_is_not_modified(self):
         dead = self.member()
         written = dead.put({'flushed': '1'})
-        dead.stop()
-        dead.start()
+        dead.restart()
         written |= dead.put({f'only in the WAL {i}': '2' for i in range(5)})
         self.assertIn('stop the member', self.restore_error(dead.dir))
         dead.kill()
@@ -47,7 +40,7 @@ class DeadMemberTest(SnapshotTest):
             path.chmod(0o500)
         before = files(dead.dir)
         for source in ((dead.dir / 'member/snap/db', '--skip-hash-check'), (dead.dir,), (f'{dead.dir}/member/',)):
-            self.assertEqual(self.restored(*source).contents(), written)
+            self.assertEqual(self.member_from_snapshot(*source).contents(), written)
         self.assertEqual(json.loads(utl('snapshot', 'status', dead.dir / 'member/snap/db', '-wjson'))['revision'], 7)
         self.assertEqual(json.loads(utl('hashkv', dead.dir, '-wjson'))['hashRevision'], 7)
         self.assertEqual(utl('snapshot', 'get', dead.dir, 'only in the WAL 4', '--print-value-only'), '2\n')
@@ -66,7 +59,7 @@ class DeadMemberTest(SnapshotTest):
         path = f'{pathlib.Path(binary("mainstayutl")).absolute().parent}:{os.environ["PATH"]}'
         done = subprocess.run(['sh', '-ec', commands], cwd=work, env=os.environ | {'PATH': path}, capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
-        member = self.restored(work / 'rescued.db', '--skip-hash-check')
+        member = self.member_from_snapshot(work / 'rescued.db', '--skip-hash-check')
         self.assertEqual(member.contents(), written)
         self.assertGreater(revision(member), 1000000000)
 
@@ -76,7 +69,7 @@ class DeadMemberTest(SnapshotTest):
         written = leader.put({'last': 'acknowledged'})
         leader.kill()
         follower.kill()
-        self.assertEqual(self.restored(follower.dir).contents(), written)
+        self.assertEqual(self.member_from_snapshot(follower.dir).contents(), written)
 
     def test_a_wal_directory_inside_the_new_member_directory_must_be_the_default_one(self):
         dead = self.member()
@@ -96,22 +89,20 @@ class DeadMemberTest(SnapshotTest):
         written = dead.put({'k': 'only in the WAL', 'later': 'v'})
         dead.kill()
         self.assertIn('--source-wal-dir', self.restore_error(dead.dir))
-        self.assertEqual(self.restored(dead.dir, '--source-wal-dir', dead.wal).contents(), written)
+        self.assertEqual(self.member_from_snapshot(dead.dir, '--source-wal-dir', dead.wal).contents(), written)
         for segment in dead.wal_segments():
             segment.write_bytes(segment.read_bytes().replace(b'only in the WAL', b'only in the wal'))
         self.assertIn('log repair', self.restore_error(dead.dir, '--source-wal-dir', dead.wal))
 
     def test_the_wal_of_an_etcd_directory_is_replayed(self):
         for version, inside in (('3.5', 'member/snap/db'), ('3.6', ''), ('3.7', 'member/snap/db')):
-            work = self.cluster(1).work
-            shutil.unpack_archive(pathlib.Path(__file__).parents[1] / f'disk/etcd-{version}.tar.gz', work)
-            for path in work.rglob('*'):
-                shutil.chown(path, work.stat().st_uid)
-            before, expected = files(work), json.loads((work / 'state.json').read_text())
-            found = describe(self.restored(work / 'm1' / inside, '--skip-hash-check'))
+            cluster = self.cluster(1)
+            expected = unpack_etcd_member(cluster, version)
+            before = files(cluster.work)
+            found = describe(self.member_from_snapshot(cluster.work / 'm1' / inside, '--skip-hash-check'))
             for part in ('contents', 'hashes', 'lease', 'auth', 'role'):
                 self.assertEqual(found[part], expected[part], version)
-            self.assertEqual(files(work), before)
+            self.assertEqual(files(cluster.work), before)
 
 
 class StoppedMemberTest(SnapshotTest):
@@ -208,7 +199,7 @@ class CompressedFileTest(SnapshotTest):
         with unittest.mock.patch('zipfile.ZIP64_LIMIT', 10):
             zip64 = zipped({'notes': 'other files are ignored', 'snapshot': self.data})
         for packed in (zipped({'snapshot': self.data}), gzip.compress(self.data)):
-            self.assertEqual(self.restored(self.file(packed)).contents(), self.written)
+            self.assertEqual(self.member_from_snapshot(self.file(packed)).contents(), self.written)
         for packed in (zip64, zipped({'dir/': '', 'dir/snapshot': self.data}, zipfile.ZIP_STORED),
                        gzip.compress(self.data[:5000]) + gzip.compress(self.data[5000:])):
             self.assertEqual(outputs(self.file(packed)), expected)

@@ -25,8 +25,7 @@ class FailedStartupTest(FastTestCase):
         member, = self.cluster(1).members
         work = member.cluster.work
         member.dir = work / 'new' / 'm1'
-        busy = socket.create_server(('127.0.0.1', 0))
-        self.addCleanup(busy.close)
+        busy = self.enterContext(socket.create_server(('127.0.0.1', 0)))
         url, own = f'http://127.0.0.1:{busy.getsockname()[1]}', f'http://127.0.0.1:{member.port}'
         (work / 'locked').mkdir(0o500)
         listen = 'failed to listen', 'address already in use', 'choose another port'
@@ -70,11 +69,9 @@ class FailedStartupTest(FastTestCase):
 
     def test_flags_that_contradict_the_data_directory_cause_a_warning(self):
         member = self.member()
-        member.stop()
-        member.start('--initial-cluster-token=etcd-cluster')
+        member.restart('--initial-cluster-token=etcd-cluster')
         self.assertNotIn('contradicts', member.log())
-        member.stop()
-        member.start('--name=new', f'--initial-cluster=new={member.peer_url},b=http://b:1,c=http://c:1',
+        member.restart('--name=new', f'--initial-cluster=new={member.peer_url},b=http://b:1,c=http://c:1',
                      '--initial-cluster-token=other', '--initial-advertise-peer-urls=http://a:1')
         self.assertEqual({line['flag']: line['stored-value'] for line in member.log_entries(IGNORED)},
                          {'initial-cluster': f'm1={member.peer_url}', 'initial-advertise-peer-urls': member.peer_url,
@@ -111,6 +108,7 @@ class WaitingForPeersTest(FastTestCase):
 def client_context(certificate):
     """Returns a TLS context that presents the certificate and accepts any server."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_ciphers('DEFAULT:@SECLEVEL=1')  # This allows RSA keys of 1,024 bits.
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(certificate)
     return context
@@ -201,11 +199,7 @@ class TlsFileTest(FastTestCase):
                                         check=True, capture_output=True).stdout)
         member.start(f'--listen-client-urls=https://127.0.0.1:{member.port}', f'--cert-file={weak}', f'--key-file={weak}',
                      f'--trusted-ca-file={weak}')
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.set_ciphers('DEFAULT:@SECLEVEL=1')
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        context.load_cert_chain(weak)
-        self.assertEqual(http_get(member.port, '/readyz', context)[0], 200)
+        self.assertEqual(http_get(member.port, '/readyz', client_context(weak))[0], 200)
 
 
 if __name__ == '__main__':

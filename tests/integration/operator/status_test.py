@@ -2,20 +2,16 @@
 import json
 import re
 
-from tests.harness import FastTestCase, main, run, self_signed_certificate, wait_until
-
-
-def status(member, *arguments):
-    return run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', '--dial-timeout=60s', 'status', *arguments)
+from tests.harness import FastTestCase, main, self_signed_certificate, wait_until
 
 
 class StatusTest(FastTestCase):
     def wait_for(self, member, pattern, *arguments):
         """Runs the command until its output matches `pattern`, and returns the finished process."""
         def matching():
-            done = status(member, *arguments)
+            done = member.try_ctl('status', *arguments)
             return re.search(pattern, done.stdout, re.S) and done
-        return wait_until(matching, lambda: status(member, *arguments).stdout)
+        return wait_until(matching, lambda: member.try_ctl('status', *arguments).stdout)
 
     def test_status_follows_a_cluster_that_loses_two_members(self):
         first, second, third = self.cluster(3).start()
@@ -54,15 +50,15 @@ class StatusTest(FastTestCase):
         learner = member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{cluster.reserve_port()}'], 'isLearner': True})
         name = f'{int(learner["member"]["ID"]):x}'
         self.wait_for(member, f'1 of 1 voters.*NOSPACE on {member.name}.*{name} +learner [^\n]*has never started')
-        self.assertEqual([status(member, '--can-stop', who).returncode for who in (name, member.name, 'nobody', '')], [0, 1, 128, 128])
+        self.assertEqual([member.try_ctl('status', '--can-stop', who).returncode for who in (name, member.name, 'nobody', '')], [0, 1, 128, 128])
         self.assertEqual(member.get('/can-stop?name=nobody')[0], 404)
 
     def test_status_needs_the_root_role(self):
         member = self.member()
         member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
-        self.assertIn('permission denied', status(member, '--user=alice:secret').stderr)
-        self.assertIn('no responding member has --backup-to', status(member, '--user=root:secret').stdout)
+        self.assertIn('permission denied', member.try_ctl('status', '--user=alice:secret').stderr)
+        self.assertIn('no responding member has --backup-to', member.try_ctl('status', '--user=root:secret').stdout)
 
 
 if __name__ == '__main__':

@@ -1,38 +1,19 @@
 """Tests the spans that a member exports, with a collector that speaks just enough gRPC and OTLP."""
 import collections
-import re
 import socket
 import socketserver
 import tempfile
 import threading
 
 from tests.harness import FastTestCase, encode, http2, main, wait_until
+from tests.harness.protobuf import decode
+from tests.harness.servers import Background
 
 TRACE, PARENT = '0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'
 TRACE_ALL = '--distributed-tracing-sampling-rate=1000000'
 UNAVAILABLE, INVALID_ARGUMENT = 14, 3
 
 Span = collections.namedtuple('Span', 'trace id parent state name kind began ended attributes events status')
-
-
-def decode(message):
-    """Returns {field number: list of values} for an encoded protobuf message."""
-    fields, at = collections.defaultdict(list), 0
-
-    def take(size):
-        nonlocal at
-        at += size
-        return message[at - size:at]
-
-    def varint():
-        byte, = take(1)
-        return byte if byte < 128 else byte - 128 + (varint() << 7)
-
-    readers = {0: varint, 1: lambda: int.from_bytes(take(8), 'little'), 2: lambda: take(varint()), 5: lambda: take(4)}
-    while at < len(message):
-        tag = varint()
-        fields[tag >> 3].append(readers[tag & 7]())
-    return fields
 
 
 def attributes_of(key_values):
@@ -68,7 +49,7 @@ class ExportHandler(socketserver.StreamRequestHandler):
         self.rfile.read()  # Closing first could reset the connection before the member has read the response.
 
 
-class Collector(socketserver.TCPServer):
+class Collector(Background, socketserver.TCPServer):
     """Collects spans. It responds only while `awake` is set, and fails the next exports with the codes in `errors`."""
 
     def __init__(self, path=None):
@@ -77,7 +58,7 @@ class Collector(socketserver.TCPServer):
         self.address = f'unix://{path}' if path else '%s:%d' % self.server_address
         self.awake, self.errors, self.spans, self.resource, self.received = threading.Event(), [], {}, None, b''
         self.awake.set()
-        threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
+        self.start()
 
     def accept(self, request):
         resource_spans = decode(decode(request)[1][0])
@@ -90,12 +71,11 @@ class Collector(socketserver.TCPServer):
 
     def close(self):
         self.awake.set()
-        self.shutdown()
-        self.server_close()
+        super().close()
 
 
 def spans_metric(member, what):
-    return int(re.search(rf'^mainstay_trace_spans_{what}_total (\d+)$', member.metrics(), re.M)[1])
+    return member.metric(f'mainstay_trace_spans_{what}_total')
 
 
 class TracingTest(FastTestCase):

@@ -6,15 +6,11 @@ import pty
 import signal
 import termios
 
-from tests.harness import TIMEOUT_S, FastTestCase, encode, main, run, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, encode, main, post_on, wait_until
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
 HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})
 LEAVE_SCREEN = b'\x1b[?1049l'  # An xterm returns to its previous content when it receives these bytes.
-
-
-def ctl(member, *arguments):
-    return run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', '--dial-timeout=60s', *arguments)
 
 
 def write_hot_key(member, times):
@@ -77,8 +73,7 @@ class UsageTest(FastTestCase):
         self.assertEqual(json.loads(follower.ctl('du', '-w', 'json'))['root']['keys'], 9)
 
         connection = leader.connect('127.0.0.2')
-        connection.request('POST', '/v3/maintenance/status', '{}')
-        connection.getresponse().read()
+        post_on(connection, 'maintenance/status', {})
         third.kill()
         top = follower.ctl('top', '--since=10m', '--limit=100')
         self.assertRegex(top, r'WRITTEN BY\n5 .* widgets +team-b/hot +widget-operator\n')
@@ -151,13 +146,13 @@ class UsageTest(FastTestCase):
     def test_both_commands_check_their_arguments_and_need_the_root_role(self):
         member = self.member()
         for arguments in ['du', '--since=2h'], ['du', '--sort-by=name'], ['du', '-d9'], ['top', 'a', 'b'], ['top', '--interval=0']:
-            self.assertEqual(ctl(member, *arguments).returncode, 128, arguments)
-        self.assertIn('at most 512 bytes', ctl(member, 'du', 'k' * 513).stderr)
+            self.assertEqual(member.try_ctl(*arguments).returncode, 128, arguments)
+        self.assertIn('at most 512 bytes', member.try_ctl('du', 'k' * 513).stderr)
         member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
         for command in 'du', 'top':
-            self.assertIn('permission denied', ctl(member, command, '--user=alice:secret').stderr)
-            self.assertEqual(ctl(member, command, '--user=root:secret').returncode, 0)
+            self.assertIn('permission denied', member.try_ctl(command, '--user=alice:secret').stderr)
+            self.assertEqual(member.try_ctl(command, '--user=root:secret').returncode, 0)
 
 
 if __name__ == '__main__':

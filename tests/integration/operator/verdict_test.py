@@ -5,23 +5,19 @@ import re
 import select
 import socket
 import socketserver
-import threading
 
 from tests.integration.operator.console_test import call, open_session
-from tests.harness import TIMEOUT_S, Member, TestCase, main, run, self_signed_certificate, wait_until
+from tests.harness import Member, TestCase, main, self_signed_certificate, start_together, wait_until
 from tests.harness.backups import BackupCluster
 from tests.harness.console import Console
-
-
-def ctl(member, *arguments):
-    return run('mainstayctl', '--endpoints', member.address, f'--command-timeout={TIMEOUT_S}s', *arguments)
+from tests.harness.servers import Background
 
 
 def member_id(member):
     return int(member.call('maintenance/status', {})['header']['member_id'])
 
 
-class Firewall(socketserver.ThreadingTCPServer):
+class Firewall(Background, socketserver.ThreadingTCPServer):
     """Stands in front of a member's peer port, and can refuse the connections from one other member."""
     daemon_threads = True
     request_queue_size = 128
@@ -31,12 +27,8 @@ class Firewall(socketserver.ThreadingTCPServer):
         self.port, self.blocked = int(member.peer_url.rpartition(':')[2]), None
         member.flags += ['--listen-peer-urls', member.peer_url]
         member.peer_url = f'http://127.0.0.1:{self.server_address[1]}'
-        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+        self.start()
         member.cluster.close_later(self)
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
 
     def block(self, member):
         self.blocked = b'x-server-from: %x' % member_id(member)
@@ -64,7 +56,7 @@ class VerdictTest(TestCase):
     def view(self, name):
         """Returns a line of the form 'VERDICT CHECK SUMMARY' for each finding of a view."""
         text = (call(self.console, self.secret, 'Findings').text if name == 'console'
-                else ctl(self.endpoint, *name.split(), '-w', 'json').stdout)
+                else self.endpoint.try_ctl(*name.split(), '-w', 'json').stdout)
         report = json.loads(text)
         self.assertNotIn('5e5e5e5e5e', text)  # A part of the backup key.
         return '\n'.join(f'{f["verdict"]} {f["check"]} {f["summary"]}' for f in report.get('report', report)['findings'])
@@ -79,7 +71,7 @@ class VerdictTest(TestCase):
                     (verdict == 'ok' or all(map(printed, commands))))
 
         def printed(command):
-            done = ctl(self.endpoint, *command.split())
+            done = self.endpoint.try_ctl(*command.split())
             return re.search(pattern, ' '.join(done.stdout.split()), re.I) and (verdict != 'failure' or done.returncode != 0)
         wait_until(named, lambda: f'{pattern} in\n{self.view("console")}', timeout=60, interval=0.2)
 
@@ -103,7 +95,7 @@ class VerdictTest(TestCase):
             with contextlib.chdir(self.c.work / ('local' if member is m3 else 'target')):
                 member.start('--backup-to=file:///proc/self/cwd')
         self.expect('failure backup-setup the members write to separate targets: one for m1, m2; one for m3')
-        self.assertIn('separate targets', ctl(m1, 'backup', 'check').stdout)
+        self.assertIn('separate targets', m1.try_ctl('backup', 'check').stdout)
 
         m3.stop()
         self.c.key_file.write_text('77' * 32 + '\n')
@@ -144,29 +136,26 @@ class VerdictTest(TestCase):
         m1, m2, m3 = self.c.members
         self.c.start()
         self.c.wait_until_archived(m1)
-        earlier = re.search(r'history_id="(\w+)"', m1.metrics())[1]
+        earlier = m1.lineage_id()
         for member in self.c.members:
             member.kill()
             member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
         plan = re.search(r'--plan (\S+)', self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout)[1]
         for member in m1, m2:
             self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
-        for member in m1, m2:
-            member.launch('--auto-compaction-retention=0')
-        self.assertTrue(m1.wait_ready() and m2.wait_ready(), self.c.logs())
+        start_together([m1, m2], '--auto-compaction-retention=0')
         m3.launch()
         self.watch(m1)
         self.expect('failure members m3 belongs to another')
         self.assertIn('unknown compaction not automatic; not compacted since the restore', self.view('doctor'))
-        self.assertIn(f'Other lineage: {earlier}', ctl(m1, 'backup', 'status').stdout)
+        self.assertIn(f'Other lineage: {earlier}', m1.try_ctl('backup', 'status').stdout)
 
     def test_a_member_that_starts_without_a_quorum_still_shows_the_backups(self):
         m1 = self.c.start()[0]
         self.c.wait_until_archived(m1)
-        for member in self.c.members:
-            member.kill()
+        self.c.kill()
         m1.launch()
-        done = wait_until(lambda: (seen := ctl(m1, 'backup', 'status')).stdout and seen, m1.log)
+        done = wait_until(lambda: (seen := m1.try_ctl('backup', 'status')).stdout and seen, m1.log)
         self.assertRegex(done.stdout, r'(?s)Backups: +UNKNOWN.*revision 1.*Lineage:.*RESTORABLE.*without a quorum')
         self.assertNotRegex(done.stdout, 'Other lineage|none known')
         self.assertEqual(done.returncode, 0)
@@ -177,7 +166,7 @@ class VerdictTest(TestCase):
         self.c.start()[0].call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
         self.c.members.append(learner)
         learner.launch('--initial-cluster-state=existing')
-        wait_until(lambda: re.search('ok +prefix-quotas', ctl(learner, 'doctor').stdout), learner.log, interval=0.2)
+        wait_until(lambda: re.search('ok +prefix-quotas', learner.try_ctl('doctor').stdout), learner.log, interval=0.2)
 
     def expect_no_problem_until(self, pattern):
         """Waits until all voters are healthy. Then expects no warning and no failure, until `pattern` matches."""
@@ -197,8 +186,7 @@ class VerdictTest(TestCase):
         joiner.start('--join', f'http://{self.endpoint.address}')
         self.expect_no_problem_until('ok backups.*ok backup-setup')
         for member in self.c.members:
-            member.stop()
-            member.start()
+            member.restart()
             self.endpoint = member
             self.expect_no_problem_until('ok backups.*ok backup-setup')
         self.expect_no_problem_until('ok network [^\n]*\nok clocks')

@@ -11,6 +11,7 @@ import subprocess
 
 from tests.harness import (TIMEOUT_S, TestCase, check_output, encode, http2, http_get, main, run, self_signed_certificate,
                            wait_until)
+from tests.harness.protobuf import field
 
 WATCHERS = 'etcd_debugging_mvcc_watcher_total'
 SHARED = 'etcd_grpc_proxy_watchers_coalescing_total'
@@ -28,11 +29,6 @@ def wait_for_metric(port, name, value):
 
 def set_window(size):
     return http2.frame(http2.SETTINGS, 0, 0, struct.pack('>HI', 4, size))
-
-
-def field(number, data):
-    """Encodes a protobuf field of fewer than 128 bytes."""
-    return bytes([number << 3 | 2, len(data)]) + data
 
 
 def first_response(port, path, request):
