@@ -58,7 +58,7 @@ class DirectoryTest(CommandsTest):
         self.c.configure(self.c.url, '--bcrypt-cost=4', *flags, access=('--backup-key-file', self.c.key_file))
         return self.c.start()
 
-    def test_any_endpoint_makes_a_backup_with_all_writes_and_only_root_may_ask(self):
+    def test_any_endpoint_makes_a_backup_with_all_writes(self):
         members = self.start(3)
         for member in members:
             member.put({member.name: 'written'})
@@ -78,12 +78,7 @@ class DirectoryTest(CommandsTest):
         self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
         self.assertEqual(len(list(self.c.target.iterdir())), 1)
 
-        member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
-        for command in 'now', 'status', 'list', 'check':
-            refused = backup(member, command, '--user=alice:secret')
-            self.assertEqual((refused.returncode, refused.stdout), (1, ''))
-            self.assertIn('permission denied', refused.stderr)
         self.assertRegex(backup(member, 'now', '--user=root:secret').stdout, rf'Backup: +0.*\nRevision: {expected[0]}\nSize: ')
 
     def test_retention_keeps_a_requested_backup_while_scheduled_ones_expire(self):

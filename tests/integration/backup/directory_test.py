@@ -102,22 +102,6 @@ class OneMemberTest(TestCase):
         stored = everything_on(c.target)
         self.assertEqual([text for text in (token, b'hunter2', b'archived') if text in stored], [b'archived'])
 
-    def test_a_client_without_credentials_adds_nothing_to_the_wal(self):
-        m = self.m
-        self.start('--bcrypt-cost=4')
-        enable_auth(m)
-        index, headers = m.call('maintenance/status', {})['raftIndex'], m.headers
-        m.headers, key = {}, {'key': encode('k')}
-        for path, request in (('kv/put', key), ('kv/deleterange', key), ('kv/txn', {'success': [{'request_put': key}]}),
-                              ('auth/role/add', {'name': 'r'}), ('auth/disable', {'x': 0}), ('lease/grant', {'TTL': 9}),
-                              ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
-                              ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
-                              ('lock/lock', {'name': encode('l'), 'lease': 1}), ('election/resign', {'leader': key})):
-            self.assertIn('user name is empty', m.post(path, request)[1], path)
-        self.assertIn('authentication failed', m.post('auth/authenticate', {'name': 'root', 'password': 'no'})[1])
-        m.headers = headers
-        self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
-
     def test_a_certificate_that_names_no_user_adds_nothing_to_the_wal(self):
         m, c = self.m, self.c
         subjects = {'stranger': '/CN=stranger', 'nameless': '/O=nameless', 'root': '/CN=root'}
@@ -141,7 +125,7 @@ class OneMemberTest(TestCase):
         self.assertIn('granted', ctl('stranger', 'lease', 'grant', '900'))
         self.assertEqual(ctl('root', 'put', 'k', 'v'), 'OK\n')
 
-    def test_an_anonymous_write_gets_the_response_that_etcd_gives(self):
+    def test_an_anonymous_write_adds_nothing_to_the_wal_and_gets_the_response_that_etcd_gives(self):
         m = self.m
         self.start('--bcrypt-cost=4', '--max-request-bytes=1000')
         enable_auth(m)
@@ -153,6 +137,13 @@ class OneMemberTest(TestCase):
             self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
             return text
         key, empty = {'key': encode('k')}, {'request_txn': {}}
+        for path, request in (('kv/put', key), ('kv/deleterange', key), ('kv/txn', {'success': [{'request_put': key}]}),
+                              ('auth/role/add', {'name': 'r'}), ('auth/disable', {'x': 0}), ('lease/grant', {'TTL': 9}),
+                              ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
+                              ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
+                              ('lock/lock', {'name': encode('l'), 'lease': 1}), ('election/resign', {'leader': key})):
+            self.assertIn('user name is empty', anonymous(path, request), path)
+        self.assertIn('authentication failed', anonymous('auth/authenticate', {'name': 'root', 'password': 'no'}))
         response = json.loads(anonymous('kv/txn', {'success': [empty, empty], 'failure': [empty]}))
         nested = [one['response_txn']['succeeded'] for one in response.get('responses', [])]
         self.assertEqual((response.get('succeeded'), nested), (True, [True, True]))
@@ -266,29 +257,19 @@ class OneMemberTest(TestCase):
         self.start()
         self.assertIn(f'lineage {first} may have been in use after {second} began', c.restore_error())
 
-    def test_a_second_restore_bumps_the_revision_above_all_that_clients_have_seen(self):
-        m, c = self.m, self.c
-        self.start()
-        moment, seen = self.save({'k': 'v'})[0], 0
-        for _ in range(2):
-            m.stop()
-            shutil.rmtree(m.dir)
-            c.utl('restore', '--from', c.url, *m.identity_flags(), '--revision', moment, '--bump-revision=1000', '--mark-compacted')
-            self.assertGreater(self.start()[0], seen + 500)
-            seen = self.save({'a': '1', 'b': '2'})[0]
-        self.assertIn(f'clients may have seen revision {seen}',
-                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', c.lineages()[0]).stderr)
-
     def test_a_second_restore_of_a_lineage_replaces_the_first_while_the_first_is_inactive(self):
         m, c = self.m, self.c
         self.start()
         moment, revisions = self.save({'k': 'original'})[0], []
         for value in 'first', 'second':
             previous = m.dir
-            self.restore('--revision', moment, '--bump-revision=1000', '--mark-compacted')
+            start = self.restore('--revision', moment, '--bump-revision=1000', '--mark-compacted')[0]
+            self.assertGreater(start, max(revisions, default=0) + 500, 'the bump must exceed all that clients have seen')
             revisions.append(self.save({'k': value})[0])
         m.stop()
         original, first, second = c.lineages()
+        self.assertIn(f'clients may have seen revision {revisions[1]}',
+                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', original).stderr)
         self.assertIn(f'{second}: it was restored from lineage {original} in place of {first}', c.utl('drill', '--from', c.url))
         for flags, value in ((), 'second'), (('--revision', revisions[0]), 'first'), (('--revision', moment), 'original'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')

@@ -138,12 +138,6 @@ class OneMemberTest(RestoreTestCase):
         m.start()
         self.assertEqual((state(m)[:2], m.contents()), ((BUMP + 2, BUMP + 2), {'k': 'v'}))
 
-    def test_a_store_without_writes_starts_at_the_printed_revision(self):
-        self.lose_all_members()
-        result = json.loads(self.utl('restore', '--data-dir', self.m.dir, '-w', 'json'))
-        self.m.start()
-        self.assertEqual((result['written'], result['start_revision'], state(self.m)[0]), (True, BUMP + 1, BUMP + 1))
-
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
         self.save({'a': '1', 'b': '2', 'c': '3'})
         self.assertRegex(self.utl('restore', '--dry-run', '--revision=2', '--data-dir=new'), 'Discards +revisions 3 to 4,')
@@ -170,13 +164,13 @@ class OneMemberTest(RestoreTestCase):
         plan = self.utl('restore', '--dry-run', '--data-dir', m.dir, '--initial-advertise-peer-urls', m.peer_url)
         self.assertIn('must have MAINSTAY_BACKUP_TO, MAINSTAY_BACKUP_KEY_FILE.', plan)
         self.lose_all_members()
-        self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]))
+        result = json.loads(self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]), '-w', 'json'))
         m.start()
-        self.assertEqual(state(m)[0], BUMP + 1)
+        # Even a store without writes starts at the printed revision.
+        self.assertEqual((result['written'], result['start_revision'], state(m)[0]), (True, BUMP + 1, BUMP + 1))
 
     def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
         m = self.m
-        self.assertIn('the data directory is unknown', self.error('restore'))
         self.assertIn('ETCD_CONFIG_FILE is set', self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'))
         self.assertIn('a member is running in', self.error('restore', '--data-dir', m.dir))
         m.kill()

@@ -11,8 +11,8 @@ import random
 import shutil
 import tarfile
 
-from tests.harness import TestCase, check_output, encode, http2, main, run, start_together, wait_until
-from tests.harness.member_state import crc32c_update, files
+from tests.harness import TestCase, check_output, encode, http2, main, paused, run, start_together, wait_until
+from tests.harness.member_state import crc32c_update, files, revision
 
 
 def pairs(prefix, count, size=100):
@@ -122,58 +122,39 @@ class DiskFaultTest(TestCase):
             (store / 'away').rename(store / 'CURRENT')
         self.assertEqual(members[0].cluster.start()[0].contents(), written)
 
-    def test_a_faulty_store_cancels_watches_but_keeps_lock_waiters(self):
-        leader, follower, other = self.cluster(3).start()
-        leader.put({'large': os.urandom(50000).hex()})
-        held = leader.call('lock/lock', {'name': encode('lock')})
-        follower.contents()
-        # Restart the follower to empty its caches, so that the read below goes to the damaged file.
-        follower.restart()
-        waiter = follower.begin_call('lock/lock', {'name': encode('lock')})
-        wait_until(lambda: len(leader.contents()) == 3, leader.log)
-        wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
-        watch = follower.begin_call('watch', {'create_request': {'key': encode('k')}}).getresponse()
-        self.assertIn(b'"created":true', watch.readline())
-        # Pause the peers before damaging the follower's store. The follower would otherwise repair
-        # itself with a snapshot from a peer before the test has seen the error.
-        for member in leader, other:
-            member.pause()
-        zero_a_block(next(follower.dir.rglob('*.rec')))
-        follower.begin_call('kv/range', {'key': encode('large'), 'serializable': True}).getresponse()
-        self.assertIn(b'store is faulty and being replaced', watch.readline())
-        for member in leader, other:
-            member.resume()
-        self.assertTrue(follower.wait_for_log('the faulty store has been replaced'))
-        leader.call('lock/unlock', {'key': held['key']})
-        self.assertEqual(waiter.getresponse().status, 200)
-
-    def test_a_faulty_store_cancels_snapshot_streams_and_stalled_readers(self):
+    def test_a_faulty_store_cancels_watches_snapshots_and_stalled_readers_but_keeps_lock_waiters(self):
         leader, follower, other = self.cluster(3).start()
         # Write more data than the socket buffers hold, so that the snapshot and the range below
         # stall while their clients do not read.
         leader.put({'first': os.urandom(50000).hex(), **pairs('large', 24, 1 << 20)})
-        follower.contents()
+        held = leader.call('lock/lock', {'name': encode('lock')})
+        before = revision(follower)
         # Restart the follower to empty its caches, so that the read below goes to the damaged file.
         follower.restart()
+        waiter = follower.begin_call('lock/lock', {'name': encode('lock')})
+        wait_until(lambda: revision(leader) > before, leader.log)
+        wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
+        watch = follower.begin_call('watch', {'create_request': {'key': encode('k')}}).getresponse()
+        self.assertIn(b'"created":true', watch.readline())
         snapshot = follower.begin_call('maintenance/snapshot', {}).getresponse()
         self.assertIn(b'"blob"', snapshot.readline())
         stall_range(follower)
         # Pause the peers before damaging the follower's store. The follower would otherwise repair
         # itself with a snapshot from a peer before the test has seen the error.
-        for member in leader, other:
-            member.pause()
-        # Damage the value of 'first' on disk, and read it with a new request so that the follower
-        # notices. The stalled snapshot and range streams have already passed that value, but the
-        # follower must cancel them anyway.
-        zero_a_block(min(follower.dir.rglob('*.rec')))
-        follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
-        wait_until(lambda: '\nmainstay_store_faulty 1\n' in follower.metrics(), follower.log)
-        self.assertIn(b'store is faulty and being replaced', snapshot.readlines()[-1][:200])
-        for member in leader, other:
-            member.resume()
+        with paused(leader, other):
+            # Damage the value of 'first' on disk, and read it with a new request so that the follower
+            # notices. The stalled snapshot and range streams have already passed that value, but the
+            # follower must cancel them anyway.
+            zero_a_block(min(follower.dir.rglob('*.rec')))
+            follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
+            wait_until(lambda: follower.metric('mainstay_store_faulty') == 1, follower.log)
+            self.assertIn(b'store is faulty and being replaced', watch.readline())
+            self.assertIn(b'store is faulty and being replaced', snapshot.readlines()[-1][:200])
         self.assertTrue(follower.wait_for_log('the faulty store has been replaced'))
         self.assertTrue(follower.wait_for_log('ended a call because its client reads too slowly'))
         self.assertTrue(follower.wait_for_log('keeping a faulty store for inspection'))
+        leader.call('lock/unlock', {'key': held['key']})
+        self.assertEqual(waiter.getresponse().status, 200)
 
     def test_a_member_starts_and_repairs_itself_under_any_directory_name(self):
         cluster = self.cluster(3)

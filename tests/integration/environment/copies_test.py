@@ -1,9 +1,6 @@
-"""Tests data directories that are copied, moved or removed under a running member, and packed snapshots."""
-import bz2
+"""Tests data directories that are copied, moved or removed under a running member."""
 import http.client
-import lzma
 import shutil
-import subprocess
 
 from tests.harness import TestCase, encode, main, paused, run
 
@@ -69,20 +66,6 @@ class CopyTest(TestCase):
         for damaged in intact[:intact.index(b'before')], intact.replace(b'before', b'BEFORE'):
             segment.write_bytes(damaged)
             self.assertIn('may be lost', self.m.startup_error())
-
-    def test_a_packed_snapshot_is_restored_or_its_format_is_named(self):
-        path = self.m.cluster.work / 'snapshot'
-        self.written |= self.m.put({key: 'v' * 900000 for key in 'abc'})
-        self.m.ctl('snapshot', 'save', path)
-        plain = path.read_bytes()
-        zstd = b''.join(subprocess.check_output(['zstd'], input=frame) for frame in (plain[:100], plain[100:]))
-        for packed, error in (zstd[:-2], 'incomplete'), (lzma.compress(plain), 'with xz'), (bz2.compress(plain), 'with bzip2'):
-            path.write_bytes(packed)
-            self.assertIn(error, self.restore(path)[1].stderr)
-        path.write_bytes(zstd)
-        member, done = self.restore(path)
-        member.start()
-        self.assertTrue(member.contents() == self.written, done.stderr)
 
 
 class DisplacedDirectoryTest(TestCase):

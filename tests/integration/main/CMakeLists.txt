@@ -5,5 +5,4 @@ mainstay_script_test(main_open_files_idle_connections open_files_test.sh ARGS id
 mainstay_script_test(main_open_files_soft_limit open_files_test.sh ARGS soft_limit)
 mainstay_script_test(main_cluster_plain cluster_test.sh)
 mainstay_script_test(main_cluster_tls cluster_test.sh ARGS --tls)
-mainstay_script_test(main_restore restore_test.sh)
 mainstay_script_test(main_damage damage_test.sh)

@@ -165,12 +165,17 @@ class ClientsTest(FastTestCase):
         self.shown(second, r'\ANo connections with this issuer', *clients, '--issuer=00:00:00:00')
         self.assertIn('needs a fingerprint', second.try_ctl(*clients, '--issuer=etcd-ca').stderr)
 
-    def test_the_commands_need_the_root_role(self):
+    def test_the_operator_commands_need_the_root_role(self):
         member = self.member()
         member.ctl('user', 'add', 'alice:secret')
         member.enable_auth()
-        for command in *([name] for name in COMMANDS), ['clients', 'kill', '01234567']:
-            self.assertIn('permission denied', member.try_ctl('--user=alice:secret', *command).stderr)
+        harmless = 'status', 'du', 'top', 'quota set /a/ --keys=1', 'quota list', 'quota status', 'quota delete /a/'
+        for command in *harmless, *COMMANDS, 'clients kill 01234567', 'backup now', 'backup status', 'backup list', 'backup check':
+            refused = member.try_ctl('--user=alice:secret', *command.split())
+            self.assertEqual((refused.returncode, refused.stdout), (1, ''), command)
+            self.assertIn('permission denied', refused.stderr)
+        for command in harmless:
+            member.ctl('--user=root:secret', *command.split())
         connection = member.connect()
         post_on(connection, 'kv/range', {'key': encode('k')}, {'Authorization': member.log_in()})
         self.shown(member, f'{address_of(connection.sock)} +root ', '--user=root:secret', 'clients', '--connections')

@@ -40,18 +40,15 @@ class ConnectingTest(FastTestCase):
         self.assert_reaches('behind.invalid:2379', HTTPS_PROXY=proxy, no_proxy='hind.invalid')
         self.assertEqual(server.seen, {('CONNECT', 'behind.invalid:2379')})
 
-    def test_grpc_proxy_and_gateway_connect_directly_to_an_endpoint_without_a_host(self):
+    def test_mainstayctl_and_the_proxies_connect_directly_to_an_endpoint_without_a_host(self):
         member = self.member()
+        for scheme in ('', 'http://', 'HTTP://'):
+            self.assert_reaches(f'{scheme}:{member.port}')
         for kind in ('grpc-proxy', 'gateway'):
             port = member.cluster.reserve_port()
             member.cluster.spawn('mainstay-proxy', kind, 'start', f'--endpoints=:{member.port}', f'--listen-addr=127.0.0.1:{port}',
                                  env=environment(http_proxy='http://127.0.0.1:1'))
             self.assert_reaches(f'127.0.0.1:{port}')
-
-    def test_an_endpoint_without_a_host_is_local(self):
-        member = self.member()
-        for scheme in ('', 'http://', 'HTTP://'):
-            self.assert_reaches(f'{scheme}:{member.port}')
 
     def test_tls_1_2_works_with_the_curves_and_ciphers_of_go(self):
         for flags in ((), ('--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256',)):

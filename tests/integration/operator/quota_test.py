@@ -78,14 +78,6 @@ class QuotaTest(FastTestCase):
         for action in 'ACTIVATE', 'GET':
             self.assertEqual(member.post('maintenance/alarm', {'action': action, 'memberID': 1, 'alarm': 1001})[0], 400)
 
-    def test_every_command_needs_the_root_role(self):
-        member = self.member()
-        member.ctl('user', 'add', 'alice:secret')
-        member.enable_auth()
-        for command in ['set', '/a/', '--keys=1'], ['list'], ['status'], ['delete', '/a/']:
-            self.assertIn('permission denied', member.ctl_error('--user=alice:secret', 'quota', *command))
-            member.ctl('--user=root:secret', 'quota', *command)
-
     def test_quotas_survive_a_snapshot_and_its_restore(self):
         member = self.member()
         member.ctl('quota', 'set', '/a/', '--keys=1')

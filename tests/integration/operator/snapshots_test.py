@@ -1,9 +1,9 @@
-"""Tests the commands that read a snapshot when they are given a compressed file or the data directory of a dead
-member.
-"""
+"""Tests the commands that read a snapshot, a compressed snapshot, or the data directory of a dead member."""
+import bz2
 import gzip
 import io
 import json
+import lzma
 import os
 import pathlib
 import shutil
@@ -12,7 +12,8 @@ import subprocess
 import unittest.mock
 import zipfile
 
-from tests.harness import FastTestCase, binary, check_output, docs, main, run
+from tests.harness import FastTestCase, binary, check_output, docs, encode, main, run
+from tests.harness.backups import state
 from tests.harness.member_state import describe, files, revision, unpack_etcd_member
 
 
@@ -26,6 +27,32 @@ class SnapshotTest(FastTestCase):
         done = run('mainstayutl', 'snapshot', 'restore', source, '--data-dir', target, *flags)
         self.assertEqual((done.returncode, target.exists()), (1, False), done.stderr)
         return done.stderr.splitlines()[-1]
+
+
+class SavedSnapshotTest(SnapshotTest):
+    def restore_three(self, snapshot, *flags):
+        cluster = self.cluster(3)
+        for member in cluster.members:
+            utl('snapshot', 'restore', snapshot, *member.identity_flags(), '--initial-cluster-token=restored', *flags)
+        return cluster.start()[0]
+
+    def test_the_snapshot_of_one_member_is_restored_into_three_with_and_without_a_revision_bump(self):
+        source = self.member()
+        for i in range(20):
+            source.put({f'k{i % 7}': str(i)})
+        source.call('kv/deleterange', {'key': encode('k0')})
+        source.ctl('snapshot', 'save', snapshot := source.cluster.work / 'snapshot.db')
+
+        exact = self.restore_three(snapshot)
+        self.assertEqual(state(exact), state(source))
+        self.assertEqual(len(exact.call('cluster/member/list', {})['members']), 3)
+        exact.put({'k': 'new'})
+
+        bumped = self.restore_three(snapshot, '--bump-revision=1000', '--mark-compacted')
+        self.assertEqual((revision(bumped), bumped.contents()), (revision(source) + 1000, source.contents()))
+        # A client of the old cluster may have seen revisions that the snapshot lacks.
+        self.assertIn('required revision has been compacted', bumped.try_ctl('watch', 'k', '--rev', revision(source) + 50).stderr)
+        self.assertIn('not empty or could not be read', self.restore_error(snapshot, '--data-dir', bumped.dir))
 
 
 class DeadMemberTest(SnapshotTest):
@@ -184,13 +211,14 @@ class CompressedFileTest(SnapshotTest):
         self.plain = self.source.cluster.work / 'plain'
         self.source.ctl('snapshot', 'save', self.plain)
         self.data = self.plain.read_bytes()
+        self.zstd = b''.join(subprocess.check_output(['zstd'], input=frame) for frame in (self.data[:100], self.data[100:]))
 
     def file(self, data):
         path = self.plain.with_name('packed')
         path.write_bytes(data)
         return path
 
-    def test_every_command_unpacks_zip_and_gzip(self):
+    def test_every_command_unpacks_zip_gzip_and_zstd(self):
         def outputs(path):
             commands = (['snapshot', 'status', path], ['hashkv', path], ['snapshot', 'ls', path], ['snapshot', 'get', path, 'key1'],
                         ['snapshot', 'diff', self.plain, path])
@@ -198,7 +226,7 @@ class CompressedFileTest(SnapshotTest):
         expected = outputs(self.plain)
         with unittest.mock.patch('zipfile.ZIP64_LIMIT', 10):
             zip64 = zipped({'notes': 'other files are ignored', 'snapshot': self.data})
-        for packed in (zipped({'snapshot': self.data}), gzip.compress(self.data)):
+        for packed in (zipped({'snapshot': self.data}), gzip.compress(self.data), self.zstd):
             self.assertEqual(self.member_from_snapshot(self.file(packed)).contents(), self.written)
         for packed in (zip64, zipped({'dir/': '', 'dir/snapshot': self.data}, zipfile.ZIP_STORED),
                        gzip.compress(self.data[:5000]) + gzip.compress(self.data[5000:])):
@@ -213,6 +241,8 @@ class CompressedFileTest(SnapshotTest):
         for packed, error in ((gzip.compress(self.data)[:-9], 'damaged or incomplete'), (stored[:-30], 'damaged or incomplete'),
                               (stored.replace(b'11111', b'11211', 1), 'CRC error'), (gzip.compress(b'text'), 'holds no snapshot'),
                               (zipped({'a': self.data, 'b': self.data}), 'several snapshots'),
+                              (self.zstd[:-2], 'incomplete'), (lzma.compress(self.data), 'with xz'),
+                              (bz2.compress(self.data), 'with bzip2'),
                               (unknown_method, 'unpack it with unzip'), (gzip.compress(huge), '--scratch-dir'),
                               (gzip.compress(self.data) + gzip.compress(bytes(1 << 20)) * 1000, 'holds far more')):
             self.assertIn(error, self.restore_error(self.file(packed), '--skip-hash-check'))

@@ -17,6 +17,7 @@ class StatusTest(FastTestCase):
         first, second, third = self.cluster(3).start()
         shown = self.wait_for(third, '3 of 3 voters healthy; can survive 1 more failure\n')
         self.assertEqual(shown.returncode, 0)
+        self.assertIn('no responding member has --backup-to', shown.stdout)
         self.assertRegex(shown.stdout, r'leader +Mainstay \d+\.\d+\.\d+ +\d+ .* 0% of 2.1 GB +healthy')
         self.assertEqual(self.wait_for(third, 'can stop', '--can-stop', second.name).returncode, 0)
         wait_until(lambda: third.get('/can-stop')[0] == 200)
@@ -52,13 +53,6 @@ class StatusTest(FastTestCase):
         self.wait_for(member, f'1 of 1 voters.*NOSPACE on {member.name}.*{name} +learner [^\n]*has never started')
         self.assertEqual([member.try_ctl('status', '--can-stop', who).returncode for who in (name, member.name, 'nobody', '')], [0, 1, 128, 128])
         self.assertEqual(member.get('/can-stop?name=nobody')[0], 404)
-
-    def test_status_needs_the_root_role(self):
-        member = self.member()
-        member.ctl('user', 'add', 'alice:secret')
-        member.enable_auth()
-        self.assertIn('permission denied', member.try_ctl('status', '--user=alice:secret').stderr)
-        self.assertIn('no responding member has --backup-to', member.try_ctl('status', '--user=root:secret').stdout)
 
 
 if __name__ == '__main__':

@@ -143,16 +143,11 @@ class UsageTest(FastTestCase):
             self.assertEqual(plain.process.wait(TIMEOUT_S), 0)
             self.assertNotIn(b'\x1b', plain.output)
 
-    def test_both_commands_check_their_arguments_and_need_the_root_role(self):
+    def test_both_commands_check_their_arguments(self):
         member = self.member()
         for arguments in ['du', '--since=2h'], ['du', '--sort-by=name'], ['du', '-d9'], ['top', 'a', 'b'], ['top', '--interval=0']:
             self.assertEqual(member.try_ctl(*arguments).returncode, 128, arguments)
         self.assertIn('at most 512 bytes', member.try_ctl('du', 'k' * 513).stderr)
-        member.ctl('user', 'add', 'alice:secret')
-        member.enable_auth()
-        for command in 'du', 'top':
-            self.assertIn('permission denied', member.try_ctl(command, '--user=alice:secret').stderr)
-            self.assertEqual(member.try_ctl(command, '--user=root:secret').returncode, 0)
 
 
 if __name__ == '__main__':
