@@ -53,7 +53,8 @@ class BackupCluster(Cluster):
     def wait_until_archived(self, member):
         """Waits until the member's current state can be restored from the target, and returns that state."""
         present = state(member)
-        wait_until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()), self.logs)
+        wait_until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()),
+                   self.logs, interval=0.05)
         return present
 
     def save(self, member, pairs):
@@ -64,7 +65,7 @@ class BackupCluster(Cluster):
     def wait_for_backup(self, member):
         """Waits until a full backup contains the member's current state, and returns that state."""
         present = state(member)
-        wait_until(lambda: any(metric(m, 'revision') >= present[0] for m in self.running()), self.logs)
+        wait_until(lambda: any(metric(m, 'revision') >= present[0] for m in self.running()), self.logs, interval=0.05)
         return present
 
     def command(self, *arguments):

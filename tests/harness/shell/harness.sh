@@ -212,6 +212,13 @@ start_from_env() {
 # ctl_at N ARGUMENT...: runs the command-line client against one member.
 ctl_at() { "${ctl[@]}" --endpoints "$(client_url "$1")" "${@:2}"; }
 
+# gateway_put N KEY VALUE: writes the key through the JSON gateway, which is cheaper than starting the client.
+# It passes the client's flags to curl, so $ctl may have no flags but --cacert, --cert and --key.
+gateway_put() {
+  curl --silent --show-error --fail --noproxy '*' "${ctl[@]:1}" "$(client_url "$1")/v3/kv/put" >/dev/null \
+    --data "{\"key\":\"$(printf %s "$2" | base64 -w 0)\",\"value\":\"$(printf %s "$3" | base64 -w 0)\"}"
+}
+
 # revision_at N: prints the current revision of the member.
 revision_at() { ctl_at "$1" get any -w json | sed -E 's/.*"revision":([0-9]+).*/\1/'; }
 

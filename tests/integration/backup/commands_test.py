@@ -96,7 +96,7 @@ class DirectoryTest(CommandsTest):
         for key in 'abc':
             revisions.append(self.c.save(member, {key: '1'})[0])
         next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
-        code, status = wait_until(lambda: (seen := report(member, 'status'))[0] and seen)
+        code, status = wait_until(lambda: (seen := report(member, 'status'))[0] and seen, interval=0.2)
         self.assertEqual([span['to_revision'] for span in status['spans']], revisions[:1])
         self.assertIn(f'a restore reaches only revision {revisions[0]} of {revisions[2]}', status['problems'][0])
 

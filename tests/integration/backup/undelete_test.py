@@ -69,7 +69,7 @@ class UndeleteTestCase(TestCase):
             self.assertEqual(self.m.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key)
 
     def delete_prefix(self, prefix):
-        self.m.ctl('del', '--prefix', prefix)
+        self.m.call('kv/deleterange', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')})
 
     def revision(self):
         return state(self.m)[0]

@@ -32,7 +32,7 @@ stop "m$first" KILL
 rest=$((first % 3 + 1))
 check "a put after kill -9 of the leader" "$(wait_until 10 ctl_at "$rest" put k after)" OK
 check "another member is the leader" "$([ "$(wait_until 10 leader)" != "$first" ] && echo yes)" yes
-for i in $(seq 50); do put_at "$rest" k "$i" >/dev/null || { check "put $i" failed OK; break; }; done
+for i in $(seq 50); do gateway_put "$rest" k "$i" || { check "put $i" failed OK; break; }; done
 start_from_env "$first"
 check "the killed member has caught up" "$(ctl_at "$first" get k --print-value-only)" 50
 wait_until 10 hashes_agree 1 2 3; check "all members have the same hash" $? 0
@@ -45,9 +45,13 @@ wait_for_exit "m$second"
 has_logged "m$second" 'leadership transfer finished'; check "the leader transferred its leadership" $? 0
 start_from_env "$second"
 
+# change_members ARGUMENT...: runs a member command. Pauses after a failure, because the cluster refuses changes until
+# its members have been connected for some seconds.
+change_members() { ctl_at 1 member "$@" || { sleep 0.5; return 1; }; }
+
 # Add a fourth member as a learner, promote it, and remove it.
 peer=$(peer_url 4) client=$(client_url 4)
-wait_until 15 ctl_at 1 member add m4 --learner --peer-urls="$peer" >"$work/added"; check "a learner is added" $? 0
+wait_until 15 change_members add m4 --learner --peer-urls="$peer" >"$work/added"; check "a learner is added" $? 0
 sed -E 's/^(ETCD_(NAME|DATA_DIR)=.*)m1$/\1m4/; /^ETCD_(LISTEN|INITIAL|ADVERTISE)/d' "$work/m1.env" >"$work/m4.env"
 grep '^ETCD_INITIAL' "$work/added" | tr -d '"' >>"$work/m4.env"
 cat >>"$work/m4.env" <<END
@@ -57,10 +61,10 @@ ETCD_LISTEN_PEER_URLS=$peer
 END
 start_from_env 4
 id=$(ctl_at 1 member list | awk -F', ' '$3 == "m4" {print $1}')
-check "the learner is promoted" "$(wait_until 15 ctl_at 1 member promote "$id" | grep -c promoted)" 1
+check "the learner is promoted" "$(wait_until 15 change_members promote "$id" | grep -c promoted)" 1
 check "a put through the fourth member" "$(put_at 4 k four)" OK
 wait_until 10 hashes_agree 1 2 3 4; check "all four members have the same hash" $? 0
-check "the fourth member is removed" "$(wait_until 15 ctl_at 1 member remove "$id" | grep -c removed)" 1
+check "the fourth member is removed" "$(wait_until 15 change_members remove "$id" | grep -c removed)" 1
 wait_for_exit m4; check "the removed member exits with status 0" $? 0
 check "the remaining members accept writes" "$(wait_until 10 ctl_at 1 put k three)" OK
 

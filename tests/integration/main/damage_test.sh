@@ -12,7 +12,7 @@ start_three_members
 biggest() { find "$work/m$1/member" -name "*.$2" -printf '%s %p\n' | sort -rn | head -n 1 | cut -d' ' -f2-; }
 
 ctl_at 1 put k v >/dev/null
-for i in $(seq 40); do head -c 20000 /dev/urandom | base64 -w 0 | ctl_at 1 put "big$i" >/dev/null; done
+for i in $(seq 40); do gateway_put 1 "big$i" "$(head -c 20000 /dev/urandom | base64 -w 0)"; done
 
 # Stop the member cleanly, so that it flushes its store and the values are in the file that is
 # damaged next.

@@ -19,7 +19,7 @@ def address_of(sock):
 class ClientsTest(FastTestCase):
     def shown(self, member, pattern, *arguments):
         """Runs a command until its output matches `pattern`, and returns the match."""
-        match = wait_until(lambda: re.search(pattern, member.ctl(*arguments), re.M), lambda: member.ctl(*arguments))
+        match = wait_until(lambda: re.search(pattern, member.ctl(*arguments), re.M), lambda: member.ctl(*arguments), interval=0.2)
         self.assertLessEqual(max(map(len, match.string.splitlines())), 100)
         return match
 

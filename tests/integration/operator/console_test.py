@@ -103,9 +103,9 @@ class ConsoleTest(FastTestCase):
 
     def test_diffs_show_only_what_the_flag_allows_and_never_a_secret(self):
         for kind in ('ConfigMap', 'Secret'):
-            self.server.ctl('put', kind, json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u'}, 'data': {'a': 'hunter'}}))
-        self.server.ctl('put', 'kubeconfig', json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'}))
-        self.server.ctl('put', 'plain', 'hunter')
+            self.server.put({kind: json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u'}, 'data': {'a': 'hunter'}})})
+        self.server.put({'kubeconfig': json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'})})
+        self.server.put({'plain': 'hunter'})
         for flags, expected in ((['--diffs=none'], []), ([], ['ConfigMap']), (['--diffs=all'], ['ConfigMap', 'plain', 'kubeconfig'])):
             console = Console(self.server, *flags)
             secret = open_session(console)

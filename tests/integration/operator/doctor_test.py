@@ -28,7 +28,7 @@ class DoctorTest(TestCase):
             self.assertEqual(done.returncode, EXIT_CODES[report['verdict']])
             lines = '\n'.join(f'{f["verdict"]} {f["check"]} {f["summary"]}' for f in report['findings'])
             return all(re.search('^' + pattern, lines, re.M) for pattern in patterns)
-        wait_until(found, lambda: lines)
+        wait_until(found, lambda: lines, interval=0.2)
         return lines
 
     def read_bundle(self, member, *flags):

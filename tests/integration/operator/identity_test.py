@@ -52,7 +52,7 @@ class IdentityTest(FastTestCase):
                 check_output('mainstayutl', 'snapshot', 'restore', cluster.work / 'saved.db', *member.identity_flags())
                 member.launch()
         first.wait_ready()
-        wait_until(lambda: 'm3 belongs to another lineage' in ctl([first], 'status')[1], lambda: ctl([first], 'status'))
+        wait_until(lambda: 'm3 belongs to another lineage' in ctl([first], 'status')[1], lambda: ctl([first], 'status'), interval=0.2)
         wait_until(lambda: re.search(r'(?i)fail\w* +members +m3 belongs', ctl([first], 'doctor')[1]), lambda: ctl([first], 'doctor'))
 
     def test_a_shared_client_url_does_not_pass_for_all_members(self):

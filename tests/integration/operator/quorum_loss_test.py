@@ -16,10 +16,11 @@ def recover(members, *arguments):
 class QuorumLossTest(FastTestCase):
     def plan(self, members, *arguments):
         """Waits until the members have noticed the loss of their quorum, and returns the command's output."""
-        return wait_until(lambda: recover(members, *arguments).stdout, lambda: recover(members, *arguments).stderr)
+        return wait_until(lambda: recover(members, *arguments).stdout, lambda: recover(members, *arguments).stderr, interval=0.2)
 
     def assert_refused(self, text, members, *arguments):
-        done = wait_until(lambda: text in (done := recover(members, *arguments)).stderr and done, lambda: recover(members, *arguments))
+        done = wait_until(lambda: text in (done := recover(members, *arguments)).stderr and done,
+                          lambda: recover(members, *arguments), interval=0.2)
         self.assertEqual((done.returncode, done.stdout), (1, ''))
 
     def follow(self, plan, first):

@@ -40,13 +40,14 @@ class ClientCostTest(FastTestCase):
     def test_the_cost_of_an_open_watch_is_attributed_to_its_user(self):
         member = self.member('--client-cost-log-interval=1s')
         member.enable_auth('pw')
+        member.log_in('pw')
         member.spawn_ctl('--user=root:pw', 'watch', '--prefix', '/jobs/')
 
         def watcher():
-            member.ctl('--user=root:pw', 'put', '/jobs/a', 'v' * 100000)
+            member.put({'/jobs/a': 'v' * 100000})
             return next((c for line in member.log_entries(COSTS) for c in line['clients'] if c['sent-bytes'] > 100000), None)
 
-        found = wait_until(watcher, member.log)
+        found = wait_until(watcher, member.log, interval=0.1)
         self.assertEqual((found['method'], found['user'], found['prefix']), ('/etcdserverpb.Watch/Watch', 'root', '/jobs/'))
 
 

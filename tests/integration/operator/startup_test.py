@@ -72,7 +72,7 @@ class FailedStartupTest(FastTestCase):
         member.restart('--initial-cluster-token=etcd-cluster')
         self.assertNotIn('contradicts', member.log())
         member.restart('--name=new', f'--initial-cluster=new={member.peer_url},b=http://b:1,c=http://c:1',
-                     '--initial-cluster-token=other', '--initial-advertise-peer-urls=http://a:1')
+                       '--initial-cluster-token=other', '--initial-advertise-peer-urls=http://a:1')
         self.assertEqual({line['flag']: line['stored-value'] for line in member.log_entries(IGNORED)},
                          {'initial-cluster': f'm1={member.peer_url}', 'initial-advertise-peer-urls': member.peer_url,
                           'initial-cluster-token': '(another token)'})

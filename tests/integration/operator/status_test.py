@@ -11,7 +11,7 @@ class StatusTest(FastTestCase):
         def matching():
             done = member.try_ctl('status', *arguments)
             return re.search(pattern, done.stdout, re.S) and done
-        return wait_until(matching, lambda: member.try_ctl('status', *arguments).stdout)
+        return wait_until(matching, lambda: member.try_ctl('status', *arguments).stdout, interval=0.2)
 
     def test_status_follows_a_cluster_that_loses_two_members(self):
         first, second, third = self.cluster(3).start()
@@ -51,7 +51,8 @@ class StatusTest(FastTestCase):
         learner = member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{cluster.reserve_port()}'], 'isLearner': True})
         name = f'{int(learner["member"]["ID"]):x}'
         self.wait_for(member, f'1 of 1 voters.*NOSPACE on {member.name}.*{name} +learner [^\n]*has never started')
-        self.assertEqual([member.try_ctl('status', '--can-stop', who).returncode for who in (name, member.name, 'nobody', '')], [0, 1, 128, 128])
+        self.assertEqual([member.try_ctl('status', '--can-stop', who).returncode for who in (name, member.name, 'nobody', '')],
+                         [0, 1, 128, 128])
         self.assertEqual(member.get('/can-stop?name=nobody')[0], 404)
 
 

@@ -55,7 +55,7 @@ class UsageTest(FastTestCase):
         follower.contents()
         follower.kill()
         follower.start()
-        wait_until(lambda: 'Growth: 0 of live data' in follower.ctl('du'), lambda: follower.ctl('du'))
+        wait_until(lambda: 'Growth: 0 of live data' in follower.ctl('du'), lambda: follower.ctl('du'), interval=0.2)
         leader.put({f'/registry/events/team-b/{i}': 'e' * 5000 for i in range(2)})
         write_hot_key(leader, 5)
         follower.contents()

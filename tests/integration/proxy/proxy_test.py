@@ -140,8 +140,7 @@ class ProxyTest(TestCase):
 
     def test_the_proxy_stops_fetching_ranges_for_a_stalled_connection(self):
         member = self.start()
-        for i in range(9):
-            member.ctl('put', f'k{i}', input='v' * 1_000_000)
+        member.put({f'k{i}': 'v' * 1_000_000 for i in range(9)})
         port = self.proxy()
         started = r'grpc_server_started_total{grpc_method="Range"\S*'
         with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client, client.makefile('rb') as responses:
@@ -316,12 +315,12 @@ class ProxyTest(TestCase):
 
         def registration():
             return member.call('kv/range', {'key': encode(f'p/127.0.0.1:{ports[0]}')}).get('kvs')
-        wait_until(lambda: listed() == set(ports), listed)
+        wait_until(lambda: listed() == set(ports), listed, interval=0.2)
         self.running.kill()
         first = wait_until(registration, listed)[0]
         self.assertEqual(set(json.loads(base64.b64decode(first['value']))), {'Op', 'Addr', 'Metadata'})
         member.call('lease/revoke', {'ID': first['lease']})
-        wait_until(lambda: registration() and listed() == {ports[0]}, listed)
+        wait_until(lambda: registration() and listed() == {ports[0]}, listed, interval=0.2)
         self.assertEqual(listed(self.proxy('--advertise-client-url=')), {member.port})
 
     def test_endpoints_follow_the_member_list_and_health_follows_the_quorum(self):
