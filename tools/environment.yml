@@ -1,5 +1,5 @@
 # A conda-forge environment that builds Mainstay without root. See docs/operations/build.md.
-# No version has an upper limit, so that tools/dev qualify tests the current libraries.
+# No version has an upper limit, so that `tools/dev suite conda_forge` tests the current libraries.
 name: mainstay
 channels:
   - conda-forge

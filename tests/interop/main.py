@@ -52,7 +52,7 @@ def define_steps(binaries, seed, full):
         'partial': Step([TOOLS / 'partial.test', '-test.v'], golang.MODULE / 'partial'),
         'partial_table': Step(python('tests.partial_failures.report_test', '-v')),
         'runner': Step(python('tests.harness.steps_test', '-v')),
-        'qualify': Step(python('tests.qualify.qualification_test', '-v')),
+        'gate': Step(python('tests.release.gate_test', '-v')),
     }
     if full:
         steps |= {

@@ -1,7 +1,7 @@
 """Usage: other_host_test.py BIN_DIR GLIBC_DIR [TEST...]
 
 Runs the static binaries in a root directory that has RHEL's settings, and no libraries but those in GLIBC_DIR. Each binary
-is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/dev qualify runs it, not ctest.
+is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/dev suite runs it, not ctest.
 """
 import contextlib
 import functools

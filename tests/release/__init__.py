@@ -1,0 +1,1 @@
+"""The release gate, and the test suites that have no command of their own."""
