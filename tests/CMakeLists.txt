@@ -1,6 +1,10 @@
 # Registers the static checks of the source tree as tests, and adds the directory of each test suite.
-add_test(NAME layers COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_layers)
-add_test(NAME contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_contracts)
+mainstay_add_test(layers COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_layers)
+mainstay_add_test(contracts COMMAND ${CMAKE_SOURCE_DIR}/tools/dev check_contracts)
+
+# Builds what the quick tier needs. Each test adds its own programs.
+add_custom_target(quick_tier)
+add_dependencies(quick_tier programs)
 
 # Checks that each header compiles alone. This takes minutes, so it is a target and not a test.
 add_custom_target(check_headers

@@ -16,9 +16,8 @@ function(mainstay_fuzzer name source)
   target_link_libraries(${name} PRIVATE mainstay_flags ${ARGN})
   target_link_options(${name} PRIVATE -fsanitize=fuzzer)
   add_dependencies(fuzzers ${name})
-  add_test(NAME ${name}
+  mainstay_add_test(${name}
     COMMAND ${CMAKE_SOURCE_DIR}/tools/dev python ${CMAKE_CURRENT_SOURCE_DIR}/run.py --bin ${CMAKE_BINARY_DIR}/bin --replay ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 600 LABELS fuzz)
 endfunction()
 
 add_library(ms_fuzz_member STATIC member/api_client.cc member/member_rig.cc member/peer_traffic.cc member/requests.cc)

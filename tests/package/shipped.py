@@ -1,6 +1,6 @@
 """Usage: shipped.py BIN_DIR [CTEST_ARGUMENT...]
 
-Runs the quick tier's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked archive. The
+Runs ctest's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked archive. The
 tests and their helper programs come from build/release, where the targets all and static_programs must be built.
 """
 import json

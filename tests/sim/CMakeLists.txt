@@ -25,8 +25,9 @@ endif()
 
 add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
+add_dependencies(quick_tier mainstay_sim)
 
-mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc undelete_test.cc DEPS sim admin undelete TIMEOUT 900)
+mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc undelete_test.cc DEPS sim admin undelete TIMEOUT 900 EXTENDED)
 # The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
@@ -39,23 +40,23 @@ function(swarm name seeds)
   endif()
   mainstay_script_test(${name} swarm.sh ARGS --seeds ${seeds} ${ARGN} TIMEOUT 1800)
 endfunction()
-swarm(sim_swarm 170)
-swarm(sim_swarm_of_five 60 --members 5)
-swarm(sim_swarm_hostile 30 --workload hostile)
+swarm(sim_swarm 170 QUICK --seeds 10)
+swarm(sim_swarm_of_five 60 --members 5 EXTENDED)
+swarm(sim_swarm_hostile 30 --workload hostile QUICK --seeds 2)
 # The limits on progress hold for nearly all seeds, but a run of lost packets or split votes can
 # exceed any limit. These tests therefore use fixed seeds. 54 seeds cover each scenario once.
 function(progress name seeds)
-  swarm(${name} ${seeds} --workload progress --seconds 15 ${ARGN})
+  swarm(${name} ${seeds} --workload progress --seconds 15 ${ARGN} EXTENDED)
   set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT MAINSTAY_SIM_SEED=0)
 endfunction()
 progress(sim_progress 54)
 progress(sim_progress_of_five 8 --members 5 --faults star,mtu,stall,power)
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
-add_test(NAME sim_repeats COMMAND bash -c
-  "run() { $<TARGET_FILE:mainstay_sim> --seed 7 --seeds 6 --backups 50 | grep -o 'trace.*'; }; a=$(run); [ -n \"$a\" ] && [ \"$a\" = \"$(run)\" ]")
-add_test(NAME sim_rejects_an_unknown_workload
-  COMMAND bash -c "$<TARGET_FILE:mainstay_sim> --workload typo; [ $? = 2 ]")
+mainstay_add_test(sim_repeats EXTENDED COMMAND bash -c
+  "run() ($0 --seed 7 --seeds 6 --backups 50 | grep -o 'trace.*') && a=$(run) && test \"$a\" = \"$(run)\"" $<TARGET_FILE:mainstay_sim>)
+mainstay_add_test(sim_rejects_an_unknown_workload
+  COMMAND bash -c "($<TARGET_FILE:mainstay_sim> --workload typo || echo status $?) | grep -x 'status 2'")
 
 # The RocksDB backend on the simulated disk.
 add_library(ms_sim_rocks STATIC rocks_disk.cc)
@@ -72,5 +73,4 @@ set(power_cuts 300)
 if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
   set(power_cuts 50)
 endif()
-add_test(NAME power_cuts COMMAND mainstay_power_cuts --cuts ${power_cuts})
-mainstay_timeout(power_cuts 600)
+mainstay_add_test(power_cuts COMMAND mainstay_power_cuts --cuts ${power_cuts} EXTENDED TIMEOUT 600)

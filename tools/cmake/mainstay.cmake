@@ -126,51 +126,64 @@ function(mainstay_library name)
   target_link_libraries(${name}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${target}>)
 endfunction()
 
-# Limits the ctest test `name` to `seconds`, or to ten times as long in a sanitizer or coverage build.
-function(mainstay_timeout name seconds)
-  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
-    math(EXPR seconds "${seconds} * 10")
-  endif()
-  set_tests_properties(${name} PROPERTIES TIMEOUT ${seconds})
-endfunction()
-
-# mainstay_script_test(<name> <script> [ARGS <argument>...] [TIMEOUT <seconds>])
+# mainstay_add_test(<name> COMMAND <word>... [TIMEOUT <seconds>] [EXTENDED] [QUICK <argument>...])
 #
-# Registers a shell script (*.sh) or a Python script as one ctest test. The script receives the
-# directory of the binaries and then ARGS. The default timeout is 300 seconds.
-function(mainstay_script_test name script)
-  cmake_parse_arguments(ARG "" "TIMEOUT" "ARGS" ${ARGN})
+# Registers a ctest test, and labels it with its tier. docs/internals/testing.md describes the tiers.
+#
+# A test belongs to the quick tier by default. EXTENDED moves it to the extended tier. QUICK does the
+# same, but leaves a short form in the quick tier: the test <name>_quick, which adds these arguments.
+#
+# The default timeout is 300 seconds. A sanitizer or coverage build gets ten times as long.
+function(mainstay_add_test name)
+  cmake_parse_arguments(ARG "EXTENDED" "TIMEOUT" "COMMAND;QUICK" ${ARGN})
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 300)
   endif()
-  set(interpreter ${CMAKE_SOURCE_DIR}/tools/dev python)
-  if(script MATCHES "\\.sh$")
-    set(interpreter bash)
+  set(tier quick)
+  if(ARG_EXTENDED OR ARG_QUICK)
+    set(tier extended)
   endif()
-  add_test(NAME ${name} COMMAND ${interpreter} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${CMAKE_BINARY_DIR}/bin ${ARG_ARGS})
+  if(ARG_QUICK)
+    mainstay_add_test(${name}_quick COMMAND ${ARG_COMMAND} ${ARG_QUICK} TIMEOUT ${ARG_TIMEOUT})
+  endif()
+  if(MAINSTAY_SANITIZER OR MAINSTAY_COVERAGE)
+    math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
+  endif()
+  add_test(NAME ${name} COMMAND ${ARG_COMMAND})
+  # The COST makes ctest start the tests with the longest timeouts first.
+  set_tests_properties(${name} PROPERTIES LABELS ${tier} TIMEOUT ${ARG_TIMEOUT} COST ${ARG_TIMEOUT})
   # A script that lacks a tool exits with status 77. In CI, that is a failure.
   if("$ENV{CI}" STREQUAL "")
     set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77)
   endif()
-  # The COST makes ctest start the tests with the longest timeouts first.
-  set_tests_properties(${name} PROPERTIES LABELS integration COST ${ARG_TIMEOUT})
-  mainstay_timeout(${name} ${ARG_TIMEOUT})
+endfunction()
+
+# mainstay_script_test(<name> <script> [ARGS <argument>...] [<option of mainstay_add_test>...])
+#
+# Registers a shell script (*.sh) or a Python script as one ctest test. The script receives the
+# directory of the binaries and then ARGS. If it needs a helper program in the quick tier, make the
+# target quick_tier depend on that program.
+function(mainstay_script_test name script)
+  set(interpreter ${CMAKE_SOURCE_DIR}/tools/dev python)
+  if(script MATCHES "\\.sh$")
+    set(interpreter bash)
+  endif()
+  list(REMOVE_ITEM ARGN ARGS)
+  mainstay_add_test(${name} COMMAND ${interpreter} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${CMAKE_BINARY_DIR}/bin ${ARGN})
 endfunction()
 
 # mainstay_test(<name> SRCS <file>... DEPS <Mainstay library>... LIBS <external target>...
-#               [LABELS <label>...] [TIMEOUT <seconds>] [OPTIMIZE] [ON_DEMAND])
+#               [TIMEOUT <seconds>] [EXTENDED] [SLOW_CASES <pattern>...] [OPTIMIZE] [ON_DEMAND])
 #
-# Defines a GoogleTest binary and registers it as one ctest test. The default timeout is 120 seconds.
+# Defines a GoogleTest binary and registers it with mainstay_add_test(). The quick tier does not build
+# an EXTENDED binary. The SLOW_CASES run in the extended tier, as the test <name>_slow.
 #
 # The test's own code is not optimized, because that would cost more compile time than it saves in run
 # time. Pass OPTIMIZE for a test that spends much time in its own code, such as a reference model.
 #
 # Pass ON_DEMAND for a test that needs other software. The default build and ctest leave it out.
 function(mainstay_test name)
-  cmake_parse_arguments(ARG "OPTIMIZE;ON_DEMAND" "TIMEOUT" "SRCS;DEPS;LIBS;LABELS" ${ARGN})
-  if(NOT ARG_TIMEOUT)
-    set(ARG_TIMEOUT 120)
-  endif()
+  cmake_parse_arguments(ARG "EXTENDED;OPTIMIZE;ON_DEMAND" "TIMEOUT" "SRCS;DEPS;LIBS;SLOW_CASES" ${ARGN})
   add_executable(${name} ${ARG_SRCS})
   if(MAINSTAY_SANITIZER OR NOT ARG_OPTIMIZE)
     target_compile_options(${name} PRIVATE -O0)
@@ -182,9 +195,14 @@ function(mainstay_test name)
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
   if(ARG_ON_DEMAND)
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL ON)
-    return()
+  elseif(ARG_EXTENDED)
+    mainstay_add_test(${name} COMMAND ${name} EXTENDED TIMEOUT ${ARG_TIMEOUT})
+  else()
+    add_dependencies(quick_tier ${name})
+    list(JOIN ARG_SLOW_CASES : slow_cases)
+    mainstay_add_test(${name} COMMAND ${name} --gtest_filter=-${slow_cases} TIMEOUT ${ARG_TIMEOUT})
+    if(slow_cases)
+      mainstay_add_test(${name}_slow COMMAND ${name} --gtest_filter=${slow_cases} EXTENDED TIMEOUT ${ARG_TIMEOUT})
+    endif()
   endif()
-  add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES LABELS "${ARG_LABELS}")
-  mainstay_timeout(${name} ${ARG_TIMEOUT})
 endfunction()

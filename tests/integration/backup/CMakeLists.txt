@@ -1,10 +1,24 @@
-mainstay_script_test(backup_directory directory_test.py TIMEOUT 600)
-mainstay_script_test(backup_s3 s3_test.py TIMEOUT 600)
-mainstay_script_test(backup_cloud cloud_test.py TIMEOUT 600)
-mainstay_script_test(backup_past past_test.py TIMEOUT 600)
-mainstay_script_test(backup_restore restore_test.py TIMEOUT 600)
-mainstay_script_test(backup_immutable immutable_test.py TIMEOUT 600)
-mainstay_script_test(backup_drill drill.py ARGS --rounds 5)
-mainstay_script_test(backup_commands commands_test.py TIMEOUT 600)
-mainstay_script_test(backup_undelete undelete_test.py TIMEOUT 600)
+mainstay_script_test(backup_directory directory_test.py TIMEOUT 600 QUICK
+  OneMemberTest.test_a_point_in_time_restore_includes_leases_users_alarms_and_compactions
+  OneMemberTest.test_encryption_and_key_rotation
+  OneMemberTest.test_ls_get_and_diff_on_each_kind_of_source
+  OneMemberTest.test_the_drill_repeats_checks_the_backup_age_and_cleans_up_when_killed)
+mainstay_script_test(backup_s3 s3_test.py TIMEOUT 600 QUICK
+  S3Test.test_the_contract_of_all_targets
+  S3Test.test_https_with_credentials_from_the_environment)
+mainstay_script_test(backup_cloud cloud_test.py TIMEOUT 600 QUICK
+  CloudTest.test_a_web_identity_is_used_and_renewed_when_the_bucket_rejects_it)
+mainstay_script_test(backup_past past_test.py TIMEOUT 600 QUICK
+  PastTest.test_a_namespace_shows_the_edits_without_the_noise)
+mainstay_script_test(backup_restore restore_test.py TIMEOUT 600 QUICK
+  ThreeMembersTest.test_the_printed_commands_restore_one_state_although_the_cluster_wrote_more)
+mainstay_script_test(backup_immutable immutable_test.py TIMEOUT 600 QUICK
+  ImmutableTest.test_writes_succeed_although_each_first_response_is_lost)
+mainstay_script_test(backup_drill drill.py ARGS --rounds 5 EXTENDED)
+mainstay_script_test(backup_commands commands_test.py TIMEOUT 600 QUICK
+  DirectoryTest.test_any_endpoint_makes_a_backup_with_all_writes
+  DirectoryTest.test_list_and_check_work_without_a_cluster_and_test_the_key)
+mainstay_script_test(backup_undelete undelete_test.py TIMEOUT 600 QUICK
+  KeysTest.test_a_compacted_deletion_is_found_in_an_older_backup_and_its_wal
+  KubernetesTest.test_a_namespace_comes_back_alone_as_it_was_with_owners_first_and_itself_last)
 mainstay_script_test(backup_revert revert_test.py TIMEOUT 600)

@@ -1,4 +1,3 @@
 mainstay_test(snapshot_property_test
   SRCS round_trip_test.cc ../mvcc/model.cc
-  DEPS mvcc snapshot lease membership sim_disk
-  TIMEOUT 300)
+  DEPS mvcc snapshot lease membership sim_disk EXTENDED)

@@ -1,3 +1,3 @@
 mainstay_test(transport_test
   SRCS compression_test.cc network_test.cc router_test.cc stream_codec_test.cc tls_test.cc
-  DEPS transport TIMEOUT 300)
+  DEPS transport)
