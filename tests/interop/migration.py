@@ -77,22 +77,35 @@ def etcd_refuses(member, text, *flags):
     member.binary = MAINSTAY
 
 
+def watch_events(member):
+    """Returns the events that a watch gets if it resumes right after the compacted revision."""
+    start = int(member.call('maintenance/hashkv', {})['compact_revision']) + 1
+    request = {'key': encode('\0'), 'range_end': encode('\0'), 'start_revision': start, 'prev_kv': True}
+    events, last = [], revision(member)
+    with contextlib.closing(member.begin_call('watch', {'create_request': request})) as connection:
+        stream = connection.getresponse()
+        while not events or int(events[-1]['kv']['mod_revision']) < last:
+            events += json.loads(stream.readline())['result'].get('events', [])
+    return events
+
+
 def there_and_back(own_wal_dir):
     with etcd_members(1) as [member]:
         if own_wal_dir:
             member.wal = member.cluster.work / 'wal'
         flags = ['--wal-dir', member.wal] if own_wal_dir else []
         write_history(member, *flags)
-        state = describe(member)
+        state, events = describe(member), watch_events(member)
         with etcd_members(1) as [second]:
             second.binary, second.dir = MAINSTAY, member.dir
             assert 'stop etcd first' in second.startup_error(*flags)
         member.kill()
         swap(member, *flags)
         same(describe(member), state)
+        same(watch_events(member), events)
         disarm(member)
         member.put({'new': 'not flushed'})
-        state = describe(member)
+        state, events = describe(member), watch_events(member)
         member.kill()
         before = files(member.dir)
         etcd_refuses(member, 'failed to create snapshot directory', *flags)
@@ -103,6 +116,7 @@ def there_and_back(own_wal_dir):
         for _ in range(2):
             swap(member, *flags)
             same((describe(member), cluster_version(member)), (state, VERSION))
+            same(watch_events(member), events)
             member.kill()
         documented('clean up', member)
         documented('clean up after export', member)
