@@ -47,6 +47,7 @@ func newCluster(s scenario, binary, dir string) (*cluster.Cluster, error) {
 	for _, m := range c.Members {
 		m.DataDir = filepath.Join(data, m.Name)
 		m.Flags = append(m.Flags, "--listen-metrics-urls", metricsURL(m))
+		m.Flags = append(m.Flags, s.flags...)
 	}
 	if s.disk != nil {
 		m := c.Members[s.disk.member]

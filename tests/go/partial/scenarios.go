@@ -21,6 +21,7 @@ type scenario struct {
 	length    time.Duration // How long the fault lasts. The default is 20 s.
 	aftermath time.Duration // How long the load continues after the fault. The default is 6 s.
 	mtu       int           // The default is 1,500.
+	flags     []string      // Additional flags for every member.
 
 	packets cluster.NetworkFault
 	disk    *diskFault
@@ -157,6 +158,8 @@ func processScenarios() []scenario {
 			act: killLeader},
 		{Name: "move-leader", About: "the leadership is transferred every second", act: moveLeaderAround},
 		{Name: "rolling", About: "the members are restarted one after another", act: restartInTurn},
+		{Name: "far-snapshot", About: "a follower that is 100 ms away catches up by snapshot", length: 10 * time.Second, gone: "m1",
+			flags: []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"}, packets: farAway(1), act: catchUpBySnapshot},
 	}
 }
 
