@@ -70,7 +70,7 @@ func TestRevokeTakesAtMostOneRevision(t *testing.T) {
 	want(t, "and the store agrees", mustGet(t, c, p+"x").Header.Revision, before)
 	l, err := c.Grant(ctx(t), 60)
 	must(t, err)
-	for _, k := range []string{"1", "2", "3"} {
+	for _, k := range []string{"3", "1", "2"} {
 		mustPut(t, c, p+k, "v", clientv3.WithLease(l.ID))
 	}
 	if _, err := c.Delete(ctx(t), p+"2"); err != nil {
