@@ -11,14 +11,14 @@ from tests.harness.prepare import run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_steps
 
 # These checks have found faults, or test what only a release ships. Together they must stay below 100 minutes on two
-# cores with a warm compiler cache. The steps with special needs come first, so that an unsuitable machine shows early.
+# cores with a warm compiler cache. The step kubeadm uses the artifacts of the step packages.
 COMMANDS = {
+    'ci': '.ci/run',
     'packages': 'tools/dev suite packages_quick',
     'kubeadm': 'tools/dev kubeadm --package build/package quorum-loss',
     'chart': 'tools/dev chart_tests --quick',
     'upgrade': 'tools/dev upgrade_tests',
     'tsan': 'tools/dev sanitize thread --quick',
-    'ci': '.ci/run',
     'fuzz': 'tools/dev fuzz --seconds 10',
 }
 STEP_LIMIT_S = 2 * 3600  # This is enough for a build without a compiler cache.

@@ -1,1 +1,7 @@
-mainstay_script_test(proxies proxy_test.py)
+mainstay_script_test(proxies proxy_test.py QUICK
+  ProxyTest.test_gateway_spreads_connections_and_avoids_a_dead_member
+  ProxyTest.test_namespace_hides_all_other_keys
+  ProxyTest.test_the_cache_and_shared_watches_do_not_bypass_permissions
+  ProxyTest.test_ordering_does_not_serve_an_older_revision
+  ProxyTest.test_keep_alives_share_a_stream
+  ProxyTest.test_tls_on_both_sides)

@@ -10,6 +10,7 @@ mainstay_test(server_member_test
        replication/install_test.cc server/member_put_test.cc server/member_requests_test.cc repair/store_repair_test.cc
   DEPS kube server proto sim_disk EXTENDED)
 # Tests of bootstrap, snapshot restore and the takeover of an etcd data directory.
-mainstay_test(server_boot_test SRCS datadir/boot_test.cc datadir/boot_faults_test.cc datadir/initial_cluster_test.cc datadir/restore_test.cc takeover/takeover_test.cc DEPS kube server takeover proto sim_disk)
+mainstay_test(server_boot_test SRCS datadir/boot_test.cc datadir/boot_faults_test.cc datadir/initial_cluster_test.cc datadir/restore_test.cc takeover/takeover_test.cc DEPS kube server takeover proto sim_disk
+  SLOW_CASES BootFaultTest.*)
 file(ARCHIVE_EXTRACT INPUT ${CMAKE_SOURCE_DIR}/tests/integration/disk/etcd-3.5.tar.gz DESTINATION ${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5)
 target_compile_definitions(server_boot_test PRIVATE ETCD35_MEMBER_DIR="${CMAKE_CURRENT_BINARY_DIR}/etcd-3.5/m1/member")

@@ -1,1 +1,2 @@
-mainstay_test(wal_test SRCS wal_test.cc compression_test.cc crash_test.cc damage_test.cc etcd_log_test.cc DEPS wal sim_disk)
+mainstay_test(wal_test SRCS wal_test.cc compression_test.cc crash_test.cc damage_test.cc etcd_log_test.cc DEPS wal sim_disk
+  SLOW_CASES *WalCrashTest.*)
