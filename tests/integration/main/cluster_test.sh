@@ -47,6 +47,7 @@ start_from_env "$second"
 
 # change_members ARGUMENT...: runs a member command. Pauses after a failure, because the cluster refuses changes until
 # its members have been connected for some seconds.
+# shellcheck disable=SC2317  # The function is called through its name.
 change_members() { ctl_at 1 member "$@" || { sleep 0.5; return 1; }; }
 
 # Add a fourth member as a learner, promote it, and remove it.
