@@ -7,6 +7,7 @@
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
 #include "base/common/limits.h"
+#include "raft/conf_change.h"
 
 namespace mainstay::raft {
 namespace {
@@ -123,6 +124,15 @@ void WriteMessage(ChainWriter* out, const Message& message) {
   AppendVarintField(text, field::message::kReject, message.reject ? 1 : 0);
   AppendVarintField(text, field::message::kRejectHint, message.reject_hint.value());
   AppendData(text, field::message::kContext, message.context.view());
+  AppendVarintField(text, field::message::kDirectory, message.directory.id);
+  AppendVarintField(text, field::message::kStanding,
+                    static_cast<uint64_t>(message.directory.standing));
+  AppendVarintField(text, field::message::kToDirectory, message.to_directory);
+  if (message.snapshot && !message.snapshot->meta.conf_state.places.empty()) {
+    AppendData(text, field::message::kPlaces,
+               PlacesToJson(message.snapshot->meta.conf_state.places));
+  }
+  AppendVarintField(text, field::message::kAsOf, message.directory.as_of.value());
 }
 
 // ---- Decoding
@@ -183,13 +193,7 @@ bool ReadConfState(std::string_view bytes, ConfState* out) {
         ok = ReadIds(r, &out->learners);
         break;
       case field::conf_state::kVotersOutgoing:
-        ok = ReadIds(r, &out->voters_outgoing);
-        break;
-      case field::conf_state::kLearnersNext:
-        ok = ReadIds(r, &out->learners_next);
-        break;
-      case field::conf_state::kAutoLeave:
-        out->auto_leave = r.type() == WireType::kVarint ? r.varint() != 0 : out->auto_leave;
+        ok = ForEachVarint(r, [](uint64_t) { return false; });
         break;
       default:
         break;
@@ -237,22 +241,29 @@ bool ReadSnapshot(const Buffer& bytes, Snapshot* out) {
   return ok && r.ok();
 }
 
-bool ReadSingle(std::string_view bytes, ConfChangeSingle* out) {
-  int32_t type = 0;
-  WireReader r(bytes);
-  while (r.Next()) {
-    switch (r.tag()) {
-      case VarintTag(field::conf_change_single::kType):
-        type = r.i32();
-        break;
-      case VarintTag(field::conf_change_single::kNodeId):
-        out->node_id = MemberId(r.varint());
-        break;
-      default:
-        break;
-    }
+// Reads the current field of `r` if it belongs to Mainstay's extension. Returns false if it is invalid.
+bool ReadExtension(const WireReader& r, Message* out) {
+  switch (r.tag()) {
+    case VarintTag(field::message::kDirectory):
+      out->directory.id = r.varint();
+      return true;
+    case VarintTag(field::message::kStanding):
+      return ToEnum(r.i32(), Standing::kPlaced, &out->directory.standing);
+    case VarintTag(field::message::kToDirectory):
+      out->to_directory = r.varint();
+      return true;
+    case VarintTag(field::message::kAsOf):
+      out->directory.as_of = Index(r.varint());
+      return true;
+    case BytesTag(field::message::kPlaces):
+      if (std::optional<Places> places = PlacesFromJson(r.bytes()); places && out->snapshot) {
+        out->snapshot->meta.conf_state.places = *std::move(places);
+        return true;
+      }
+      return false;
+    default:
+      return true;
   }
-  return r.ok() && ToEnum(type, ConfChangeType::kAddLearnerNode, &out->type);
 }
 
 bool ReadMessage(const Buffer& bytes, Message* out) {
@@ -300,6 +311,7 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
         out->context = bytes.Within(r.bytes());
         break;
       default:
+        ok = ReadExtension(r, out);
         break;
     }
   }
@@ -334,9 +346,6 @@ void AppendHardState(std::string* to, const HardState& state) {
 void AppendConfState(std::string* to, const ConfState& state) {
   AppendIds(to, field::conf_state::kVoters, state.voters);
   AppendIds(to, field::conf_state::kLearners, state.learners);
-  AppendIds(to, field::conf_state::kVotersOutgoing, state.voters_outgoing);
-  AppendIds(to, field::conf_state::kLearnersNext, state.learners_next);
-  AppendVarintField(to, field::conf_state::kAutoLeave, state.auto_leave ? 1 : 0);
 }
 
 void AppendConfChange(std::string* to, const ConfChange& change) {
@@ -344,18 +353,6 @@ void AppendConfChange(std::string* to, const ConfChange& change) {
   AppendAlways(to, field::conf_change::kType, static_cast<uint64_t>(change.type));
   AppendAlways(to, field::conf_change::kNodeId, change.node_id.value());
   AppendData(to, field::conf_change::kContext, change.context.view());
-}
-
-void AppendConfChangeV2(std::string* to, const ConfChangeV2& change) {
-  AppendVarintField(to, field::conf_change_v2::kTransition,
-                    static_cast<uint64_t>(change.transition));
-  for (const ConfChangeSingle& single : change.changes) {
-    std::string bytes;
-    AppendAlways(&bytes, field::conf_change_single::kType, static_cast<uint64_t>(single.type));
-    AppendAlways(&bytes, field::conf_change_single::kNodeId, single.node_id.value());
-    AppendBytesField(to, field::conf_change_v2::kChanges, bytes);
-  }
-  AppendData(to, field::conf_change_v2::kContext, change.context.view());
 }
 
 void AppendSnapshotMeta(std::string* to, const SnapshotMeta& meta) {
@@ -385,12 +382,6 @@ Buffer EncodeEntry(const Entry& entry) {
 Buffer EncodeConfChange(const ConfChange& change) {
   std::string bytes;
   AppendConfChange(&bytes, change);
-  return Buffer::Copy(bytes);
-}
-
-Buffer EncodeConfChangeV2(const ConfChangeV2& change) {
-  std::string bytes;
-  AppendConfChangeV2(&bytes, change);
   return Buffer::Copy(bytes);
 }
 
@@ -468,34 +459,6 @@ StatusOr<ConfChange> DecodeConfChange(const Buffer& bytes) {
   return change;
 }
 
-StatusOr<ConfChangeV2> DecodeConfChangeV2(const Buffer& bytes) {
-  ConfChangeV2 change;
-  int32_t transition = 0;
-  WireReader r(bytes.view());
-  bool ok = true;
-  while (ok && r.Next()) {
-    switch (r.tag()) {
-      case VarintTag(field::conf_change_v2::kTransition):
-        transition = r.i32();
-        break;
-      case BytesTag(field::conf_change_v2::kChanges):
-        ok = change.changes.size() < kDecodedMembersMax &&
-             ReadSingle(r.bytes(), &change.changes.emplace_back());
-        break;
-      case BytesTag(field::conf_change_v2::kContext):
-        change.context = bytes.Within(r.bytes());
-        break;
-      default:
-        break;
-    }
-  }
-  if (!ok || !r.ok() ||
-      !ToEnum(transition, ConfChangeTransition::kJointExplicit, &change.transition)) {
-    return Malformed("ConfChangeV2");
-  }
-  return change;
-}
-
 StatusOr<SnapshotMeta> DecodeSnapshotMeta(std::string_view bytes) {
   SnapshotMeta meta;
   if (!ReadMeta(bytes, &meta)) {
@@ -520,12 +483,11 @@ StatusOr<Message> DecodeMessage(const Buffer& bytes) {
   return message;
 }
 
-StatusOr<ConfChangeV2> DecodeChangeOf(const Entry& entry) {
+StatusOr<ConfChange> DecodeChangeOf(const Entry& entry) {
   if (entry.type == EntryType::kConfChangeV2) {
-    return DecodeConfChangeV2(entry.data);
+    return DataLoss("raftpb: ConfChangeV2 is not supported");
   }
-  MS_ASSIGN_OR_RETURN(ConfChange change, DecodeConfChange(entry.data));
-  return ToV2(change);
+  return DecodeConfChange(entry.data);
 }
 
 }  // namespace mainstay::raft

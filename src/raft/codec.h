@@ -5,7 +5,8 @@
 // Encoding produces the same bytes as etcd 3.7. Fields are written in field number order. Zero
 // scalars are omitted, except in HardState and for the type and node_id of a configuration change.
 // Nested messages are written even if they are empty. Decoding accepts what Go's protobuf library
-// accepts, but it rejects unknown enum values and skips Message.responses, which etcd never sends.
+// accepts, apart from what etcd never sends: it rejects unknown enum values and joint
+// configurations, and skips Message.responses.
 //
 // Threads     The functions keep no state, and any thread may call them.
 // Ownership   Decoded Buffers are slices of the input Buffer and keep it alive.
@@ -38,7 +39,6 @@ void AppendEntry(std::string* to, const Entry& entry);
 void AppendHardState(std::string* to, const HardState& state);
 void AppendConfState(std::string* to, const ConfState& state);
 void AppendConfChange(std::string* to, const ConfChange& change);
-void AppendConfChangeV2(std::string* to, const ConfChangeV2& change);
 void AppendSnapshotMeta(std::string* to, const SnapshotMeta& meta);
 void AppendSnapshot(std::string* to, const Snapshot& snapshot);
 void AppendMessage(std::string* to, const Message& message);
@@ -46,7 +46,6 @@ void AppendMessage(std::string* to, const Message& message);
 // Each Encode function returns the encoding of its argument in a new Buffer.
 Buffer EncodeEntry(const Entry& entry);
 Buffer EncodeConfChange(const ConfChange& change);
-Buffer EncodeConfChangeV2(const ConfChangeV2& change);
 
 // Returns the same bytes as AppendMessage(), as a chain of buffers. Entry payloads and snapshot
 // data of at least kReferenceBytesMin are referenced instead of copied.
@@ -57,13 +56,12 @@ StatusOr<Entry> DecodeEntry(const Buffer& bytes);
 StatusOr<HardState> DecodeHardState(std::string_view bytes);
 StatusOr<ConfState> DecodeConfState(std::string_view bytes);
 StatusOr<ConfChange> DecodeConfChange(const Buffer& bytes);
-StatusOr<ConfChangeV2> DecodeConfChangeV2(const Buffer& bytes);
 StatusOr<SnapshotMeta> DecodeSnapshotMeta(std::string_view bytes);
 StatusOr<Snapshot> DecodeSnapshot(const Buffer& bytes);
 StatusOr<Message> DecodeMessage(const Buffer& bytes);
 
-// Decodes the configuration change in an entry. A ConfChange is converted to a ConfChangeV2.
+// Decodes the configuration change in an entry. Returns DataLoss for a ConfChangeV2.
 // REQUIRES: entry.is_conf_change().
-StatusOr<ConfChangeV2> DecodeChangeOf(const Entry& entry);
+StatusOr<ConfChange> DecodeChangeOf(const Entry& entry);
 
 }  // namespace mainstay::raft

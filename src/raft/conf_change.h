@@ -1,17 +1,14 @@
-// Cluster configurations (the sets of voters and learners), and pure functions that apply a
-// membership change to them. A joint configuration has two sets of voters, outgoing and incoming,
-// and every decision needs a majority of each.
+// Pure functions that check a cluster configuration and apply a change to it. As in etcd, a change
+// adds or removes at most one voter, so any old majority overlaps any new majority.
 //
-// Invariants  A learner is not a voter. Each member of learners_next is an outgoing voter and not
-//             an incoming one. Only a joint configuration may have learners_next or auto_leave.
-//             CheckConfig() checks these rules.
 // Errors      An invalid change yields FailedPrecondition. The result is deterministic, so all
 //             members reject the same changes.
-// Sources     Raft thesis 4.1 (single-server changes) and 4.3 (joint consensus). The rules for
-//             learners follow etcd's raft/confchange.
+// Sources     Raft thesis 4.1. The rules for learners follow etcd's raft/confchange.
 #pragma once
 
 #include <optional>
+#include <string>
+#include <string_view>
 
 #include "base/common/status.h"
 #include "raft/quorum.h"
@@ -19,39 +16,25 @@
 
 namespace mainstay::raft {
 
-// The in-memory form of a ConfState. All member lists are sorted.
-struct Config {
-  JointVoters voters;
-  Voters learners;
-  // The outgoing voters that will become learners when joint consensus ends.
-  Voters learners_next;
-  // If true, the leader ends joint consensus by itself, without waiting for a second change
-  // request.
-  bool auto_leave = false;
+// Returns true if `id` is a voter or a learner in `state`.
+bool IsMember(const ConfState& state, MemberId id);
 
-  bool IsVoter(MemberId id) const { return voters.Contains(id); }
-  bool Contains(MemberId id) const { return IsVoter(id) || HasMember(learners, id); }
-  friend bool operator==(const Config&, const Config&) = default;
-};
+// Returns `state` with sorted lists. Returns FailedPrecondition if a learner is also a voter, or if
+// a member has the ID 0.
+StatusOr<ConfState> CheckedConfState(ConfState state);
 
-// Converts a configuration to the form in which it is stored and sent.
-ConfState ToConfState(const Config& config);
-// Converts a ConfState to a Config. The member lists of `state` need not be sorted. Returns
-// FailedPrecondition if the configuration is invalid.
-StatusOr<Config> FromConfState(const ConfState& state);
-// Returns FailedPrecondition if `config` violates an invariant listed at the top of this file.
-Status CheckConfig(const Config& config);
+// Returns the configuration that results from applying `change` to `state`. As in etcd, a change of
+// member 0 leaves the members as they are.
+StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& change);
 
-// Returns the configuration that results from applying `change` to `config`.
-StatusOr<Config> ChangeConfig(const Config& config, const ConfChangeV2& change);
-
-// Like ChangeConfig(), but for a ConfState. The key-value store uses this function to maintain its
-// own copy of the configuration, as of its applied index. It cannot use raft::Core's copy, because
-// Core adopts a received snapshot's configuration before the store has installed that snapshot.
-StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChangeV2& change);
-
-// Returns nullopt if `change` does not start joint consensus. Otherwise returns true if the leader
-// will end joint consensus automatically, and false if a second change must end it.
-std::optional<bool> EntersJoint(const ConfChangeV2& change);
+// Returns the change that replaces all places. It is an update of member 0, which etcd rejects
+// without harm. Its context must be JSON, because etcd parses that when it replays its WAL.
+ConfChange ChangeOfPlaces(const Places& places);
+// Returns the places that `change` sets, or nullopt if it is another kind of change.
+std::optional<Places> PlacesOf(const ConfChange& change);
+// Parses the context of a change of places. Returns nullopt if `text` is anything else.
+std::optional<Places> PlacesFromJson(std::string_view text);
+// Returns the text that PlacesFromJson() parses.
+std::string PlacesToJson(const Places& places);
 
 }  // namespace mainstay::raft

@@ -31,6 +31,7 @@ bool Absorb(Message& earlier, const Message& later) {
     return earlier == later;
   }
   earlier.index = std::max(earlier.index, later.index);
+  earlier.directory = later.directory;
   return true;
 }
 
@@ -48,7 +49,7 @@ Core::Core(const CoreOptions& options, InitialState initial)
   MS_CHECK(options_.id != kNoMember);
   MS_CHECK(options_.heartbeat_ticks > 0 && options_.heartbeat_ticks < options_.election_ticks);
   MS_CHECK(options_.inflight_count_max > 0 && options_.message_bytes_max > 0);
-  StatusOr<Config> config = FromConfState(initial.conf_state);
+  StatusOr<ConfState> config = CheckedConfState(initial.conf_state);
   MS_CHECK_MSG(config.ok(), std::string(::mainstay::Message(config.status())));
   config_ = *std::move(config);
   // Adopt the term of the last log entry if the hard state has a lower term. This can happen
@@ -58,6 +59,11 @@ Core::Core(const CoreOptions& options, InitialState initial)
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;
+  }
+  // A leader appends a configuration change only after the previous one is committed. A crash may have
+  // lost that commit index, and this member must not campaign while it is two configurations behind.
+  if (const std::deque<Index>& changes = log_.conf_changes(); changes.size() >= 2) {
+    log_.CommitTo(changes[changes.size() - 2]);
   }
   prev_soft_state_ = {.role = role_, .leader = leader_, .term = term_};
   ResetTimers();
@@ -69,10 +75,7 @@ void Core::EnterTerm(Term term) {
   MS_CHECK_GE(term, term_);
   if (term > term_) {
     term_ = term;
-    // A new term normally starts without a vote. However, a member that has lost part of its WAL
-    // may have voted in this term and forgotten the vote. Such a member records a vote for itself,
-    // so that it cannot vote a second time.
-    vote_ = recovering() ? options_.id : kNoMember;
+    vote_ = kNoMember;
   }
 }
 
@@ -132,7 +135,7 @@ void Core::StepDown() {
 }
 
 void Core::Abdicate(MemberId successor) {
-  if (role_ == Role::kLeader && successor != options_.id && config_.IsVoter(successor)) {
+  if (role_ == Role::kLeader && successor != options_.id && MaySucceed(successor)) {
     Send(Make(MessageType::kTimeoutNow, successor));
   }
   StepDown();
@@ -151,12 +154,12 @@ void Core::Step(Message message) {
   if (message.from == options_.id || message.from == kNoMember) {
     return;
   }
-  if (recovery_ == Recovery::kFindingLeader) {
-    return StepWhileFindingLeader(message);
-  }
   if (!HasNoTerm(message.type)) {
     if (message.term < term_ || message.term == Term(0)) {
       StepOlderTerm(message);
+      return;
+    }
+    if (ComesFromLeader(message.type) && !MayFollow(message)) {
       return;
     }
     if (message.term > term_ && !StepNewerTerm(message)) {
@@ -180,16 +183,7 @@ bool Core::StepNewerTerm(const Message& message) {
   if (message.type == MessageType::kPreVote || pre_vote_grant) {
     return true;
   }
-  const bool led = role_ == Role::kLeader;
   BecomeFollower(message.term, ComesFromLeader(message.type) ? message.from : kNoMember);
-  // Campaign at once if this member was the leader and was deposed by a follower that is recovering
-  // from data loss. Such a follower forces a new election on purpose, and marks its response with
-  // kCampaignTransfer (see recovery.cc). Waiting for an election timeout would only prolong the
-  // outage.
-  if (led && message.type == MessageType::kAppResp && message.context.view() == kCampaignTransfer) {
-    StartCampaign(/*transfer=*/true);
-    return false;
-  }
   return true;
 }
 
@@ -198,14 +192,10 @@ void Core::StepOlderTerm(const Message& message) {
   // steps down. Otherwise this member could never rejoin the cluster, because it ignores that
   // leader's entries. Campaigning would not help: with pre-vote or check-quorum, the other members
   // ignore vote requests while they have a leader.
-  const bool reveals_term = options_.check_quorum || options_.pre_vote || recovering();
+  const bool reveals_term = options_.check_quorum || options_.pre_vote;
   if (reveals_term &&
       (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
-    Message response = Make(MessageType::kAppResp, message.from);
-    if (recovering()) {
-      response.context = Buffer::Static(kCampaignTransfer);
-    }
-    Send(std::move(response));
+    Send(Make(MessageType::kAppResp, message.from));
   } else if (message.type == MessageType::kPreVote) {
     Message rejection = Make(MessageType::kPreVoteResp, message.from);
     rejection.reject = true;
@@ -320,6 +310,7 @@ Message Core::Make(MessageType type, MemberId to) const {
   message.from = options_.id;
   if (!HasNoTerm(type)) {
     message.term = term_;
+    message.directory = OwnDirectory();
   }
   return message;
 }
@@ -382,12 +373,25 @@ void Core::ReleaseHeld(uint64_t seq) {
 
 void Core::AppliedTo(Index index) {
   log_.AppliedTo(index);
-  MaybeLeaveJoint();
+  if (role_ == Role::kLeader && config_.voters.size() == 2) {
+    MaybeCommit();  // IsOneOfTwoVoters() may have become true.
+  }
+  MaybeChangePlaces();
   MaybeFinishRecovery();
 }
 
+void Core::ReportApplied(EntryId id, Term term) {
+  if (id.index <= log_.committed() || !log_.Matches(id)) {
+    return;
+  }
+  if (term > term_) {
+    BecomeFollower(term, kNoMember);  // The leader of an earlier term may lack the entry.
+  }
+  log_.CommitTo(id.index);
+}
+
 bool Core::FitsStore(const SnapshotMeta& meta) const {
-  return FromConfState(meta.conf_state).ok() && meta.index >= log_.applied() &&
+  return CheckedConfState(meta.conf_state).ok() && meta.index >= log_.applied() &&
          meta.index <= log_.committed() && log_.Matches(meta.id());
 }
 
@@ -396,7 +400,7 @@ void Core::AdoptStore(const SnapshotMeta& meta) {
   std::erase_if(loaded_, [&](const Entry& entry) { return entry.index <= meta.index; });
   log_.SkipTo(meta.index);
   config_index_ = meta.index;
-  SetConfig(*FromConfState(meta.conf_state));
+  SetConfig(*CheckedConfState(meta.conf_state));
 }
 
 void Core::CompactLog(Index index) {
@@ -504,14 +508,14 @@ CoreStatus Core::GetStatus() const {
                     .tail_bytes = log_.tail_bytes(),
                     .reads_pending = reads_.pending(),
                     .disk_stalled = DiskStalled(),
-                    .conf_state = ToConfState(config_)};
+                    .conf_state = config_};
   for (const auto& [id, progress] : progress_) {
     // A quorum check clears `recent_active`. Give the follower time to respond again.
     const bool active = id == options_.id || progress.recent_active ||
                         (progress.was_active && election_elapsed_ < options_.election_ticks / 2);
     status.peers.push_back({.id = id,
                             .is_learner = HasMember(config_.learners, id),
-                            .recent_active = active,
+                            .recent_active = active && HoldsPlace(id, progress.directory),
                             .state = ProgressStateName(progress.state()),
                             .match = progress.match(),
                             .next = progress.next(),
@@ -523,7 +527,7 @@ CoreStatus Core::GetStatus() const {
 
 void Core::CheckInvariants() const {
   log_.CheckInvariants();
-  MS_CHECK(CheckConfig(config_).ok());
+  MS_CHECK(CheckedConfState(config_).ok());
   // A member considers itself the leader exactly when it has the leader role.
   MS_CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   MS_CHECK(role_ != Role::kCandidate || vote_ == options_.id);
@@ -538,17 +542,17 @@ void Core::CheckInvariants() const {
   MS_CHECK(role_ == Role::kLeader || (progress_.empty() && transferee_ == kNoMember));
   for (const auto& [id, progress] : progress_) {
     progress.CheckInvariants();
-    MS_CHECK(config_.Contains(id));
+    MS_CHECK(IsMember(config_, id));
     MS_CHECK_LE(progress.match(), log_.last_index());
   }
   if (role_ == Role::kLeader) {
-    MS_CHECK(config_.IsVoter(options_.id));
+    MS_CHECK(IsVoter(options_.id));
     MS_CHECK_EQ(FindMatch(options_.id), log_.persisted());
-    MS_CHECK(transferee_ == kNoMember || config_.IsVoter(transferee_));
+    MS_CHECK(transferee_ == kNoMember || IsVoter(transferee_));
     // Check that the commit index does not lag: an entry of the current term must be committed as
     // soon as a quorum has acknowledged it.
     const Index quorum =
-        config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
+        MajorityIndex(config_.voters, [this](MemberId id) { return FindMatch(id); });
     MS_CHECK(quorum <= log_.committed() || log_.TermAt(quorum) != term_);
   }
 }

@@ -61,8 +61,8 @@ class Core {
   // kForwarded. Neither outcome guarantees that the entries will commit. Any other outcome means
   // that the whole batch was dropped.
   //
-  // As in etcd, the leader replaces a configuration change by an empty entry in two cases: an
-  // earlier change is still unapplied, or the change breaks the rules of joint consensus.
+  // As in etcd, the leader replaces a configuration change by an empty entry if an earlier change
+  // is still unapplied.
   // REQUIRES: `proposals` is not empty.
   ProposeResult Propose(std::vector<Proposal> proposals);
   // Starts a linearizable read (Raft thesis 6.4). `token` is the caller's ID for the read. A later
@@ -99,12 +99,14 @@ class Core {
   // corrupt but its Raft log is intact. If the member is the leader, it then steps down. It can
   // still vote and receive entries.
   void SetMayLead(bool may_lead);
-  // Makes this member rejoin the cluster safely after losing part of its WAL (see recovery.cc). The
-  // member may have forgotten a vote that it cast, or entries that it acknowledged. It therefore
-  // neither votes nor campaigns until it has caught up with a leader.
+  // Reports that this member may have forgotten votes or acknowledged entries. It then neither
+  // campaigns nor counts until a leader has given it its place again (see places.cc).
+  // REQUIRES: The lost data belonged to a directory with another ID than CoreOptions::directory.
   void BeginRecovery();
-  // Returns true from BeginRecovery() until this member has caught up with a leader.
-  bool recovering() const { return recovery_ != Recovery::kNone; }
+  // Returns true from BeginRecovery() until this member has applied the entry with its place.
+  bool recovering() const { return recovering_; }
+  // Returns true if this member counts the votes and acknowledgments of `directory` for member `id`.
+  bool Counts(MemberId id, const Directory& directory) const;
 
   // ---- Reports from the WAL and the store
 
@@ -122,7 +124,10 @@ class Core {
   // configuration. Does nothing if the current configuration came from a snapshot that already
   // includes the change. As in etcd, the caller can turn a change into a no-op by setting its node
   // ID to kNoMember.
-  StatusOr<ConfState> ApplyConfChange(Index index, const ConfChangeV2& change);
+  StatusOr<ConfState> ApplyConfChange(Index index, const ConfChange& change);
+  // Reports that another member, whose current term is `term`, has applied the entry `id`. If the
+  // log holds that entry, it is committed without waiting for a leader.
+  void ReportApplied(EntryId id, Term term);
   // Returns true if this member can replace its key-value store with the snapshot `meta` and still
   // keep its Raft log. A member does that when its store is damaged but its log is intact. The
   // snapshot's last entry must be in the log, be committed, and not be older than the applied
@@ -213,7 +218,6 @@ class Core {
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
-  enum class Recovery : uint8_t { kNone, kFindingLeader, kCatchingUp };
   // A message that may be sent once the WAL write numbered `seq` is durable.
   struct HeldMessage {
     uint64_t seq;
@@ -289,6 +293,8 @@ class Core {
   void HandleTransfer(MemberId to);
   // Returns the leader's replication state for member `id`, or null if there is none.
   Progress* FindProgress(MemberId id);
+  Progress NewProgress() const;
+  // Returns the match index of member `id`, or 0 if its acknowledgments do not count.
   Index FindMatch(MemberId id) const;
 
   // ---- Replication on a follower (replication.cc)
@@ -296,15 +302,29 @@ class Core {
   void HandleHeartbeat(const Message& message);
   void HandleSnapshot(Message&& message);
   bool Restore(Snapshot&& snapshot);
-
-  // ---- Rejoining after data loss (recovery.cc)
-  void StepWhileFindingLeader(const Message& message);
-  void MaybeFinishRecovery();
   bool ContradictsCommitted(const Message& append) const;
 
+  // ---- Places (places.cc)
+  std::optional<Place> RecordedPlace(MemberId id) const;
+  Directory OwnDirectory() const;
+  bool HoldsPlace(MemberId id, const Directory& directory) const;
+  bool IsOneOfTwoVoters() const;
+  // Returns true if this leader may hand over to member `id`.
+  bool MaySucceed(MemberId id) const;
+  // Returns false if a leader's `message` must be dropped.
+  bool MayFollow(const Message& message);
+  bool MayVoteFor(const Message& request) const;
+  void MaybeFinishRecovery();
+  // Returns the Progress of the sender of `response`, or null if the response must be dropped.
+  Progress* AcceptResponse(const Message& response);
+  // Returns what the next change of places must record for member `id`.
+  std::optional<Place> NextPlace(MemberId id, const Progress& progress) const;
+  void MaybeChangePlaces();
+
   // ---- Membership changes (membership.cc)
-  void SetConfig(Config config);
-  void MaybeLeaveJoint();
+  void SetConfig(ConfState config);
+  bool IsVoter(MemberId id) const { return HasMember(config_.voters, id); }
+  bool IsOnlyVoter() const { return config_.voters.size() == 1 && IsVoter(options_.id); }
 
   // ---- Linearizable reads (read_index.cc)
   void FlushReads();
@@ -324,10 +344,9 @@ class Core {
   // The following fields are used in every Raft role.
   SeededJitter jitter_;
   Log log_;
-  Config config_;
-  // The log index as of which `config_` was loaded, either at startup or from a snapshot. The
-  // loaded configuration already includes every membership change up to this index, so
-  // ApplyConfChange() skips those changes.
+  ConfState config_;
+  // The log index as of which `config_` was loaded or last changed. ApplyConfChange() skips the
+  // changes up to this index.
   Index config_index_;
   Role role_ = Role::kFollower;
   Term term_;
@@ -338,8 +357,8 @@ class Core {
   // The term in which this follower last accepted an append, and the index that it acknowledged.
   EntryId acknowledged_;
   bool may_lead_ = true;
-  Recovery recovery_ = Recovery::kNone;
-  Buffer recovery_nonce_;
+  bool recovering_ = false;
+  Term term_with_places_;  // The last term whose leader has sent a directory ID.
   int election_elapsed_ = 0;
   int heartbeat_elapsed_ = 0;
   // The randomized election timeout in ticks, normally in [election_ticks, 2 * election_ticks).

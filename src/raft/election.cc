@@ -27,8 +27,8 @@ void Core::TickFollower() {
 
 bool Core::Promotable() const {
   const bool snapshot_pending = snapshot_ || snapshot_seq_ != 0;
-  return config_.IsVoter(options_.id) && !snapshot_pending && !DiskStalled() && may_lead_ &&
-         !recovering();
+  return IsVoter(options_.id) && !snapshot_pending && !DiskStalled() && may_lead_ &&
+         OwnDirectory().standing != Standing::kRecovering;
 }
 
 void Core::Campaign() {
@@ -62,7 +62,7 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     // This member is campaigning because its connection to the leader broke. The other members may
     // not have noticed the leader's failure yet, and would then ignore this pre-vote. Shorten the
     // election timeout, so that the pre-vote is retried soon.
-    const auto soon = static_cast<int>(2 * config_.voters.All().size());
+    const auto soon = static_cast<int>(2 * config_.voters.size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
   votes_.clear();
@@ -80,7 +80,7 @@ void Core::StartElection(bool pre_vote, bool transfer) {
 void Core::RequestVotes() {
   const bool pre_vote = role_ == Role::kPreCandidate;
   const EntryId last = log_.last_id();
-  for (MemberId id : config_.voters.All()) {
+  for (MemberId id : config_.voters) {
     if (id == options_.id || votes_.contains(id)) {
       continue;
     }
@@ -118,19 +118,25 @@ void Core::HandleVoteRequest(const Message& message) {
                             (pre_vote && message.term > term_);
   Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
+  response.to_directory = message.directory.id;
   // Vote only for a candidate whose log is at least as up to date as this member's log. Every
   // committed entry is stored on a majority, so this rule ensures that the winner has all committed
   // entries (Leader Completeness, Raft paper 5.4.1).
+  //
+  // A recovering member cannot lead, so as one of two voters it must not insist on its uncommitted
+  // entries.
+  const bool yields = OwnDirectory().standing == Standing::kRecovering && IsOneOfTwoVoters() &&
+                      IsVoter(message.from) && message.index >= log_.committed();
   const bool up_to_date =
-      log_.IsUpToDate({message.log_term, message.index}) || MS_FAULT(kIgnoreUpToDate);
-  if (!free_to_vote || !up_to_date || recovering()) {
+      log_.IsUpToDate({message.log_term, message.index}) || yields || MS_FAULT(kIgnoreUpToDate);
+  if (!free_to_vote || !up_to_date || !MayVoteFor(message)) {
     response.reject = true;
     Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
       // This member has just rejected the candidate, probably because the candidate's log is older
       // than its own. This member is then more likely to win an election, so campaign soon instead
       // of waiting for the full election timeout.
-      Voters rivals = config_.voters.All();
+      Voters rivals = config_.voters;
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);
       CampaignWithin(1, rivals);
@@ -147,12 +153,6 @@ void Core::HandleVoteRequest(const Message& message) {
     if (std::exchange(vote_, message.from) != message.from) {
       election_elapsed_ = 0;
     }
-  } else if (message.term > term_.Next()) {
-    // Adopt the candidate's current term, which is one below the term that it proposes. The grant
-    // waits until that term is durable. A candidate that wins the pre-vote is thus at most one term
-    // ahead of a majority. A member that loses its WAL relies on this limit, because it skips only
-    // one term to get past the votes that it has forgotten (recovery.cc, decision D106).
-    BecomeFollower(Term(message.term.value() - 1), kNoMember);
   }
   SendAfterPersist(std::move(response));
 }
@@ -170,12 +170,18 @@ void Core::HandleVoteResponse(const Message& message) {
   if (pre_vote && !message.reject && message.term != term_.Next()) {
     return;
   }
-  votes_.emplace(message.from, !message.reject);
-  TallyVotes();
+  // A late vote for a lost directory says nothing about this log.
+  if (message.to_directory != 0 && message.to_directory != options_.directory) {
+    return;
+  }
+  if (message.from == options_.id || Counts(message.from, message.directory)) {
+    votes_.emplace(message.from, !message.reject);
+    TallyVotes();
+  }
 }
 
 void Core::TallyVotes() {
-  switch (config_.voters.Vote(votes_)) {
+  switch (MajorityVote(config_.voters, votes_)) {
     case VoteResult::kPending:
       break;
     case VoteResult::kLost:
@@ -218,14 +224,14 @@ void Core::ReportDisconnected(MemberId peer) {
   }
   leader_lost_ = true;
   acknowledged_ = {};
-  Voters others = config_.voters.All();
+  Voters others = config_.voters;
   EraseMember(&others, peer);
   CampaignWithin(1, others);
 }
 
 void Core::ShortenElectionTimeout() {
   if (role_ == Role::kFollower && leader_ == kNoMember) {
-    CampaignWithin(3, config_.voters.All());
+    CampaignWithin(3, config_.voters);
   }
 }
 

@@ -107,11 +107,15 @@ class Log {
   // Makes BeginApply() skip the entries up to `index`. Used when the key-value store was replaced
   // with a snapshot that already includes those entries. REQUIRES: index <= committed().
   void SkipTo(Index index);
+  // Returns the indexes of the unapplied configuration changes, committed or not.
+  const std::deque<Index>& conf_changes() const { return conf_changes_; }
   // Returns true if a configuration change is committed but not yet applied.
   bool HasUnappliedConfChange() const {
     return !conf_changes_.empty() && conf_changes_.front() <= committed_;
   }
 
+  // Returns the entry at `index`. REQUIRES: memory_begin() <= index <= last_index().
+  const Entry& At(Index index) const;
   // Returns entries starting at `from`, with at most `bytes_max` of payload, but at least one
   // entry.
   // REQUIRES: memory_begin() <= from <= last_index().
@@ -131,7 +135,6 @@ class Log {
     Index last;
     size_t bytes;
   };
-  const Entry& At(Index index) const;
   void Push(Entry&& entry);
   void TruncateFrom(Index index);
   // Evicts old durable entries from memory once the entries in memory exceed `tail_bytes_max_`.

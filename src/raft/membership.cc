@@ -8,44 +8,38 @@
 
 namespace mainstay::raft {
 
-StatusOr<ConfState> Core::ApplyConfChange(Index index, const ConfChangeV2& change) {
+StatusOr<ConfState> Core::ApplyConfChange(Index index, const ConfChange& change) {
   if (index > config_index_) {
-    MS_ASSIGN_OR_RETURN(Config config, ChangeConfig(config_, change));
+    MS_ASSIGN_OR_RETURN(ConfState config, ChangeConfState(config_, change));
+    config_index_ = index;
     SetConfig(std::move(config));
   }
-  return ToConfState(config_);
+  return config_;
 }
 
-void Core::SetConfig(Config config) {
+void Core::SetConfig(ConfState config) {
   config_ = std::move(config);
   if (role_ != Role::kLeader) {
     return;
   }
-  if (!config_.IsVoter(options_.id)) {
-    // Step down, because the new configuration has removed this leader or made it a learner (Raft
-    // paper 6).
+  if (!IsVoter(options_.id) || OwnDirectory().standing == Standing::kRecovering) {
+    // Step down, because the new configuration has removed this leader, made it a learner or given
+    // its place to another directory (Raft paper 6).
     BecomeFollower(term_, kNoMember);
     return;
   }
-  std::erase_if(progress_, [this](const auto& peer) { return !config_.Contains(peer.first); });
-  Voters members = config_.voters.All();
+  std::erase_if(progress_, [this](const auto& peer) { return !IsMember(config_, peer.first); });
+  Voters members = config_.voters;
   members.insert(members.end(), config_.learners.begin(), config_.learners.end());
   for (MemberId id : members) {
-    const auto [at, is_new] = progress_.try_emplace(
-        id, log_.last_index().Next(), options_.inflight_count_max, options_.inflight_bytes_max);
-    if (is_new) {
-      // Treat a new member as active, so that check-quorum does not depose the leader before that
-      // member has had a chance to respond.
-      at->second.recent_active = true;
-      at->second.pending_send = PendingSend::kAlways;
-    }
+    const auto [at, is_new] = progress_.try_emplace(id, NewProgress());
     if (is_new && id == options_.id) {
       at->second.BecomeReplicate();
       at->second.MaybeUpdate(log_.persisted());
       at->second.pending_send = PendingSend::kNone;
     }
   }
-  if (transferee_ != kNoMember && !config_.IsVoter(transferee_)) {
+  if (transferee_ != kNoMember && !IsVoter(transferee_)) {
     transferee_ = kNoMember;
   }
   // Check whether more entries are now committed or pending reads are now confirmed. With a changed
@@ -54,14 +48,13 @@ void Core::SetConfig(Config config) {
   MaybeFinishRound();
 }
 
-void Core::MaybeLeaveJoint() {
-  if (role_ != Role::kLeader || !config_.auto_leave || log_.applied() < pending_conf_index_) {
-    return;
-  }
-  std::vector<Entry> leave(1);
-  leave[0].type = EntryType::kConfChangeV2;
-  pending_conf_index_ = log_.last_index().Next();
-  AppendOwn(std::move(leave));
+Progress Core::NewProgress() const {
+  Progress out(log_.last_index().Next(), options_.inflight_count_max, options_.inflight_bytes_max);
+  // Treat a new member as active, so that check-quorum does not depose the leader before that
+  // member has had a chance to respond.
+  out.recent_active = true;
+  out.pending_send = PendingSend::kAlways;
+  return out;
 }
 
 }  // namespace mainstay::raft

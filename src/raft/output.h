@@ -94,6 +94,8 @@ enum class Conflict : uint8_t {
   kLogIsOlder,      // This member lacks entries that it has acknowledged to the leader.
   kHistoryDiffers,  // The leader's log contradicts entries that this member has committed.
   kTwoLeaders,      // Another member is the leader of the same term.
+  // This member has lost data, and its leader cannot tell it from the directory that it replaces.
+  kLeaderLacksPlaces,
 };
 
 // The work that the caller of Core::TakeOutput() must carry out, like Ready in etcd's raft library.
@@ -154,6 +156,7 @@ struct InitialState {
 
 struct CoreOptions {
   MemberId id{};
+  DirectoryId directory = 0;  // See places.cc. With 0, the member records no places, like etcd.
   int election_ticks = 10;
   int heartbeat_ticks = 1;
   // Seeds the random election timeouts and the IDs of ReadIndex requests. Use a different seed at
@@ -195,7 +198,8 @@ struct CoreOptions {
 struct PeerStatus {
   MemberId id{};
   bool is_learner = false;
-  bool recent_active = false;   // The member has responded within 1.5 election timeouts or less.
+  // True if the directory that holds the place has responded within 1.5 election timeouts or less.
+  bool recent_active = false;
   const char* state = "probe";  // One of "probe", "replicate" and "snapshot".
   Index match{};
   Index next{};

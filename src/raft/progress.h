@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <optional>
 
 #include "raft/types.h"
 
@@ -110,7 +111,10 @@ class Progress {
 
   void CheckInvariants() const;
 
-  // Flags that Core reads and writes directly.
+  // Fields that Core reads and writes directly.
+  Directory directory;  // The directory that this Progress describes, as of its last response.
+  // The commit index at the directory's first response, or nullopt if there has been none.
+  std::optional<Index> catch_up_to;
   bool recent_active = false;  // The follower has responded since the last quorum check.
   bool was_active = false;     // The value of `recent_active` at the last quorum check.
   // A heartbeat response has triggered an append message in the current heartbeat interval.

@@ -4,12 +4,12 @@
 
 #include "absl/container/inlined_vector.h"
 
+#include "base/common/check.h"
+
 namespace mainstay::raft {
 
 Index MajorityIndex(const Voters& voters, MatchOf match) {
-  if (voters.empty()) {
-    return kAllIndexes;
-  }
+  MS_CHECK(!voters.empty());
   absl::InlinedVector<Index, 8> matches;
   for (MemberId id : voters) {
     matches.push_back(match(id));
@@ -32,36 +32,11 @@ VoteResult MajorityVote(const Voters& voters, const std::map<MemberId, bool>& vo
       ++yes;
     }
   }
-  const size_t needed = voters.empty() ? 0 : voters.size() / 2 + 1;
+  const size_t needed = voters.size() / 2 + 1;
   if (yes >= needed) {
     return VoteResult::kWon;
   }
   return yes + open >= needed ? VoteResult::kPending : VoteResult::kLost;
-}
-
-bool JointVoters::Contains(MemberId id) const {
-  return HasMember(incoming, id) || HasMember(outgoing, id);
-}
-
-Voters JointVoters::All() const {
-  Voters all;
-  std::set_union(incoming.begin(), incoming.end(), outgoing.begin(), outgoing.end(),
-                 std::back_inserter(all));
-  return all;
-}
-
-Index JointVoters::CommittedIndex(MatchOf match) const {
-  return std::min(MajorityIndex(incoming, match), MajorityIndex(outgoing, match));
-}
-
-VoteResult JointVoters::Vote(const std::map<MemberId, bool>& votes) const {
-  const VoteResult a = MajorityVote(incoming, votes);
-  const VoteResult b = MajorityVote(outgoing, votes);
-  if (a == b) {
-    return a;
-  }
-  return a == VoteResult::kLost || b == VoteResult::kLost ? VoteResult::kLost
-                                                          : VoteResult::kPending;
 }
 
 bool HasMember(const Voters& list, MemberId id) {

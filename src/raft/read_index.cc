@@ -34,7 +34,7 @@ void Core::StartLeaderRound() {
     return;
   }
   reads_.Start(log_.committed());
-  if (config_.voters.IsSole(options_.id) || MS_FAULT(kReadWithoutQuorum)) {
+  if (IsOnlyVoter() || MS_FAULT(kReadWithoutQuorum)) {
     FinishRound();
   } else {
     BroadcastHeartbeat();
@@ -45,7 +45,7 @@ void Core::MaybeFinishRound() {
   while (!reads_.rounds().empty()) {
     std::map<MemberId, bool> acks = reads_.rounds().front().acks;
     acks[options_.id] = true;
-    if (config_.voters.Vote(acks) != VoteResult::kWon) {
+    if (MajorityVote(config_.voters, acks) != VoteResult::kWon) {
       return;
     }
     FinishRound();

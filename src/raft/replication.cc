@@ -69,7 +69,7 @@ void Core::TickLeader() {
 }
 
 MemberId Core::MostUpToDateVoter() const {
-  Voters others = config_.voters.All();
+  Voters others = config_.voters;
   EraseMember(&others, options_.id);
   MS_CHECK(!others.empty());
   return std::ranges::max(others, {}, [this](MemberId id) { return FindMatch(id); });
@@ -78,9 +78,9 @@ MemberId Core::MostUpToDateVoter() const {
 bool Core::QuorumActive() const {
   std::map<MemberId, bool> active;
   for (const auto& [id, progress] : progress_) {
-    active[id] = id == options_.id || progress.recent_active;
+    active[id] = id == options_.id || (progress.recent_active && Counts(id, progress.directory));
   }
-  return config_.voters.Vote(active) == VoteResult::kWon;
+  return MajorityVote(config_.voters, active) == VoteResult::kWon;
 }
 
 void Core::BroadcastHeartbeat() {
@@ -92,6 +92,7 @@ void Core::BroadcastHeartbeat() {
     // Cap the heartbeat's commit index at the follower's match index. Beyond the match index, the
     // follower may hold stale entries from an old leader, which must not be committed.
     heartbeat.commit = std::min(progress.match(), log_.committed());
+    heartbeat.to_directory = progress.directory.id;
     if (!reads_.rounds().empty()) {
       heartbeat.context = ReadRounds::ContextOf(reads_.last_id());
     }
@@ -155,14 +156,19 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
 }
 
 // Returns true if the leader may append the configuration change in `entry`. Only one change may be
-// pending at a time, so that the old and new majorities overlap (Raft thesis 4.1). During joint
-// consensus, the only allowed change is the empty change that ends joint consensus.
+// pending at a time, so that the old and new majorities overlap (Raft thesis 4.1).
 bool Core::ConfChangeFits(const Entry& entry) const {
-  const StatusOr<ConfChangeV2> change = DecodeChangeOf(entry);
+  const StatusOr<ConfChange> change = DecodeChangeOf(entry);
   if (!change.ok() || pending_conf_index_ > log_.applied()) {
     return false;
   }
-  return config_.voters.is_joint() == change->changes.empty();
+  // A membership change would end the exception for two voters, and then could never commit.
+  const auto is_in_place = [this](MemberId id) {
+    const bool is_known = id == options_.id || progress_.at(id).catch_up_to || !RecordedPlace(id);
+    return is_known && MaySucceed(id);
+  };
+  return config_.voters.size() != 2 || PlacesOf(*change) ||
+         std::ranges::all_of(config_.voters, is_in_place);
 }
 
 void Core::AppendOwn(std::vector<Entry>&& entries) {
@@ -315,15 +321,14 @@ Progress* Core::FindProgress(MemberId id) {
 
 Index Core::FindMatch(MemberId id) const {
   const auto at = progress_.find(id);
-  return at == progress_.end() ? Index(0) : at->second.match();
+  return at != progress_.end() && Counts(id, at->second.directory) ? at->second.match() : Index(0);
 }
 
 void Core::HandleAppendResponse(const Message& message) {
-  Progress* progress = FindProgress(message.from);
+  Progress* progress = AcceptResponse(message);
   if (progress == nullptr) {
     return;
   }
-  progress->recent_active = true;
   if (message.reject) {
     HandleRejection(message, progress);
     return;
@@ -370,11 +375,10 @@ void Core::HandleRejection(const Message& message, Progress* progress) {
 }
 
 void Core::HandleHeartbeatResponse(const Message& message) {
-  Progress* progress = FindProgress(message.from);
+  Progress* progress = AcceptResponse(message);
   if (progress == nullptr) {
     return;
   }
-  progress->recent_active = true;
   const bool behind =
       progress->match() < log_.last_index() || progress->state() == ProgressState::kProbe;
   if (behind && !std::exchange(progress->retried, true)) {
@@ -384,13 +388,13 @@ void Core::HandleHeartbeatResponse(const Message& message) {
     progress->Resume();
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
-  if (reads_.Ack(message.from, message.context)) {
+  if (Counts(message.from, message.directory) && reads_.Ack(message.from, message.context)) {
     MaybeFinishRound();
   }
 }
 
 void Core::MaybeCommit() {
-  const Index quorum = config_.voters.CommittedIndex([this](MemberId id) { return FindMatch(id); });
+  const Index quorum = MajorityIndex(config_.voters, [this](MemberId id) { return FindMatch(id); });
   // Commit by counting replicas only for an entry of the current term. An entry from an earlier
   // term can still be overwritten even if a majority stores it. Such entries become committed
   // indirectly, together with a later entry (Raft paper 5.4.2 and figure 8).
@@ -414,7 +418,7 @@ void Core::TransferLeader(MemberId to) {
 
 void Core::HandleTransfer(MemberId to) {
   Progress* progress = FindProgress(to);
-  if (progress == nullptr || !config_.IsVoter(to) || to == transferee_) {
+  if (!MaySucceed(to) || to == transferee_) {
     return;
   }
   transferee_ = kNoMember;
@@ -496,6 +500,30 @@ void Core::ReportConnected(MemberId peer) {
 
 // ---- Follower
 
+// Returns true if an append message conflicts with an entry that this member has committed. Raft
+// guarantees that a leader has all committed entries (Raft paper 5.4), so such a conflict means
+// that a majority has lost data.
+//
+// One comparison is enough: the last entry of the message that is at or below the local commit
+// index. If that entry matches, all earlier entries match too (Log Matching property).
+bool Core::ContradictsCommitted(const Message& append) const {
+  if (append.index > log_.committed()) {
+    return false;
+  }
+  const size_t covered = std::min<size_t>(append.entries.size(), log_.committed() - append.index);
+  const EntryId theirs =
+      covered == 0 ? EntryId{append.log_term, append.index} : append.entries[covered - 1].id();
+  const std::optional<Term> ours = log_.TermAt(theirs.index);
+  // The logs conflict if the leader's entry (`theirs`) and this member's entry have different
+  // terms. If this member has compacted its entry, the exact term (`ours`) is unknown. Terms never
+  // decrease along a log, so that term was at most the term of the last compacted entry. Only a
+  // higher term from the leader then proves a conflict. A term of 0 means "unknown" and proves
+  // nothing.
+  const Term bound = ours.value_or(log_.compacted().term);
+  return bound != Term(0) && theirs.term != Term(0) &&
+         (ours ? theirs.term != bound : theirs.term > bound);
+}
+
 void Core::HandleAppend(Message&& message) {
   if (!AreInOrder(message)) {
     return;
@@ -540,14 +568,18 @@ void Core::HandleAppend(Message&& message) {
 
 void Core::HandleHeartbeat(const Message& message) {
   acknowledged_ = {};
+  // A commit index that was meant for another directory says nothing about this log.
+  const bool is_for_other = message.directory.id != 0 && options_.directory != 0 &&
+                            message.to_directory != options_.directory;
+  const Index commit = is_for_other ? Index(0) : message.commit;
   // Detect whether this member has lost entries. The leader caps a heartbeat's commit index at the
   // last index that this member has acknowledged. A log that ends before the commit index has
   // therefore lost acknowledged entries.
-  if (message.commit > log_.last_index()) {
+  if (commit > log_.last_index()) {
     conflict_ = Conflict::kLogIsOlder;
     return;
   }
-  log_.CommitTo(message.commit);
+  log_.CommitTo(commit);
   Message response = Make(MessageType::kHeartbeatResp, message.from);
   response.context = message.context;
   Send(std::move(response));
@@ -568,8 +600,8 @@ bool Core::Restore(Snapshot&& snapshot) {
   if (meta.index <= log_.committed()) {
     return false;
   }
-  StatusOr<Config> config = FromConfState(meta.conf_state);
-  if (!config.ok() || !config->Contains(options_.id)) {
+  StatusOr<ConfState> config = CheckedConfState(meta.conf_state);
+  if (!config.ok() || !IsMember(*config, options_.id)) {
     return false;
   }
   // If the log already contains the snapshot's last entry, ignore the snapshot and only advance the

@@ -2,12 +2,6 @@
 
 namespace mainstay::raft {
 
-ConfChangeV2 ToV2(const ConfChange& change) {
-  return {.transition = ConfChangeTransition::kAuto,
-          .changes = {{change.type, change.node_id}},
-          .context = change.context};
-}
-
 std::string_view RoleName(Role role) {
   switch (role) {
     case Role::kFollower:

@@ -8,6 +8,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -28,6 +29,7 @@ struct EntryId {
   friend constexpr bool operator==(const EntryId&, const EntryId&) = default;
 };
 
+// etcd never writes a kConfChangeV2, which is for joint consensus. Mainstay rejects one.
 enum class EntryType : uint8_t { kNormal = 0, kConfChange = 1, kConfChangeV2 = 2 };
 
 struct Entry {
@@ -53,15 +55,38 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
-// The cluster configuration as it is stored in snapshots. Each list is sorted by ID. During joint
-// consensus, `voters_outgoing` holds the old voters, and `learners_next` holds the old voters that
-// will become learners. At other times, these two lists are empty.
+// The random ID of a data directory. It is 0 for a member that runs etcd or Mainstay 0.3.0.
+using DirectoryId = uint64_t;
+
+// Records which data directory holds a member's place in the cluster. See places.cc.
+struct Place {
+  DirectoryId directory = 0;
+  bool reserved = false;  // True between the two entries that give the place to `directory`.
+  friend bool operator==(const Place&, const Place&) = default;
+};
+using Places = std::map<MemberId, Place>;
+
+// What a data directory knows about its own place.
+enum class Standing : uint8_t {
+  kUnrecorded = 0,  // It knows neither that it holds the place, nor that it has lost data.
+  kRecovering = 1,  // It has lost data or its place.
+  kPlaced = 2,      // It has applied the entry that gives it the place.
+};
+
+// The data directory from which a message comes.
+struct Directory {
+  DirectoryId id = 0;
+  Standing standing = Standing::kUnrecorded;
+  Index as_of{};  // With kPlaced, a log index at which the directory held the place.
+  friend bool operator==(const Directory&, const Directory&) = default;
+};
+
+// The cluster configuration. Each list is sorted by ID.
 struct ConfState {
   std::vector<MemberId> voters{};
   std::vector<MemberId> learners{};
-  std::vector<MemberId> voters_outgoing{};
-  std::vector<MemberId> learners_next{};
-  bool auto_leave = false;
+  // raftpb has no such field, so codec.h encodes it only in the extension of a kSnap message.
+  Places places{};
   friend bool operator==(const ConfState&, const ConfState&) = default;
 };
 
@@ -95,31 +120,6 @@ struct ConfChange {
   Buffer context{};
   friend bool operator==(const ConfChange&, const ConfChange&) = default;
 };
-
-struct ConfChangeSingle {
-  ConfChangeType type = ConfChangeType::kAddNode;
-  MemberId node_id{};
-  friend bool operator==(const ConfChangeSingle&, const ConfChangeSingle&) = default;
-};
-
-// Selects whether a ConfChangeV2 uses joint consensus:
-// - kAuto applies a single change directly, and treats several changes like kJointImplicit.
-// - kJointImplicit enters a joint configuration, which the leader then leaves automatically.
-// - kJointExplicit enters a joint configuration, which a later empty change must leave.
-enum class ConfChangeTransition : uint8_t { kAuto = 0, kJointImplicit = 1, kJointExplicit = 2 };
-
-// A membership change that can affect several members at once.
-struct ConfChangeV2 {
-  ConfChangeTransition transition = ConfChangeTransition::kAuto;
-  std::vector<ConfChangeSingle> changes{};
-  Buffer context{};
-  // Returns true if this is an empty change, which asks the cluster to leave joint consensus.
-  bool leaves_joint() const { return transition == ConfChangeTransition::kAuto && changes.empty(); }
-  friend bool operator==(const ConfChangeV2&, const ConfChangeV2&) = default;
-};
-
-// Converts a ConfChange to the equivalent ConfChangeV2.
-ConfChangeV2 ToV2(const ConfChange& change);
 
 // The message types, with the same values as etcd's raftpb.MessageType. etcd uses kHup, kBeat,
 // kUnreachable, kSnapStatus and kCheckQuorum only for events within one member. Core does not use
@@ -172,6 +172,11 @@ struct Message {
   bool reject = false;
   Index reject_hint{};
   Buffer context{};
+  // The sender's directory. A kApp may lose it, because etcd's msgappv2 stream has no room for it.
+  Directory directory{};
+  // In a kHeartbeat, the directory whose acknowledgments `commit` rests on. In a response to a vote
+  // request, the directory that asked.
+  DirectoryId to_directory = 0;
   friend bool operator==(const Message&, const Message&) = default;
 };
 

@@ -56,8 +56,8 @@ class StoreReplay : public Replay {
 
   Status Load(std::unique_ptr<backend::Backend> store) {
     // The flags of the original cluster are unknown, so choose options that cannot make the replay
-    // differ from the original. Allow any number of learners, so that no membership change is
-    // rejected. Use a short election timeout, because a longer one would raise the minimum TTL of
+    // differ from the original. Allow any number of learners for a change that names no
+    // limit. Use a short election timeout, because a longer one would raise the minimum TTL of
     // replayed leases.
     options_.learners_max = std::numeric_limits<int>::max();
     options_.election_timeout = options_.heartbeat;
@@ -128,22 +128,16 @@ class StoreReplay : public Replay {
   // Applies a membership change. A restore discards the member list, but the change still matters,
   // because removing a member also clears that member's alarms.
   Status ChangeMembers(const raft::Entry& entry) {
-    MS_ASSIGN_OR_RETURN(const raft::ConfChangeV2 effect, raft::DecodeChangeOf(entry));
+    MS_ASSIGN_OR_RETURN(const raft::ConfChange effect, raft::DecodeChangeOf(entry));
     const StatusOr<raft::ConfState> next = raft::ChangeConfState(conf_state_, effect);
-    if (!next.ok()) {
+    const membership::Change change{static_cast<membership::ChangeType>(effect.type),
+                                    effect.node_id, effect.context.view()};
+    if (!next.ok() || cluster_->Validate(change) != Error::kOk) {
       return absl::OkStatus();  // Skip an invalid change, as the original cluster did.
     }
-    if (entry.type == raft::EntryType::kConfChange) {
-      MS_ASSIGN_OR_RETURN(const raft::ConfChange decoded, raft::DecodeConfChange(entry.data));
-      const membership::Change change{static_cast<membership::ChangeType>(decoded.type),
-                                      decoded.node_id, decoded.context.view()};
-      if (cluster_->Validate(change) != Error::kOk) {
-        return absl::OkStatus();
-      }
-      cluster_->Apply(change, batch_);
-      if (change.type == membership::ChangeType::kRemoveNode) {
-        alarms_.DropMember(change.id, batch_);
-      }
+    cluster_->Apply(change, batch_);
+    if (change.type == membership::ChangeType::kRemoveNode) {
+      alarms_.DropMember(change.id, batch_);
     }
     conf_state_ = *next;
     backend::PutBucketEntry(batch_, member::kMetaBucket, member::kConfStateKey,

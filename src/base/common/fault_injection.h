@@ -38,6 +38,10 @@
   FAULT(kJoinEarly, "a watcher repeats a revision while it catches up")                      \
   FAULT(kProgressAhead, "a progress notification runs ahead of the events sent")             \
   FAULT(kAdmitAnyLineage, "a member of an older lineage is admitted")                        \
+  FAULT(kCountAnyDirectory, "a directory counts although it does not hold its place")        \
+  FAULT(kTakeMovedPlace, "the old host of a moved member takes its place")                   \
+  FAULT(kQuorumNeedsAllLinks, "one peer with a working leader does not prove a quorum")      \
+  FAULT(kRestoreStopsQuorum, "a restored member stops a serving quorum")                     \
   FAULT(kSkipValueSync, "the value log is not synced before RocksDB creates a table file")   \
   FAULT(kCollectLiveValue, "garbage collection frees a value that is still live")            \
   FAULT(kCheckpointAhead, "an index checkpoint that is ahead of the WAL is used")            \

@@ -98,6 +98,9 @@ namespace message {  // raftpb.Message
 inline constexpr uint32_t kType = 1, kTo = 2, kFrom = 3, kTerm = 4, kLogTerm = 5, kIndex = 6,
                           kEntries = 7, kCommit = 8, kSnapshot = 9, kReject = 10, kRejectHint = 11,
                           kContext = 12;
+// Mainstay's extension, which etcd ignores.
+inline constexpr uint32_t kDirectory = 100, kStanding = 101, kToDirectory = 102, kPlaces = 103,
+                          kAsOf = 104;
 }  // namespace message
 
 namespace hard_state {  // raftpb.HardState
@@ -105,8 +108,7 @@ inline constexpr uint32_t kTerm = 1, kVote = 2, kCommit = 3;
 }  // namespace hard_state
 
 namespace conf_state {  // raftpb.ConfState
-inline constexpr uint32_t kVoters = 1, kLearners = 2, kVotersOutgoing = 3, kLearnersNext = 4,
-                          kAutoLeave = 5;
+inline constexpr uint32_t kVoters = 1, kLearners = 2, kVotersOutgoing = 3;
 }  // namespace conf_state
 
 namespace snapshot_meta {  // raftpb.SnapshotMetadata
@@ -120,13 +122,5 @@ inline constexpr uint32_t kData = 1, kMetadata = 2;
 namespace conf_change {  // raftpb.ConfChange
 inline constexpr uint32_t kId = 1, kType = 2, kNodeId = 3, kContext = 4;
 }  // namespace conf_change
-
-namespace conf_change_single {  // raftpb.ConfChangeSingle
-inline constexpr uint32_t kType = 1, kNodeId = 2;
-}  // namespace conf_change_single
-
-namespace conf_change_v2 {  // raftpb.ConfChangeV2
-inline constexpr uint32_t kTransition = 1, kChanges = 2, kContext = 3;
-}  // namespace conf_change_v2
 
 }  // namespace mainstay::field

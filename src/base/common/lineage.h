@@ -51,6 +51,8 @@ struct Lineage {
   // When the lineage got its ID, in milliseconds since the Unix epoch, or 0 if unknown. Each
   // initial member reads its own clock, so the value can differ a little between members.
   int64_t began_ms = 0;
+  // True if the operator has named this lineage the winner over a cluster that is still serving.
+  bool despite_quorum = false;
 
   friend bool operator==(const Lineage&, const Lineage&) = default;
 };

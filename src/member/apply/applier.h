@@ -112,9 +112,8 @@ class Applier : public Task {
   // Raft core has applied the change.
   struct ConfWait {
     ApplyItem item;
-    raft::ConfChangeV2 effect;
+    raft::ConfChange effect;
     membership::Change change;
-    bool has_change = false;
     Error refusal = Error::kOk;
   };
 

@@ -3,7 +3,6 @@
 // so the applier pauses at the entry until RaftDriver confirms the change.
 #include <utility>
 
-#include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/apply/applier.h"
 #include "member/datadir/conf_state_json.h"
@@ -13,30 +12,21 @@
 namespace mainstay::member {
 
 void Applier::BeginConf(ApplyItem&& item) {
-  StatusOr<raft::ConfChangeV2> effect = raft::DecodeChangeOf(item.entry);
+  StatusOr<raft::ConfChange> effect = raft::DecodeChangeOf(item.entry);
   if (!effect.ok()) {
     return StopAt(item, effect.status());
   }
   ConfWait& wait = conf_wait_.emplace(ConfWait{});
   wait.item = std::move(item);
-  const raft::Entry& entry = wait.item.entry;
-  if (entry.type == raft::EntryType::kConfChange) {
-    // Decoding cannot fail, because DecodeChangeOf() above has already parsed this entry. It is
-    // safe to keep a view of `change->context` below, because those bytes belong to the entry and
-    // not to `change`.
-    StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
-    MS_CHECK(change.ok());
-    wait.has_change = true;
-    wait.change.type = static_cast<membership::ChangeType>(change->type);
-    wait.change.id = change->node_id;
-    wait.change.context = change->context.view();
-    wait.refusal = p_.state.cluster.Validate(wait.change);
-    if (wait.refusal != Error::kOk) {
-      effect->changes.front().node_id = raft::kNoMember;
-    }
+  // The bytes of the context belong to the entry, so the view stays valid.
+  wait.change = {static_cast<membership::ChangeType>(effect->type), effect->node_id,
+                 effect->context.view()};
+  wait.refusal = p_.state.cluster.Validate(wait.change);
+  if (wait.refusal != Error::kOk) {
+    effect->node_id = raft::kNoMember;
   }
   wait.effect = *effect;
-  p_.driver.Configure({*std::move(effect), entry.index});
+  p_.driver.Configure({*std::move(effect), wait.item.entry.index});
 }
 
 bool Applier::FinishConf() {
@@ -60,7 +50,15 @@ bool Applier::FinishConf() {
   last_ = wait.item.entry.id();
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
-  if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode) {
+  if (state.ok() && *state != conf_state_) {
+    // The places stay out of the hash, because a member that ran etcd or 0.3.0 may lack them.
+    if (state->places != conf_state_.places) {
+      backend::PutBucketEntry(batch_, kMetaBucket, kPlacesKey, raft::PlacesToJson(state->places));
+    }
+    conf_state_ = *state;
+    conf_state_changed_ = true;
+  }
+  if (wait.change.type == membership::ChangeType::kRemoveNode) {
     // The removal drops the member's private alarm, which only some members may have (D149).
     hash_.Forget();
   }
@@ -69,7 +67,7 @@ bool Applier::FinishConf() {
     // Choose the error for the reply. `state` holds an error if Raft rejected the change. Raft
     // rejects a member removal only if no voter would be left, so that case is reported as
     // kLastVoter.
-    const bool removes = wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode;
+    const bool removes = wait.change.type == membership::ChangeType::kRemoveNode;
     reply.error = state.ok() ? wait.refusal : removes ? Error::kLastVoter : Error::kInternal;
     if (wait.item.waiter->kind != 0) {
       // Committed entries are matched to waiting requests by request ID. This request is not a
@@ -86,28 +84,23 @@ bool Applier::FinishConf() {
 }
 
 void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
-  if (wait.has_change) {
-    p_.state.cluster.Apply(wait.change, batch_);
-    if (wait.change.type == membership::ChangeType::kRemoveNode) {
-      p_.state.alarms.DropMember(wait.change.id, batch_);
-    }
-    const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
-    const membership::Member* member = view->Find(wait.change.id);
-    MS_LOG(kInfo, wait.change.type == membership::ChangeType::kRemoveNode ? "removed member"
-                                                                          : "added member")
-        .Hex("cluster-id", view->cluster_id.value())
-        .Hex("local-member-id", p_.state.self.value())
-        .Hex("peer-id", wait.change.id.value())
-        .Bool("is-learner", member != nullptr && member->is_learner);
+  p_.state.cluster.Apply(wait.change, batch_);
+  if (wait.change.type == membership::ChangeType::kRemoveNode) {
+    p_.state.alarms.DropMember(wait.change.id, batch_);
   }
-  if (wait.has_change && wait.change.type == membership::ChangeType::kRemoveNode &&
-      wait.change.id == p_.state.self) {
+  const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
+  const membership::Member* member = view->Find(wait.change.id);
+  MS_LOG(kInfo, wait.change.type == membership::ChangeType::kRemoveNode ? "removed member"
+                                                                        : "added member")
+      .Hex("cluster-id", view->cluster_id.value())
+      .Hex("local-member-id", p_.state.self.value())
+      .Hex("peer-id", wait.change.id.value())
+      .Bool("is-learner", member != nullptr && member->is_learner);
+  if (wait.change.type == membership::ChangeType::kRemoveNode && wait.change.id == p_.state.self) {
     listener_.OnRemoved();
   }
   OnClusterChanged();
   listener_.OnMembersChanged();
-  conf_state_ = state;
-  conf_state_changed_ = true;
   backend::PutBucketEntry(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
 }
 

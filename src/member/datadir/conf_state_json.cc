@@ -12,10 +12,7 @@ namespace {
 
 // The lists of a ConfState, in the order in which etcd writes them.
 constexpr std::pair<const char*, std::vector<MemberId> raft::ConfState::*> kConfLists[] = {
-    {"voters", &raft::ConfState::voters},
-    {"learners", &raft::ConfState::learners},
-    {"voters_outgoing", &raft::ConfState::voters_outgoing},
-    {"learners_next", &raft::ConfState::learners_next}};
+    {"voters", &raft::ConfState::voters}, {"learners", &raft::ConfState::learners}};
 
 }  // namespace
 
@@ -30,7 +27,7 @@ std::string ConfStateToJson(const raft::ConfState& state) {
       out.End();
     }
   }
-  return out.Add("auto_leave", state.auto_leave).Finish();
+  return out.Add("auto_leave", false).Finish();
 }
 
 StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
@@ -43,9 +40,8 @@ StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
     }
     std::erase(unknown, name);
   }
-  out.auto_leave = object["auto_leave"].Bool();
   std::erase(unknown, "auto_leave");
-  if (!object.ok() || !unknown.empty()) {
+  if (object["auto_leave"].Bool() || !object.ok() || !unknown.empty()) {
     return DataLoss("the stored confState is not a valid configuration: " + std::string(json));
   }
   return out;

@@ -1,5 +1,5 @@
 // Converts a Raft configuration to and from the JSON that etcd 3.7.1 stores in bucket "meta" under
-// the key "confState". Empty lists are omitted, and "auto_leave" is always present.
+// the key "confState". Empty lists are omitted, and "auto_leave" is always false.
 #pragma once
 
 #include <string>
@@ -12,6 +12,8 @@ namespace mainstay::member {
 
 inline constexpr std::string_view kMetaBucket = "meta";
 inline constexpr std::string_view kConfStateKey = "confState";
+// Holds ConfState::places, in the form of raft::PlacesToJson().
+inline constexpr std::string_view kPlacesKey = "mainstayPlaces";
 inline constexpr std::string_view kStorageVersionKey = "storageVersion";
 
 // Returns `state` as JSON.

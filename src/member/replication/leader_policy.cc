@@ -345,7 +345,7 @@ MemberId LeaderPolicy::Best(absl::FunctionRef<bool(const Follower&)> eligible) c
   const auto rank = [this](MemberId id) {
     const Follower& one = followers_.at(id);
     return std::tuple(one.fitness.unfit, Lags(one), one.low_priority, one.fitness.suspect,
-                      one.fitness.relayed, raft::kAllIndexes - one.match, c_.peers.ActiveSince(id));
+                      one.fitness.relayed, Index(UINT64_MAX) - one.match, c_.peers.ActiveSince(id));
   };
   MemberId best = raft::kNoMember;
   for (const auto& [id, follower] : followers_) {

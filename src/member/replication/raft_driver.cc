@@ -124,9 +124,7 @@ bool RaftDriver::RunOnce() {
     return false;
   }
   c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
-  if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
-    c_.core.BeginRecovery();
-  }
+  PollLostLog();
   const MonoTime now = c_.clock.Now();
   read_pacer_.BeginRound(now);
   bool any = Tick(now);
@@ -220,8 +218,7 @@ void RaftDriver::ReportProgress() {
 }
 
 bool RaftDriver::SoleVoter() const {
-  return c_.conf_state.voters.size() == 1 && c_.conf_state.voters.front() == c_.self &&
-         c_.conf_state.voters_outgoing.empty();
+  return c_.conf_state.voters.size() == 1 && c_.conf_state.voters.front() == c_.self;
 }
 
 // Starts an election immediately if this member is the only voter. etcd gets the same effect by
@@ -240,6 +237,12 @@ void RaftDriver::MaybeShortenElectionTimeout() {
   if (c_.options.initial_election_tick_advance && !seen_leader_ &&
       c_.QuorumConnectedSince(c_.clock.Now())) {
     c_.core.ShortenElectionTimeout();
+  }
+}
+
+void RaftDriver::PollLostLog() {
+  if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
+    c_.core.BeginRecovery();
   }
 }
 
@@ -301,6 +304,7 @@ bool RaftDriver::PollApplied() {
 }
 
 void RaftDriver::OnMessage(raft::Message& message) {
+  PollLostLog();  // LogRepair may have let this message pass because it has just found the loss.
   if ((message.type == raft::MessageType::kHeartbeat || message.type == raft::MessageType::kApp) &&
       message.term >= c_.core.term()) {
     progress_.hears_leader = true;
@@ -324,8 +328,15 @@ void RaftDriver::OnMessage(raft::Message& message) {
       return;
     }
   }
-  if (message.type == raft::MessageType::kHeartbeatResp && message.term == c_.core.term()) {
+  if (message.type == raft::MessageType::kHeartbeatResp && message.term == c_.core.term() &&
+      c_.core.Counts(message.from, message.directory)) {
     NoteFollowerHeard(message.from);
+  }
+  if (message.type == raft::MessageType::kPreVoteResp &&
+      !c_.core.Counts(message.from, message.directory) && vote_warnings_.Allow(c_.clock.Now())) {
+    MS_LOG(kWarn, "not counting a vote from a data directory that does not hold its member's place")
+        .Hex("remote-peer-id", message.from.value())
+        .Str("advice", "start the other members, or see docs/operations/quorum-loss.md");
   }
   proposals_.stamps().OnMessage(message);
   policy_.OnMessage(message);

@@ -23,6 +23,7 @@
 #include <set>
 #include <vector>
 
+#include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/env/executor.h"
 #include "member/context/context.h"
@@ -116,6 +117,7 @@ class RaftDriver : public Task {
   bool Tick(MonoTime now);
   void ReportProgress();
   bool PollPersisted();
+  void PollLostLog();
   bool PollApplied();
   void OnMessage(raft::Message& message);
   void NoteFollowerHeard(MemberId follower);
@@ -177,6 +179,7 @@ class RaftDriver : public Task {
   // True if the WAL queue holds a write for which the wal thread has not been woken. Writes that
   // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;
+  LogLimit vote_warnings_{std::chrono::seconds(30)};
   bool seen_leader_ = false;  // True once any leader has been known since startup.
   // WAL reads that could not start because the worker pool was full. They are retried at the next
   // tick.

@@ -9,6 +9,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/non_key_state.h"
+#include "raft/conf_change.h"
 #include "store/snapshot/export.h"
 #include "store/snapshot/import.h"
 
@@ -144,7 +145,9 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   // so the store must agree with them. Also, snapshot data from before etcd 3.5 contains no term.
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
-                      ConfStateToJson(made_->meta.conf_state)}};
+                      ConfStateToJson(made_->meta.conf_state)},
+                     {std::string(kMetaBucket), std::string(kPlacesKey),
+                      raft::PlacesToJson(made_->meta.conf_state.places)}};
   // Raise the size limit for one imported key-value to at least four times --max-request-bytes. The
   // margin is needed because the key-value may have been written under a higher setting of that
   // flag.

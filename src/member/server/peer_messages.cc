@@ -68,10 +68,8 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
 }
 
 Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
-  // Reject ConfChangeV2, which would change the Raft voters without updating the member list.
-  // Neither etcd nor Mainstay proposes one.
-  StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry->data);
-  if (entry->type != raft::EntryType::kConfChange || !change.ok()) {
+  StatusOr<raft::ConfChange> change = raft::DecodeChangeOf(*entry);
+  if (!change.ok()) {
     return InvalidArgument("the entry is not a ConfChange");
   }
   if (change->type != raft::ConfChangeType::kRemoveNode) {

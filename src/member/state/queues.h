@@ -71,7 +71,7 @@ struct IncomingSnapshot {
 // A committed configuration change that the applier passes to the Raft core. The applier pauses
 // until the core has applied the change, so at most one such request is outstanding.
 struct ConfRequest {
-  raft::ConfChangeV2 change;
+  raft::ConfChange change;
   Index index;
 };
 

@@ -229,8 +229,8 @@ StatusOr<uint32_t> ReadView::HashAll(const WorkControl& control) && {
     crc = Crc32cExtend(crc, name);
     return backend::ForEachBucketEntry(
         backend, snapshot.content_.get(), name, [&](std::string_view key, std::string_view value) {
-          if (name == "meta" &&
-              (key == "consistent_index" || key == "term" || key == "storageVersion")) {
+          if (name == "meta" && (key == "consistent_index" || key == "term" ||
+                                 key == "storageVersion" || key == "mainstayPlaces")) {
             return absl::OkStatus();
           }
           crc = Crc32cExtend(Crc32cExtend(crc, key), value);
