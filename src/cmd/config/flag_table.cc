@@ -710,12 +710,13 @@ const FlagRow kUnsafeFlags[] = {
              "previous start had it too."},
     {.name = "force-new-cluster-despite-quorum",
      .value = Into(&member::Options::force_despite_quorum),
-     .help = "Carry out --force-new-cluster although the other members have a quorum. They stop "
-             "when they reach this member, and the writes that only they have are lost."},
-    {.name = "force-vote",
-     .value = Into(&member::Options::force_vote),
-     .help = "Let a member that has lost part of its WAL vote immediately, instead of after it "
-             "has fetched the missing entries. Acknowledged writes may be lost."},
+     .help = "Carry out --force-new-cluster, or the first start after a restore, although the "
+             "other members have a quorum. They stop when they reach this member, and the writes "
+             "that only they have are lost."},
+    {.name = "force-new-cluster-always",
+     .value = Into(&member::Options::force_always),
+     .help = "Carry out --force-new-cluster even if the previous start had it too. This is meant "
+             "for a cluster manager that decides anew at every start."},
     {.name = "raise-cluster-version",
      .value = Into(&member::Options::raise_cluster_version),
      .help = "Let this member, as leader, raise a cluster version of 3.5 or 3.6 once all members "

@@ -744,8 +744,6 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
     if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
       return *code;
     }
-    // The operator meant --force-vote for the first start only.
-    next.member.force_vote = false;
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
     std::this_thread::sleep_for(kRestartPause);
   }

@@ -159,6 +159,10 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   return LoadNonKeyState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 
+raft::DirectoryId NewDirectoryId(const BootContext& boot) {
+  return boot.env.random.Next64() | 1;
+}
+
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
   if (boot.options.join && boot.options.join->served_before) {
@@ -172,6 +176,7 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     // file identifies the old cluster's data, and the new member must not inherit that identity.
     MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, dir.member, {}));
   }
+  MS_RETURN_IF_ERROR(WriteDirectoryId(boot.env.files, dir.member, NewDirectoryId(boot)));
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
@@ -201,7 +206,7 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
 // empty log begins after the store's applied index.
 //
 // The damaged files stay on disk until Raft first writes to the log, which happens only after the
-// other members have elected a leader (raft/recovery.cc). Suppose that a mistake, such as a wrong
+// other members have elected a leader. Suppose that a mistake, such as a wrong
 // file owner, makes every member's WAL unreadable. Then no leader is elected and no WAL is
 // replaced, so the operator can still fix the mistake.
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
@@ -214,10 +219,7 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
     out.dir.log_incomplete = out.dir.log_incomplete || plan.has_other_voters;
     return RecoverLog(boot, out);
   }
-  std::vector<MemberId> others = plan.members->Voters();
-  const size_t quorum = plan.members->Quorum();
-  std::erase(others, plan.kept.metadata.member);
-  if (others.size() < quorum || options.force_new_cluster || options.force_vote) {
+  if (!plan.has_other_voters || options.force_new_cluster) {
     return Annotate(absl::StatusCode::kDataLoss, damage, "",
                     fmt::format(". Check that {} is the right directory (--wal-dir), mounted and "
                                 "readable. If it is, restore a snapshot, or run `mainstayutl log "
@@ -226,6 +228,7 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
                                 options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
   out.log_fault = damage;
+  out.directory = NewDirectoryId(boot);
   plan.damage = Message(damage);
   plan.kept.entries = {};
   plan.kept.hard_state.commit = out.applied.index;
@@ -233,9 +236,10 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
   log.identity = plan.kept.metadata;
   log.hard_state = plan.kept.hard_state;
   log.compacted = out.applied;
-  log.log = OpenAtFirstWrite([&files = boot.env.files, options, plan,
+  log.log = OpenAtFirstWrite([&files = boot.env.files, options, plan, id = out.directory,
                               open_log = boot.open_log]() -> StatusOr<RecoveredLog> {
     MS_RETURN_IF_ERROR(RebuildLog(files, options, plan));
+    MS_RETURN_IF_ERROR(WriteDirectoryId(files, plan.member_dir, id));
     return open_log(plan.wal_dir, std::nullopt, plan.kept.snapshot.id());
   });
   return log;
@@ -348,7 +352,8 @@ Status ForceNewLineage(const BootContext& boot, BootResult& out) {
                   .start = LineageStart::kForced,
                   .first_revision = out.store->revision(),
                   .origin = fmt::format("the store of member {:x}", out.self.value()),
-                  .began_ms = boot.env.clock.WallNow() / std::chrono::milliseconds(1)}};
+                  .began_ms = boot.env.clock.WallNow() / std::chrono::milliseconds(1),
+                  .despite_quorum = boot.options.force_despite_quorum}};
   return WriteLineage(boot.env.files, out.dir.member, out.lineage);
 }
 
@@ -386,10 +391,14 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   // The entries of a bootstrap or a restore have term 1, and every leader appends one of its own.
   const Term last_term = log.entries.empty() ? out.applied.term : log.entries.back().term;
   MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/last_term > Term(1), out));
+  if (options.force_despite_quorum && out.lineage.unused) {
+    out.lineage.lineage.despite_quorum = true;
+    MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, out.lineage));
+  }
   if (options.force_new_cluster && !out.dir.is_new) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
-    MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), out.applied.index, options, log));
+    MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
   }
@@ -417,19 +426,38 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
         std::any_of(options.initial_cluster.begin(), options.initial_cluster.end(), is_other)) {
       return FailedPrecondition(fmt::format(
           "{} is the directory of member {} ({:x}), but the flags are those of member {} ({:x}); "
-          "empty it and start with --initial-cluster-state existing",
+          "move it aside and start with --initial-cluster-state existing",
           options.data_dir, self->name, out.self.value(), other.name, entry.first.value()));
     }
   }
   return absl::OkStatus();
 }
 
+// Sets `out.directory`, unless ReplaceLog() has done so. A directory that has lost data gets a new
+// ID, so that nobody holds it to the promises that it has forgotten.
+Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
+  if (out.directory == 0 && !out.dir.log_incomplete) {
+    const auto stored = ReadDirectoryId(boot.env.files, out.dir.member);
+    // A transient misread must not cost the place, so Boot() first tries again.
+    if (stored.value_or(0) == 0 && !boot.acts_on_damage &&
+        boot.env.files.Exists(out.dir.member + kDirectoryIdFile)) {
+      return DataLoss(out.dir.member + kDirectoryIdFile + " is damaged or unreadable");
+    }
+    MS_ASSIGN_OR_RETURN(out.directory, stored);
+  }
+  if (out.directory != 0) {
+    return absl::OkStatus();
+  }
+  out.directory = NewDirectoryId(boot);
+  return WriteDirectoryId(boot.env.files, out.dir.member, out.directory);
+}
+
 // Sets `out.log_fault` if a marker file says that the WAL has lost entries. That field keeps the
 // member from voting. Also fills `out.expected_peers`, the peers to connect to, if the store's own
 // member list may be empty or out of date.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
-  if (out.dir.log_incomplete && (boot.options.force_vote || boot.options.force_new_cluster)) {
-    MS_LOG(kWarn, "this member votes with an incomplete log; acknowledged writes may be lost");
+  if (out.dir.log_incomplete && boot.options.force_new_cluster) {
+    MS_LOG(kWarn, "forcing a cluster from an incomplete log; acknowledged writes may be lost");
     MS_RETURN_IF_ERROR(MarkLogComplete(boot.env.files, out.dir.member));
   } else if (out.dir.log_incomplete && out.log_fault.ok()) {
     out.log_fault = DataLoss("the data directory was emptied, rolled back or repaired");
@@ -445,28 +473,35 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Opens the WAL for a member that has no usable store, and returns only the entries after the
-// commit index. The member will copy a store from a peer, and that copy will already include the
-// committed entries.
-StatusOr<RecoveredLog> OpenLogAtCommit(const std::string& dir, const LogOpener& open_log) {
-  Index commit;
-  {
-    MS_ASSIGN_OR_RETURN(const RecoveredLog log,
-                        open_log(dir, std::nullopt, {Term(0), Index(~uint64_t{0})}));
-    commit = log.hard_state.commit;
+// Opens the WAL for a member that has no usable store. It reads from the oldest entry, so that the
+// member can continue from the store of a peer that lags behind. If an old segment is damaged, it
+// reads from the commit index instead.
+StatusOr<RecoveredLog> OpenLogWithoutStore(const std::string& dir, const LogOpener& open_log) {
+  if (StatusOr<RecoveredLog> whole = open_log(dir, std::nullopt, {});
+      !absl::IsDataLoss(whole.status())) {
+    return whole;
   }
-  MS_ASSIGN_OR_RETURN(RecoveredLog log, open_log(dir, std::nullopt, {Term(0), commit}));
-  const auto behind = std::find_if(log.entries.begin(), log.entries.end(),
-                                   [&](const raft::Entry& entry) { return entry.index > commit; });
-  if (behind != log.entries.begin()) {
-    log.compacted = std::prev(behind)->id();
-    log.entries.erase(log.entries.begin(), behind);
+  MS_ASSIGN_OR_RETURN(RecoveredLog end, open_log(dir, std::nullopt, {Term(0), Index(UINT64_MAX)}));
+  end.log.reset();
+  return open_log(dir, std::nullopt, {Term(0), end.hard_state.commit});
+}
+
+// Advances `log.compacted` to the oldest entry by which a peer's store can be recognized. Term 0 is
+// unknown, and the entries of term 1 are the same after a restore and in a new, empty cluster.
+void SkipToElectedTerm(RecoveredLog& log) {
+  auto next = log.entries.begin();
+  while (next != log.entries.end() && next->index <= log.hard_state.commit &&
+         log.compacted.term <= Term(1)) {
+    log.compacted = (next++)->id();
   }
-  if (log.compacted.index != commit) {
-    return DataLoss("index " + std::to_string(commit.value()) +
-                    " is committed but the WAL does not reach it");
-  }
-  return log;
+  log.entries.erase(log.entries.begin(), next);
+}
+
+Status ResetStore(const Environment& env, const std::string& member_dir) {
+  MS_ASSIGN_OR_RETURN(const std::string dir, NewStoreDir(env.files, member_dir, Index(0)));
+  MS_RETURN_IF_ERROR(env.open_backend(dir).status());
+  MS_RETURN_IF_ERROR(env.files.SyncDir(member_dir));
+  return SetCurrentStore(env.files, member_dir, dir, {});
 }
 
 // Returns the error for a member that can use neither its store nor its WAL. It advises giving up
@@ -493,8 +528,8 @@ Status BothUnusable(const Options& options, const Status& store, const Status& l
 // receives the leader's messages.
 //
 // The store is not marked as faulty on disk yet, because a marked store may later be truncated or
-// deleted. StoreRepair marks it once a leader can supply a new store. Suppose that a mistake, such
-// as a wrong file owner, makes every member's store unreadable. Then no leader is elected and no
+// deleted. StoreRepair marks it once a peer can supply a new store. Suppose that a mistake, such
+// as a wrong file owner, makes every member's store unreadable. Then no peer offers one and no
 // store is marked, so the operator can still fix the mistake.
 Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, may_force, acts_on_damage] = boot;
@@ -511,7 +546,11 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
             "; no other member has the data: {}, or restore a snapshot into a new --data-dir",
             StoreRepairAdvice(env.files, out.dir)));
   }
-  StatusOr<RecoveredLog> opened = OpenLogAtCommit(out.dir.wal, open_log);
+  StatusOr<RecoveredLog> opened = OpenLogWithoutStore(out.dir.wal, open_log);
+  if (opened.ok() && opened->compacted.index + opened->entries.size() < opened->hard_state.commit) {
+    opened = DataLoss(fmt::format("index {} is committed but the WAL does not reach it",
+                                  opened->hard_state.commit.value()));
+  }
   if (absl::IsDataLoss(opened.status())) {
     return BothUnusable(options, out.store_fault, opened.status());
   }
@@ -522,6 +561,11 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
   }
+  // A snapshot record may stand for restored data, which was never in the WAL.
+  if (log.compacted.index == Index(0) && log.stored == Index(0)) {
+    out.reset_store = [env = boot.env, dir = out.dir.member] { return ResetStore(env, dir); };
+  }
+  SkipToElectedTerm(log);
   out.applied = log.compacted;
   out.backend = backend::NewMemoryBackend();
   MS_RETURN_IF_ERROR(out.backend->Write({}, {out.applied.index, out.applied.term}));
@@ -571,10 +615,12 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
     MS_RETURN_IF_ERROR(BootWithoutStore(boot, out));
   }
   MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
+  MS_RETURN_IF_ERROR(LoadDirectoryId(boot, out));
   MS_RETURN_IF_ERROR(DecideStanding(boot, out));
   MS_LOG(kInfo, out.was_initialized ? "restarting local member" : "starting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())
+      .Hex("directory-id", out.directory)
       .Unsigned("commit-index", out.initial.hard_state.commit.value());
   if (out.store_fault.ok()) {
     MS_LOG(kInfo, "kvstore restored").Num("current-rev", out.store->revision());

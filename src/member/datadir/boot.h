@@ -37,6 +37,7 @@ struct BootResult {
   // The durations of the syncs of `log`. The caller of Boot() sets it if the log measures them.
   std::shared_ptr<const RecentSyncs> syncs = std::make_shared<RecentSyncs>();
   MemberId self;
+  raft::DirectoryId directory = 0;
   StoredLineage lineage;
   raft::EntryId applied;  // The last entry that the store has applied.
   std::string storage_version;
@@ -45,8 +46,11 @@ struct BootResult {
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
   // store. The placeholders use the WAL's commit index as their applied index.
   Status store_fault;
+  // Makes an empty store current for the next startup. It is set only if the store is faulty and
+  // the WAL holds the cluster's whole history.
+  std::function<Status()> reset_store;
   // Why the Raft log lacks entries that this member acknowledged, or OK if the log is complete.
-  // A member with an incomplete log must not vote until it has caught up.
+  // A member with an incomplete log does not count until it has taken its place again.
   Status log_fault;
   // Peers to connect to in addition to the members listed in the store. The store's list may be
   // empty or out of date if this member is joining or has lost part of its Raft log.

@@ -400,7 +400,7 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   if (HasFile(top, "proxy")) {
     return FailedPrecondition(
         "data directory " + root +
-        " holds a proxy of etcd v2, which is not supported; remove it or point --data-dir "
+        " holds a proxy of etcd v2, which is not supported; move it aside or point --data-dir "
         "elsewhere");
   }
   if (HasFile(top, kLockFile)) {

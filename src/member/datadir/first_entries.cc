@@ -124,15 +124,18 @@ Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
   return absl::OkStatus();
 }
 
-Status WriteLastMember(const membership::View& members,
-                       Index applied,
-                       const Options& options,
-                       RecoveredLog& log) {
-  // Raise the commit index to the store's applied index, since only committed entries are applied.
-  // The commit index in the WAL can be lower, because the WAL is not synced when only that index
-  // changes.
-  const Index commit = std::max(log.hard_state.commit, applied);
-  std::erase_if(log.entries, [&](const raft::Entry& entry) { return entry.index > commit; });
+Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log) {
+  // An uncommitted removal of this member must not take effect. The new entries overwrite it.
+  const auto removes_self = [&log](const raft::Entry& entry) {
+    if (!entry.is_conf_change() || entry.index <= log.hard_state.commit) {
+      return false;
+    }
+    const raft::ConfChange change = raft::DecodeChangeOf(entry).value_or(raft::ConfChange());
+    return change.type == raft::ConfChangeType::kRemoveNode &&
+           change.node_id == log.identity.member;
+  };
+  log.entries.erase(std::ranges::find_if(log.entries, removes_self), log.entries.end());
+  const Index last = log.entries.empty() ? log.compacted.index : log.entries.back().index;
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
   const auto self = standings.find(log.identity.member);
   if (self != standings.end() && self->second == Standing::kRemoved) {
@@ -146,7 +149,7 @@ Status WriteLastMember(const membership::View& members,
   log.hard_state.term = log.hard_state.term.Next();
   log.hard_state.vote = log.identity.member;
   std::vector<raft::Entry> entries;
-  const auto next = [&] { return raft::EntryId{log.hard_state.term, commit + entries.size() + 1}; };
+  const auto next = [&] { return raft::EntryId{log.hard_state.term, last + entries.size() + 1}; };
   // Add or promote this member first, so that the cluster always has a voter.
   if (self == standings.end() || self->second == Standing::kLearner) {
     entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.identity.member,
@@ -157,16 +160,8 @@ Status WriteLastMember(const membership::View& members,
       entries.push_back(ConfEntry(next(), raft::ConfChangeType::kRemoveNode, id, ""));
     }
   }
-  if (entries.empty()) {
-    // There is no configuration change to write, so write an empty entry instead. Its purpose is to
-    // overwrite the uncommitted entries in the WAL. They were dropped above only from memory, and a
-    // later startup would otherwise recover them.
-    raft::Entry& blank = entries.emplace_back();
-    blank.term = log.hard_state.term;
-    blank.index = commit.Next();
-  }
   const Index before = log.hard_state.commit;
-  log.hard_state.commit = entries.back().index;
+  log.hard_state.commit = last + entries.size();
   MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
   MS_RETURN_IF_ERROR(log.log->Sync());
   log.entries.insert(log.entries.end(), entries.begin(), entries.end());

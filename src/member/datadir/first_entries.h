@@ -33,13 +33,10 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 // Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Implements --force-new-cluster. Drops the entries of `log` that are not known to be committed.
-// Then appends committed configuration changes that remove all other members and make this member a
-// voter. `members` is the membership in the store, whose applied index is `applied`.
-Status WriteLastMember(const membership::View& members,
-                       Index applied,
-                       const Options& options,
-                       RecoveredLog& log);
+// Implements --force-new-cluster. Commits all entries of `log`, because the leader may have
+// acknowledged them. Then appends committed configuration changes that remove all other members and
+// make this member a voter. `members` is the membership in the store.
+Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log);
 
 // Returns the members that --force-new-cluster removed. It finds them by scanning `entries`, up to
 // index `commit`, for the removals that WriteLastMember() wrote.

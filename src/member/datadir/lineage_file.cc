@@ -7,7 +7,6 @@
 
 #include "base/common/coding.h"
 #include "base/common/json_writer.h"
-#include "base/common/log.h"
 #include "base/common/sha256.h"
 #include "base/common/text.h"
 #include "member/datadir/member_id.h"
@@ -15,23 +14,7 @@
 namespace mainstay::member {
 namespace {
 
-constexpr uint64_t kLineageFileBytesMax = 4096;
 constexpr size_t kOriginBytesMax = 256;
-
-// Returns the file's line without its checksum, or nullopt if the file is absent or damaged.
-StatusOr<std::optional<std::string>> ReadCheckedLine(FileSystem& files, const std::string& path) {
-  const StatusOr<std::string> line = ReadWholeFile(files, path, kLineageFileBytesMax);
-  if (absl::IsNotFound(line.status())) {
-    return std::nullopt;
-  }
-  MS_RETURN_IF_ERROR(line.status());
-  std::string text = line->substr(0, line->rfind(" crc "));
-  if (*line == LineWithChecksum(text)) {
-    return text;
-  }
-  MS_LOG(kWarn, "ignoring a damaged lineage file").Str("path", path).Error("checksum mismatch");
-  return std::nullopt;
-}
 
 }  // namespace
 
@@ -44,14 +27,17 @@ uint64_t LineageIdOfEntry(std::string_view entry) {
 }
 
 std::string LineageToJson(const Lineage& lineage) {
-  return JsonObject(JsonEscapes::kMinimal)
-      .Add("id", fmt::format("{:016x}", lineage.id))
+  JsonWriter json = JsonObject(JsonEscapes::kMinimal);
+  json.Add("id", fmt::format("{:016x}", lineage.id))
       .Add("parent", fmt::format("{:016x}", lineage.parent))
       .Add("start", NameOf(lineage.start))
       .Add("first_revision", lineage.first_revision)
       .Add("origin", lineage.origin)
-      .Add("began_ms", lineage.began_ms)
-      .Finish();
+      .Add("began_ms", lineage.began_ms);
+  if (lineage.despite_quorum) {
+    json.Add("despite_quorum", true);
+  }
+  return json.Finish();
 }
 
 std::optional<Lineage> LineageFromJson(const Json& json) {
@@ -61,7 +47,8 @@ std::optional<Lineage> LineageFromJson(const Json& json) {
               .parent = parent.value_or(0),
               .first_revision = json["first_revision"].Signed(),
               .origin = json["origin"].String(),
-              .began_ms = json["began_ms"].Signed()};
+              .began_ms = json["began_ms"].Signed(),
+              .despite_quorum = json["despite_quorum"].Bool()};
   using enum LineageStart;
   for (const LineageStart start : {kBootstrapped, kRestored, kForced}) {
     if (json["start"].String() == NameOf(start)) {
@@ -94,12 +81,15 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
   if (!lineage) {
     return FailedPrecondition(member_dir + kLineageFile + " has an unknown format");
   }
-  return StoredLineage{*lineage, unused, std::move(first_peers)};
+  return StoredLineage{*lineage, unused, std::move(first_peers), json["outlived"].Unsigned()};
 }
 
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {
   JsonWriter json = JsonObject(JsonEscapes::kMinimal);
   json.Add("history", RawJson{LineageToJson(stored.lineage)}).Add("unused", stored.unused);
+  if (stored.outlived != 0) {
+    json.Add("outlived", stored.outlived);
+  }
   if (stored.first_peers) {
     json.Key("first_peers").BeginArray();
     for (const MemberId peer : *stored.first_peers) {

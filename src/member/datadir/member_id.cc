@@ -6,6 +6,7 @@
 
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
+#include "base/common/text.h"
 
 namespace mainstay::member {
 namespace {
@@ -75,6 +76,30 @@ std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir) {
 
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity) {
   return WriteFileAtomically(files, dir + kMemberIdFile, MemberIdText(identity));
+}
+
+StatusOr<uint64_t> ReadDirectoryId(FileSystem& files, const std::string& member_dir) {
+  MS_ASSIGN_OR_RETURN(const auto line, ReadCheckedLine(files, member_dir + kDirectoryIdFile));
+  return ToInteger<uint64_t>(line.value_or(""), 16).value_or(0);
+}
+
+Status WriteDirectoryId(FileSystem& files, const std::string& member_dir, uint64_t id) {
+  return WriteFileAtomically(files, member_dir + kDirectoryIdFile,
+                             LineWithChecksum(fmt::format("{:016x}", id)));
+}
+
+StatusOr<std::optional<std::string>> ReadCheckedLine(FileSystem& files, const std::string& path) {
+  const StatusOr<std::string> line = ReadWholeFile(files, path, kMemberIdBytesMax);
+  if (absl::IsNotFound(line.status())) {
+    return std::nullopt;
+  }
+  MS_RETURN_IF_ERROR(line.status());
+  std::string text = line->substr(0, line->rfind(" crc "));
+  if (*line == LineWithChecksum(text)) {
+    return text;
+  }
+  MS_LOG(kWarn, "ignoring a damaged file").Str("path", path).Error("checksum mismatch");
+  return std::nullopt;
 }
 
 std::string LineWithChecksum(std::string_view text) {

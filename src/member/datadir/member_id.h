@@ -20,6 +20,7 @@
 namespace mainstay::member {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
+inline constexpr char kDirectoryIdFile[] = "/directory.id";
 // The version number of the data directory's format that this version writes.
 inline constexpr unsigned kDataDirFormat = 4;
 // The format that Mainstay 0.3.0 upgrades. It may leave this number in the store's copy of the file.
@@ -34,6 +35,14 @@ std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
 
+// Returns the ID of the data directory (raft/places.cc), or 0 if its file is absent or damaged.
+StatusOr<uint64_t> ReadDirectoryId(FileSystem& files, const std::string& member_dir);
+// Writes the ID of the data directory. The file is durable when this returns.
+Status WriteDirectoryId(FileSystem& files, const std::string& member_dir, uint64_t id);
+
+// Returns the line in the small file `path` without its checksum, or nullopt if the file is absent
+// or damaged. Damage is logged.
+StatusOr<std::optional<std::string>> ReadCheckedLine(FileSystem& files, const std::string& path);
 // Returns `text` followed by " crc ", its CRC-32C in hex and a newline.
 std::string LineWithChecksum(std::string_view text);
 

@@ -5,6 +5,7 @@
 #include "base/common/coding.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/request/alarms.h"
+#include "raft/conf_change.h"
 #include "store/auth/store.h"
 #include "store/membership/buckets.h"
 
@@ -78,7 +79,15 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
   MS_ASSIGN_OR_RETURN(const bool found,
                       backend.Get(nullptr, backend::StateKey(kMetaBucket, kConfStateKey), &json));
   if (found) {
-    return ConfStateFromJson(json);
+    MS_ASSIGN_OR_RETURN(raft::ConfState state, ConfStateFromJson(json));
+    MS_ASSIGN_OR_RETURN(const bool has_places,
+                        backend.Get(nullptr, backend::StateKey(kMetaBucket, kPlacesKey), &json));
+    const auto places = has_places ? raft::PlacesFromJson(json) : raft::Places();
+    if (!places) {
+      return DataLoss("the stored places are malformed: " + json);
+    }
+    state.places = *places;
+    return state;
   }
   if (const Index at = backend.applied().index; at != Index(0)) {
     return DataLoss("the store is at index " + std::to_string(at.value()) +

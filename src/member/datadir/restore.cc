@@ -276,6 +276,9 @@ Status RestoreMember(FileSystem& files,
                      const RestoreOptions& options) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
   who.ids.instance = SystemRandom().Next64();
+  if (options.cluster_id != 0) {
+    who.ids.cluster = ClusterId(options.cluster_id);
+  }
   MS_ASSIGN_OR_RETURN(const RestorePaths paths, FindRestorePaths(files, options.member));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.part));
   MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));

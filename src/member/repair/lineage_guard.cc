@@ -95,6 +95,17 @@ bool LineageGuard::IsFounding() const {
   return IsFoundingLocked();
 }
 
+bool LineageGuard::IsUnused() const {
+  MutexLock lock(mu_);
+  return stored_.unused;
+}
+
+bool LineageGuard::Outlives(uint64_t id, bool serving) {
+  MutexLock lock(mu_);
+  stored_.outlived = serving ? id : stored_.outlived;
+  return stored_.outlived == id;
+}
+
 bool LineageGuard::IsFoundingLocked() const {
   return c_.options.initial_cluster.size() == 1 && stored_.lineage.id == 0 &&
          stored_.lineage.start == LineageStart::kBootstrapped;

@@ -47,6 +47,11 @@ class LineageGuard {
   Lineage lineage() const;
   // Returns true if this member has created a cluster of one and has never served clients.
   bool IsFounding() const;
+  // Returns true if this member was restored and has never served clients.
+  bool IsUnused() const;
+  // Returns true if this member has met the lineage `id` while serving, at this or an earlier start.
+  // `serving` records such a meeting.
+  bool Outlives(uint64_t id, bool serving);
 
   // ---- Determining the lineage ID
 

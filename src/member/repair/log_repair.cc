@@ -4,11 +4,14 @@
 #include <chrono>
 #include <utility>
 
+#include "absl/cleanup/cleanup.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/datadir/data_dir.h"
+#include "member/datadir/first_entries.h"
+#include "member/repair/split_rules.h"
 #include "store/membership/member.h"
 
 namespace mainstay::member {
@@ -22,7 +25,6 @@ constexpr char kEmptiedFault[] = "the member has served before, but its data dir
 LogRepair::LogRepair(const Context& context, const Status& fault, const raft::InitialState& log)
     : c_(context),
       last_term_(log.entries.empty() ? log.compacted.term : log.entries.back().term),
-      incomplete_at_start_(!fault.ok()),
       incomplete_(
           c_.metrics.AddGauge("mainstay_log_incomplete",
                               "1 while this member does not vote because its Raft log lacks "
@@ -45,8 +47,7 @@ void LogRepair::Tick(MonoTime now) {
       warnings_.Allow(now)) {
     MS_LOG(kWarn, "waiting for the other members to elect a leader without this one")
         .Str("if-they-cannot",
-             "run `mainstayutl log repair`, then start with --force-vote; acknowledged writes may "
-             "be lost");
+             "run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md");
   }
   if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running()) {
     unmarking_ = RemoveMarker();
@@ -71,61 +72,84 @@ Round LogRepair::RemoveMarker() {
 
 bool LogRepair::Admit(const raft::Message& message) {
   using enum raft::MessageType;
-  if ((message.type != kVote && message.type != kPreVote) || message.log_term <= kBootstrapTerm ||
-      !looks_new() || c_.options.force_vote || incomplete_at_start_) {
+  const bool campaigns = message.type == kVote || message.type == kPreVote;
+  // A member that joins has just seen a member list.
+  if (!looks_new() || c_.options.join ||
+      !(campaigns || message.type == kApp || message.type == kHeartbeat)) {
     return true;
   }
   MutexLock lock(mu_);
-  if (vouching_.contains(message.from)) {
+  if (campaigns && message.log_term <= kBootstrapTerm) {
+    first_term_ = {message.from, message.term};
+  }
+  if (admitted_.contains(message.from) || first_term_ == std::pair(message.from, message.term)) {
     return true;
   }
-  if (inquiry_ == Inquiry::kIdle) {
-    inquiry_.Move({Inquiry::kIdle}, Inquiry::kAsking);
-    c_.mailbox.Post([this, candidate = message.from] { asking_ = AskCandidate(candidate); });
+  if (!std::exchange(inquiring_, true)) {
+    c_.mailbox.Post([this, peer = message.from] { asking_ = Inquire(peer); });
   }
   return false;
 }
 
-void LogRepair::EndInquiry(Inquiry outcome) {
-  MutexLock lock(mu_);
-  inquiry_.Move({Inquiry::kAsking}, outcome);
+std::optional<SplitMark> LogRepair::MarkIfMoved(
+    const std::vector<membership::Member>& members) const {
+  // The flags count only if the member has its ID from them.
+  const NewMember flags = NewMemberFrom(c_.options).value_or(NewMember());
+  const membership::Member* const self = PlaceOf({.id = c_.self}, flags.initial_members);
+  const membership::Member* const place = PlaceOf({.id = c_.self}, members);
+  if (self == nullptr || place == nullptr || !HasMoved(*self, *place)) {
+    return std::nullopt;
+  }
+  const OwnSide own{Position::kEmpty, *self, {}};
+  const Rival rival{Contact::kListed, "", ClusterId(), members};
+  return SplitMark{ExplainRuling(Ruling::kRefuseMoved, own, rival), RejoinUrls(own, rival)};
 }
 
-// Learns from an election candidate's member list whether this member is new or has lost its data.
-// If the list has client URLs for this member, this member ran before and has lost its data. If the
-// response is unusable, the candidate's next vote request triggers another query.
-Round LogRepair::AskCandidate(MemberId candidate) {
-  Pending asked = c_.Ask({candidate}, CallOf(transport::kMembersRoute), kMembersTimeout);
+// If the response is unusable, the peer's next message triggers another inquiry.
+Round LogRepair::Inquire(MemberId peer) {
+  const absl::Cleanup end = [this] {
+    MutexLock lock(mu_);
+    inquiring_ = false;
+  };
+  Pending asked = c_.Ask({peer}, CallOf(transport::kMembersRoute), kMembersTimeout);
   const MemberResponses responses = co_await asked;
   const auto members = membership::MembersFromJson(responses.front().body());
   if (!members.ok() || !looks_new()) {
-    co_return EndInquiry(Inquiry::kIdle);
+    co_return;
   }
-  if (std::ranges::none_of(*members, [this](const membership::Member& member) {
-        return member.id == c_.self && !member.client_urls.empty();
-      })) {
-    MutexLock lock(mu_);
-    vouching_.insert(candidate);
-    co_return inquiry_.Move({Inquiry::kAsking}, Inquiry::kIdle);
+  const membership::Member* const place = PlaceOf({.id = c_.self}, *members);
+  if (place != nullptr && !place->client_urls.empty()) {
+    const std::optional<SplitMark> moved = MarkIfMoved(*members);
+    Pending marked = c_.RunOnPool([this, moved] {
+      return moved ? WriteSplitMark(c_.files, c_.member_dir, *moved)
+                   : MarkLogIncomplete(c_.files, c_.member_dir, kEmptiedFault);
+    });
+    const Status status = co_await marked;
+    if (absl::IsCancelled(status)) {
+      co_return;
+    }
+    if (!status.ok() || moved) {
+      co_return c_.shared.fatal.Raise(status.ok() ? FailedPrecondition(moved->reason) : status);
+    }
+    if (c_.shared.repair.log() == LogPhase::kComplete) {
+      Begin(kEmptiedFault);
+    }
   }
-  // The marker keeps this member from voting until it has caught up, even after a restart.
-  Pending marked =
-      c_.RunOnPool([this] { return MarkLogIncomplete(c_.files, c_.member_dir, kEmptiedFault); });
-  const Status status = co_await marked;
-  if (absl::IsCancelled(status)) {
-    co_return EndInquiry(Inquiry::kIdle);
-  }
-  EndInquiry(Inquiry::kEmptied);
-  if (!status.ok()) {
-    co_return c_.shared.fatal.Raise(status);
-  }
-  Begin(kEmptiedFault);
+  MutexLock lock(mu_);
+  admitted_.insert(peer);
 }
 
 Status LogRepair::OnConflict(raft::Conflict conflict) {
   const std::string replace = fmt::format(
-      "replace the member: start it with an empty --data-dir, --join and --replace {:x}",
+      "move the data directory away, and start the member with --join and --replace {:x}",
       c_.self.value());
+  if (conflict == raft::Conflict::kLeaderLacksPlaces) {
+    return FailedPrecondition(fmt::format(
+        "member {0:x} has lost data, and cannot safely rejoin under a leader that runs etcd or "
+        "Mainstay 0.3.0. Run `mainstayctl member remove {0:x}` and `mainstayctl member add`, move "
+        "{1} away, and start with the flags that `member add` prints",
+        c_.self.value(), c_.options.data_dir));
+  }
   if (conflict == raft::Conflict::kTwoLeaders) {
     return DataLoss(
         "another member leads the same term as this one: a data directory was copied or rolled "
@@ -135,9 +159,8 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
   if (conflict == raft::Conflict::kHistoryDiffers) {
     return DataLoss(fmt::format(
         "{} holds committed writes that the leader lacks: a majority of the members has lost data. "
-        "This directory is left as it is. To keep its writes, stop the others and start this "
-        "member "
-        "with --force-new-cluster; to give them up, {}",
+        "This directory is left as it is. To keep its writes, stop the others and run "
+        "`mainstayctl recover-quorum`; to give them up, {}",
         c_.member_dir, replace));
   }
   const std::string fault = fmt::format(

@@ -1,26 +1,26 @@
-// LogRepair keeps a member from voting while its Raft log lacks entries that it has acknowledged.
-// Such a vote could elect a leader that lacks committed writes.
+// LogRepair finds out that this member's Raft log lacks entries that it has acknowledged, and keeps
+// that on record until the member has taken its place again (raft/places.cc).
 //
-// Role        LogRepair advances RepairState::log(), while the Raft core fetches the missing
-//             entries (raft/recovery.cc). Lost entries are detected in three ways: at startup
-//             (member/datadir/boot.cc), from a leader's message (OnConflict()), or from a
-//             candidate's member list, which can show that this member's data directory was emptied
-//             (Admit()).
+// Role        LogRepair advances RepairState::log(). Lost entries are detected in three ways: at
+//             startup (member/datadir/boot.cc), from a leader's message (OnConflict()), or from a
+//             peer's member list (Admit()).
 // Threads     Admit() runs on the peer thread, and OnConflict() on the raft thread. OnConflict() may
 //             block on the disk, because the member is about to exit. Everything else runs on the
 //             timer thread.
-// Limits      At most one request for a candidate's member list is in flight.
+// Limits      At most one request for a member list is in flight.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "member/context/context.h"
-#include "member/repair/phase.h"
-#include "raft/core.h"
+#include "member/datadir/split_marks.h"
 #include "raft/output.h"
 
 namespace mainstay::member {
@@ -41,11 +41,9 @@ class LogRepair {
   bool looks_new() const {
     return last_term_ <= kBootstrapTerm && Term(c_.shared.applied_term.load()) <= kBootstrapTerm;
   }
-  // Returns false if `message` is a vote request that must be dropped. A member with an empty Raft
-  // log (see looks_new()) is either new or has lost its data. After a data loss, its vote could
-  // elect a leader that lacks committed writes. So the member first fetches the candidate's member
-  // list. If that list has no client URLs for this member, the member never ran before and may
-  // vote.
+  // Returns false if `message` must be dropped. A member that looks new may have started while no
+  // peer responded. It therefore fetches the member list of a leader or candidate before it
+  // responds. That list shows whether the member is new, has lost its data, or has moved.
   bool Admit(const raft::Message& message);
   // Handles a loss of Raft entries that the Raft core has detected. Returns the fatal error to exit
   // with, which includes instructions for the operator.
@@ -56,26 +54,20 @@ class LogRepair {
   // Elected leaders have higher terms.
   static constexpr Term kBootstrapTerm{1};
 
-  // The steps by which a member that looks new finds out whether it has lost its data.
-  enum class Inquiry : uint8_t {
-    kIdle,
-    kAsking,   // The member is fetching a candidate's member list, or recording the result.
-    kEmptied,  // The member has lost its data, so no other candidate needs to be asked.
-  };
-
-  Round AskCandidate(MemberId candidate);
-  void EndInquiry(Inquiry outcome);
+  Round Inquire(MemberId peer);
+  // Returns the mark with which this member must stop if `members` shows that it has moved.
+  std::optional<SplitMark> MarkIfMoved(const std::vector<membership::Member>& members) const;
   Round RemoveMarker();
   void Begin(const std::string& fault);
 
   const Context& c_;
   const Term last_term_;  // The term of the last entry in the Raft log at startup.
-  const bool incomplete_at_start_;
   Mutex mu_;
-  Phase<Inquiry> inquiry_ ABSL_GUARDED_BY(mu_){Inquiry::kIdle};
-  // The election candidates that this member may vote for although its Raft log is empty. Their
-  // member lists show that this member is new and so has lost no data.
-  std::set<MemberId> vouching_ ABSL_GUARDED_BY(mu_);
+  bool inquiring_ ABSL_GUARDED_BY(mu_) = false;
+  std::set<MemberId> admitted_ ABSL_GUARDED_BY(mu_);  // The peers that need no further inquiry.
+  // The last candidate without an elected leader's entry, and its term. If it wins that term, it is
+  // the cluster's first leader, so this member cannot have served before.
+  std::pair<MemberId, Term> first_term_ ABSL_GUARDED_BY(mu_);
   Round asking_, unmarking_;
   LogLimit warnings_{std::chrono::seconds(10)};
   Gauge& incomplete_;

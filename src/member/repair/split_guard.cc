@@ -29,8 +29,17 @@ SplitGuard::SplitGuard(const Context& context,
       lineage_(lineage),
       log_(log),
       get_from_peer_(get_from_peer),
-      founding_(get_from_peer_ && lineage_.IsFounding()),
+      founding_(get_from_peer_ && BeginsAlone()),
       holding_(founding_) {}
+
+bool SplitGuard::IsServing() const {
+  const Leadership& leadership = c_.shared.leadership;
+  return host_.IsReady() && leadership.has_leader() && !leadership.WasStalled(c_.clock.Now());
+}
+
+bool SplitGuard::BeginsAlone() const {
+  return c_.cluster.view()->members.size() <= 1 && (lineage_.IsFounding() || lineage_.IsUnused());
+}
 
 void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cluster) {
   if (same_cluster) {
@@ -50,13 +59,16 @@ void SplitGuard::NoticeRefusal(MemberId peer, Contact contact) {
 
 void SplitGuard::Notice(Contact contact, const std::vector<std::string>& urls) {
   const MonoTime now = c_.clock.Now();
+  const bool serving = IsServing();
   bool any_new = false;
   {
     MutexLock lock(mu_);
     for (const std::string& url : urls) {
       const Lead lead{contact, url};
       if (contact != Contact::kCalled || leads_.size() < kCallersMax || leads_.contains(lead)) {
-        any_new = leads_.insert_or_assign(lead, now + kLeadLifetime).second || any_new;
+        const auto [at, is_new] = leads_.try_emplace(lead, Meeting{now, serving});
+        at->second.forget_at = now + kLeadLifetime;
+        any_new = any_new || is_new;
       }
     }
     next_round_ = any_new ? now : next_round_;
@@ -71,18 +83,14 @@ MonoTime SplitGuard::NextWake() const {
   return c_.shared.fatal.raised() ? kNever : next_round_;
 }
 
-std::optional<std::vector<SplitGuard::Lead>> SplitGuard::BeginRound(MonoTime now) {
+std::optional<SplitGuard::Leads> SplitGuard::BeginRound(MonoTime now) {
   MutexLock lock(mu_);
   if (now < next_round_ || c_.shared.fatal.raised()) {
     return std::nullopt;
   }
-  std::erase_if(leads_, [now](const auto& entry) { return entry.second < now; });
+  std::erase_if(leads_, [now](const auto& entry) { return entry.second.forget_at < now; });
   next_round_ = leads_.empty() ? kNever : now + kSurveyInterval;
-  std::vector<Lead> out;
-  for (const auto& [lead, until] : leads_) {
-    out.push_back(lead);
-  }
-  return out;
+  return leads_;
 }
 
 OwnSide SplitGuard::DescribeSelf() const {
@@ -102,14 +110,15 @@ OwnSide SplitGuard::DescribeSelf() const {
   const bool is_empty = own.lineage.start == LineageStart::kBootstrapped && !host_.HoldsData();
   if (is_current && own.cluster.IsOnlyVoter(c_.self)) {
     const bool had_peers = own.cluster.members.size() > 1 || !own.cluster.removed.empty();
-    own.position = is_empty && !had_peers ? Position::kEmptyFounder : Position::kAlone;
+    const Position with_data = lineage_.IsUnused() ? Position::kRestored : Position::kAlone;
+    own.position = is_empty && !had_peers ? Position::kEmptyFounder : with_data;
   } else if (is_empty && !founding_ && own.lineage.id == 0 && log_.looks_new()) {
     own.position = Position::kEmpty;
   }
   return own;
 }
 
-Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
+Survey SplitGuard::AskAll(const Leads& leads) {
   const OwnSide own = DescribeSelf();
   const auto get = [this](const std::string& url, const char* path) -> StatusOr<PeerDocument> {
     if (!c_.shared.accepting.load()) {
@@ -118,17 +127,21 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
     return get_from_peer_(url, path);
   };
   Survey survey(get, own.self);
-  for (const auto& [contact, url] : leads) {
-    if (contact != Contact::kCalled || own.position != Position::kMember) {
-      survey.Ask(url, contact);
+  for (const auto& [lead, meeting] : leads) {
+    const auto& [contact, url] = lead;
+    const bool matters = contact != Contact::kCalled || own.position != Position::kMember;
+    Rival* const rival = matters ? survey.Ask(url, contact) : nullptr;
+    if (rival == nullptr || rival->lineage.id == 0) {
+      continue;
     }
-  }
-  // A rival that does not list this member never dials it, so LineageGuard may not know of it.
-  for (const Rival& rival : survey.rivals()) {
+    rival->outlived = rival->has_quorum &&
+                      lineage_.Outlives(rival->lineage.id,
+                                        meeting.was_serving && c_.shared.leadership.has_leader());
+    // A rival that does not list this member never dials it, so LineageGuard may not know of it.
     for (const auto& [id, member] : own.cluster.members) {
-      if (rival.contact == Contact::kRejected && rival.cluster_id == own.cluster.cluster_id &&
-          std::ranges::count(member.peer_urls, rival.url) > 0) {
-        lineage_.OnOtherLineage(id, rival.lineage);
+      if (contact == Contact::kRejected && rival->cluster_id == own.cluster.cluster_id &&
+          std::ranges::count(member.peer_urls, url) > 0) {
+        lineage_.OnOtherLineage(id, rival->lineage);
       }
     }
   }
@@ -137,7 +150,7 @@ Survey SplitGuard::AskAll(const std::vector<Lead>& leads) {
 
 bool SplitGuard::RunOnce() {
   const MonoTime now = c_.clock.Now();
-  const std::optional<std::vector<Lead>> leads = BeginRound(now);
+  const std::optional<Leads> leads = BeginRound(now);
   if (!leads) {
     return false;
   }
@@ -150,6 +163,7 @@ bool SplitGuard::RunOnce() {
   // A member that cannot serve anyway need not stop. Its directory then stays usable, in case the
   // operator gives up the rival. A member without a lineage ID may just be catching up.
   const bool could_serve = host_.IsReady() || own.position == Position::kEmptyFounder ||
+                           own.position == Position::kRestored ||
                            (c_.shared.leadership.has_leader() && own.lineage.id != 0);
   if (decision.ruling == Ruling::kRejoin || (yields && could_serve)) {
     StopMember(own, decision);
@@ -166,15 +180,17 @@ bool SplitGuard::RunOnce() {
 
 // Ends the founder's wait if its time is over, and otherwise schedules the next look.
 void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
-  founding_until_ = std::min(founding_until_, round_began + c_.options.founder_wait);
+  // A restore that has served is never undone, whereas a founder can still give way later.
+  const auto margin = c_.options.election_timeout * (lineage_.IsUnused() ? 1 : 0);
+  founding_until_ = std::min(founding_until_, round_began + c_.options.founder_wait + margin);
   MutexLock lock(mu_);
-  if (c_.cluster.view()->members.size() > 1 || !lineage_.IsFounding()) {
+  if (!BeginsAlone()) {
     founding_ = false;  // The WAL has shown that this is not the member's first start.
   } else if (position == Position::kMember) {
     next_round_ = std::min(next_round_, round_began + kFoundingPoll);
   } else if (round_began < founding_until_) {
     next_round_ = std::min(next_round_, founding_until_);
-  } else if (round_began < called_until_) {
+  } else if (round_began < called_until_ && position != Position::kRestored) {
     next_round_ = std::min(next_round_, round_began + kSurveyInterval);
     if (warnings_.Allow(round_began)) {
       MS_LOG(kError, "not creating a new cluster, because a member of an existing one is calling")
@@ -191,7 +207,8 @@ void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
 void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision) {
   holding_.store(true);
   const auto& [ruling, rival] = decision;
-  const bool rejoins = ruling == Ruling::kRejoin || ruling == Ruling::kAwaitQuorum;
+  const bool rejoins =
+      ruling == Ruling::kRejoin || ruling == Ruling::kAwaitQuorum || ruling == Ruling::kRefuseMoved;
   // A client can still write before the member has stopped. So this first mark allows no rejoin.
   const SplitMark mark{ExplainRuling(rejoins ? Ruling::kStopAsStray : ruling, own, rival)};
   if (const Status status = WriteSplitMark(c_.files, c_.member_dir, mark); !status.ok()) {
@@ -204,13 +221,7 @@ void SplitGuard::StopMember(const OwnSide& own, const Survey::Decision& decision
   if (!rejoins) {
     return c_.shared.fatal.Raise(StoppedBySplit(c_.member_dir, mark));
   }
-  std::vector<std::string>& urls = rejoin_.emplace(mark).rejoin_urls;
-  const membership::Member* const place = PlaceOf(own.self, rival.members);
-  for (const membership::Member& member : rival.members) {
-    if (&member != place) {
-      urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
-    }
-  }
+  rejoin_ = {mark.reason, RejoinUrls(own, rival)};
   c_.shared.fatal.Raise(
       RestartNeeded(FailedPrecondition(ExplainRuling(Ruling::kRejoin, own, rival))));
 }

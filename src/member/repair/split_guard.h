@@ -4,7 +4,8 @@
 //
 // A founder cannot tell its first start from a start after the loss of its disk, and knows no peer
 // to ask. Former peers keep dialing it, however. So the guard keeps a founder from serving until
-// they have had the time to do so (Options::founder_wait).
+// they have had the time to do so (Options::founder_wait). A member that was restored as the only
+// voter waits in the same way, because its former peers may still have a quorum.
 //
 // Threads     The guard runs on its own thread, which waits for peers and for the disk. The Notice
 //             methods and MayPublish() are thread-safe and do not block.
@@ -58,11 +59,20 @@ class SplitGuard : public Task {
   static constexpr size_t kCallersMax = 16;
   using Lead = std::pair<Contact, std::string>;  // How a server was noticed, and its peer URL.
 
+  struct Meeting {
+    MonoTime forget_at;
+    bool was_serving;  // The value of IsServing() at the first contact.
+  };
+  using Leads = std::map<Lead, Meeting>;
+
+  bool IsServing() const;
+  // Returns true if this member is about to serve for the first time, as a cluster of one.
+  bool BeginsAlone() const;
   void Notice(Contact contact, const std::vector<std::string>& urls);
   // Returns the servers to survey, or nullopt if no survey is due.
-  std::optional<std::vector<Lead>> BeginRound(MonoTime now);
+  std::optional<Leads> BeginRound(MonoTime now);
   OwnSide DescribeSelf() const;
-  Survey AskAll(const std::vector<Lead>& leads);
+  Survey AskAll(const Leads& leads);
   void ContinueFounding(MonoTime round_began, Position position);
   void StopMember(const OwnSide& own, const Survey::Decision& decision);
 
@@ -72,14 +82,14 @@ class SplitGuard : public Task {
   const LogRepair& log_;
   const PeerGetter& get_from_peer_;
   Waker waker_;
-  bool founding_;  // True while this member is a founder that waits for former peers.
+  bool founding_;  // True while this member waits for former peers.
   std::atomic<bool> holding_;
   MonoTime founding_until_ = kNever;
   LogLimit warnings_{std::chrono::seconds(10)};
   std::optional<SplitMark> rejoin_;  // The mark that OnStopped() writes.
 
   mutable Mutex mu_;
-  std::map<Lead, MonoTime> leads_ ABSL_GUARDED_BY(mu_);  // The values say when to forget a lead.
+  Leads leads_ ABSL_GUARDED_BY(mu_);
   // Until this time, a caller with this member's cluster ID counts as present.
   MonoTime called_until_ ABSL_GUARDED_BY(mu_){0};
   MonoTime next_round_ ABSL_GUARDED_BY(mu_){0};

@@ -1,9 +1,12 @@
 #include "member/repair/split_rules.h"
 
 #include <algorithm>
+#include <iterator>
 
 #include "fmt/format.h"
 
+#include "base/common/fault_injection.h"
+#include "base/common/text.h"
 #include "member/repair/lineage_claim.h"
 
 namespace mainstay::member {
@@ -59,7 +62,13 @@ Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Mem
     return has_partners && rival.has_quorum ? Ruling::kRefuseAsNew : Ruling::kContinue;
   }
   if (!place->client_urls.empty()) {
-    return rival.has_quorum ? Ruling::kRejoin : Ruling::kAwaitQuorum;
+    if (HasMoved(own.self, *place)) {
+      return Ruling::kRefuseMoved;
+    }
+    // One of two voters has all the data, but has no quorum without the other.
+    const bool is_one_of_two =
+        std::ranges::count(rival.members, false, &membership::Member::is_learner) == 2;
+    return rival.has_quorum || is_one_of_two ? Ruling::kRejoin : Ruling::kAwaitQuorum;
   }
   if (has_partners) {
     return IsRecovery(rival.lineage) ? Ruling::kRefuseAsNew : Ruling::kContinue;
@@ -97,7 +106,7 @@ Ruling RuleOnMember(const OwnSide& own, const Rival& rival, bool has_place) {
 Ruling RuleOnOtherClusterId(const OwnSide& own,
                             const Rival& rival,
                             const membership::Member* place) {
-  if (rival.contact == Contact::kRejected && own.lineage.id != 0 &&
+  if (rival.contact == Contact::kRejected && own.lineage.id != 0 && rival.lineage.id != 0 &&
       rival.lineage.parent == own.lineage.id) {
     return Ruling::kStopAsFormer;
   }
@@ -119,6 +128,21 @@ const membership::Member* PlaceOf(const membership::Member& self,
   return found != members.end() ? &*found : nullptr;
 }
 
+bool HasMoved(const membership::Member& self, const membership::Member& place) {
+  return std::ranges::find_first_of(place.peer_urls, self.peer_urls) == place.peer_urls.end() &&
+         !MS_FAULT(kTakeMovedPlace);
+}
+
+std::vector<std::string> RejoinUrls(const OwnSide& own, const Rival& rival) {
+  std::vector<std::string> out;
+  for (const membership::Member& member : rival.members) {
+    std::ranges::copy_if(member.peer_urls, std::back_inserter(out), [&](const std::string& url) {
+      return std::ranges::count(own.self.peer_urls, url) == 0;
+    });
+  }
+  return out;
+}
+
 Ruling RuleOn(const OwnSide& own, const Rival& rival) {
   const membership::Member* const place = PlaceOf(own.self, rival.members);
   if (own.position == Position::kEmpty || own.position == Position::kEmptyFounder) {
@@ -130,6 +154,15 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival) {
   }
   if (!rival.has_quorum) {
     return Ruling::kContinue;
+  }
+  if (!MS_FAULT(kRestoreStopsQuorum)) {
+    if (own.position == Position::kRestored && !own.lineage.despite_quorum && place != nullptr) {
+      return Ruling::kStopRestored;
+    }
+    if (rival.outlived && IsRecovery(rival.lineage) && Succeeds(rival.lineage, own.lineage) &&
+        !rival.lineage.despite_quorum) {
+      return Ruling::kContinue;
+    }
   }
   if (rival.cluster_id != own.cluster.cluster_id) {
     return RuleOnOtherClusterId(own, rival, place);
@@ -175,6 +208,17 @@ std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival)
       return fmt::format("member {:x} has already been bootstrapped", place->id.value());
     case Ruling::kRejoin:
       return fmt::format("this member has no data, but belongs to the cluster at {}", rival.url);
+    case Ruling::kRefuseMoved:
+      return fmt::format(
+          "member {:x} has already been bootstrapped, and has moved to {}. If this is its old "
+          "host, disable the service here. Otherwise give it that peer URL in its flags",
+          place->id.value(), Join(place->peer_urls, ","));
+    case Ruling::kStopRestored:
+      return fmt::format(
+          "this member was restored, but the other members still have a quorum and may hold later "
+          "writes. {}. To repair only this member, move the restored directory away and start it "
+          "empty. To replace their data with the restore, add --force-new-cluster-despite-quorum",
+          lineages);
     case Ruling::kStopAsStray:
       return fmt::format(
           "this member has run as a cluster of its own on an emptied or outdated data directory, "

@@ -8,6 +8,7 @@
 //                lineage, or if it lists this member, which has since started empty.
 //             I3 A member with other voters stops only for a rival at the address of a peer.
 //             I4 No rule discards data.
+//             I5 A serving member stops for a later lineage only if the operator has said so.
 // Threads     All functions are pure and thread-safe.
 // Sources     docs/concepts/one-cluster.md has the same rules as a table. See also decision D135.
 #pragma once
@@ -27,7 +28,8 @@ enum class Position : uint8_t {
   kEmpty,
   // The member holds no data, and its flags create a cluster of one. Such a member is a "founder".
   kEmptyFounder,
-  kAlone,    // The member is the only voter of its cluster, and is not an empty founder.
+  kRestored,  // The member was restored as the only voter, and has not served yet.
+  kAlone,     // The member is the only voter of its cluster in any other state.
   kMember,   // The member has other voters beside it, or does not know its cluster well enough yet.
   kForcing,  // The member is about to carry out --force-new-cluster.
   // Like kForcing, but an earlier start has already had the flag, so it may be a forgotten one.
@@ -59,8 +61,10 @@ struct Rival {
   ClusterId cluster_id;
   std::vector<membership::Member> members{};
   Lineage lineage{};  // Has the default values if the server runs etcd.
-  // True if a majority of the rival's voters respond and can vote. This member does not count.
+  // True if the server has completed a linearizable read, or if a majority of the rival's voters
+  // respond and can vote. This member does not count.
   bool has_quorum = false;
+  bool outlived = false;  // True if this member was serving when it first met the rival.
 };
 
 // What a member does about a rival. If there are several rivals, the greatest value wins.
@@ -70,6 +74,8 @@ enum class Ruling : uint8_t {
   kRefuseAsNew,   // The member does not start, because its flags must make it join the rival.
   kAwaitQuorum,   // The member has lost its data, and serves nobody until the rival has a quorum.
   kRejoin,        // The member takes its place in the rival, and fetches the data from there.
+  kRefuseMoved,   // The member has no data, and its place has moved to other peer URLs.
+  kStopRestored,  // The member stops, because the cluster that it was restored beside still serves.
   kStopAsStray,   // The member stops, because it runs alone on an empty or outdated directory.
   kStopAsFormer,  // The member stops, because the cluster was restored or forced without it.
 };
@@ -80,6 +86,12 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival);
 // Returns the entry of `members` that has the ID or a peer URL of `self`, or null if there is none.
 const membership::Member* PlaceOf(const membership::Member& self,
                                   const std::vector<membership::Member>& members);
+
+// Returns true if `place` has none of the peer URLs of `self`.
+bool HasMoved(const membership::Member& self, const membership::Member& place);
+
+// Returns the peer URLs that a member without data must ask before it starts again.
+std::vector<std::string> RejoinUrls(const OwnSide& own, const Rival& rival);
 
 // Returns the cause of `ruling` and the operator's next step, as an error message.
 // REQUIRES: `ruling` is the result of RuleOn(own, rival).

@@ -1,5 +1,6 @@
 #include "member/repair/start_check.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "fmt/format.h"
@@ -95,37 +96,62 @@ Status CheckEmptyStart(Options& options,
       AskListedPeers(env, own, mark ? mark->rejoin_urls : std::vector<std::string>());
   if (ruling == Ruling::kContinue) {
     return mark ? FailedPrecondition(fmt::format(
-                      "this member has lost its data, and no server at {} lists it now. Start the "
+                      "this member has lost its data or has moved, and no server at {} lists it "
+                      "now. Start the "
                       "other members, and then this one. To create a new cluster instead, or to "
-                      "join with other flags, empty {}",
+                      "join with other flags, move {} away",
                       Join(mark->rejoin_urls, " or "), options.data_dir))
                 : absl::OkStatus();
+  }
+  if (ruling == Ruling::kRefuseMoved) {
+    // A supervisor repeats the start, which must not succeed once the peers are silent.
+    MS_RETURN_IF_ERROR(env.files.MakeDirs(dir.member));
+    MS_RETURN_IF_ERROR(WriteSplitMark(env.files, dir.member,
+                                      {ExplainRuling(ruling, own, rival), RejoinUrls(own, rival)}));
   }
   if (ruling != Ruling::kRejoin) {
     return RefuseStart(ruling, own, rival);
   }
   MS_ASSIGN_OR_RETURN(options.join, TakePlace(env, own, rival));
-  options.force_vote = false;
   MS_LOG(kWarn, "rejoining the cluster instead of creating a new one")
       .Str("data-dir", options.data_dir)
       .Str("reason", ExplainRuling(ruling, own, rival));
   return mark ? PutMemberAside(env.files, dir, env.random.Next64()) : absl::OkStatus();
 }
 
+// Returns true if the cluster has two voters that have served, and no member responds. Managers of
+// two nodes force the survivor after each failure. It has every acknowledged write.
+bool HasLostOnlyPartner(const Environment& env, const DataDir& dir) {
+  membership::Cluster copy(membership::Cluster::Options{});
+  if (!env.get_from_peer || !LoadMembersCopy(env.files, dir.member, &copy).ok()) {
+    return false;
+  }
+  const auto responds = [&env](const std::string& url) {
+    return env.get_from_peer(url, transport::kMembersRoute.path).ok();
+  };
+  const std::shared_ptr<const membership::View> view = copy.view();
+  return view->Voters().size() == 2 && std::ranges::none_of(view->members, [&](const auto& entry) {
+           return entry.second.client_urls.empty() ||
+                  std::ranges::any_of(entry.second.peer_urls, responds);
+         });
+}
+
 // Clears the flags in `options` that are left over from an earlier recovery. Returns the position
 // in which a remaining --force-new-cluster is judged.
-StatusOr<Position> IgnoreLeftoverForce(Options& options, FileSystem& files, const DataDir& dir) {
-  if (!options.force_new_cluster) {
+StatusOr<Position> IgnoreLeftoverForce(Options& options,
+                                       const Environment& env,
+                                       const DataDir& dir) {
+  if (!options.force_new_cluster || options.force_always) {
     return Position::kForcing;
   }
-  MS_ASSIGN_OR_RETURN(const EarlierForce earlier, ReadEarlierForce(files, dir.member, options));
+  MS_ASSIGN_OR_RETURN(const EarlierForce earlier, ReadEarlierForce(env.files, dir.member, options));
   const std::string advice =
       fmt::format("remove the flag; to force the cluster again, delete {} and restart",
                   dir.member + kForceUsedFile);
   if (earlier.with_override && std::exchange(options.force_despite_quorum, false)) {
     MS_LOG(kWarn, "ignoring a leftover --force-new-cluster-despite-quorum").Str("advice", advice);
   }
-  if (earlier.used_here && !options.force_despite_quorum) {
+  if (earlier.used_here && !options.force_despite_quorum && !HasLostOnlyPartner(env, dir)) {
     MS_LOG(kWarn, "ignoring --force-new-cluster, because the previous start had the flag too")
         .Str("advice", advice);
     options.force_new_cluster = false;
@@ -157,11 +183,13 @@ StatusOr<BootResult> BootWithoutSplit(Options& options,
   MS_ASSIGN_OR_RETURN(const std::optional<SplitMark> mark, ReadSplitMark(env.files, dir.member));
   const bool is_empty = dir.is_new || (mark && !mark->rejoin_urls.empty());
   options.force_new_cluster = options.force_new_cluster && !is_empty;
-  MS_ASSIGN_OR_RETURN(const Position forcing, IgnoreLeftoverForce(options, env.files, dir));
+  MS_ASSIGN_OR_RETURN(const Position forcing, IgnoreLeftoverForce(options, env, dir));
   if (is_empty && !options.join) {
     MS_RETURN_IF_ERROR(CheckEmptyStart(options, env, dir, mark));
   } else if (mark && !dir.is_new && !options.force_new_cluster) {
-    return StoppedBySplit(dir.member, *mark);
+    MS_ASSIGN_OR_RETURN(const auto lineage, ReadLineage(env.files, dir.member));
+    const bool overrides = options.force_despite_quorum && lineage && lineage->unused;
+    MS_RETURN_IF_ERROR(overrides ? absl::OkStatus() : StoppedBySplit(dir.member, *mark));
   }
   const auto may_force = [&](MemberId self, const membership::View& cluster) {
     return options.force_despite_quorum ? absl::OkStatus()

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/common/fault_injection.h"
 #include "base/common/http_status.h"
 #include "base/common/url.h"
 #include "member/transport/peers.h"
@@ -67,17 +68,8 @@ bool Survey::VotesIn(const Rival& rival, const membership::Member& voter) {
   return false;
 }
 
-void Survey::Ask(const std::string& url, Contact contact) {
-  // A caller names its own URL, so it could otherwise evade the check of its certificate.
-  if (contact == Contact::kCalled && !IsTlsUrl(url) &&
-      std::ranges::all_of(self_.peer_urls, IsTlsUrl)) {
-    return;
-  }
-  const Report* const report = ReportOf(url);
-  if (report == nullptr) {
-    return;
-  }
-  Rival rival{contact, url, report->cluster_id, report->members, report->claim.lineage};
+// A majority that responds is about to elect a leader, even if it has none at this moment.
+bool Survey::HasVotingMajority(const Rival& rival) {
   const membership::Member* const own_place = PlaceOf(self_, rival.members);
   size_t voters = 0, voting = 0;
   for (const membership::Member& member : rival.members) {
@@ -86,8 +78,37 @@ void Survey::Ask(const std::string& url, Contact contact) {
       voting += &member != own_place && VotesIn(rival, member) ? 1U : 0U;
     }
   }
-  rival.has_quorum = voting >= membership::QuorumOf(voters);
-  rivals_.push_back(std::move(rival));
+  return voting >= membership::QuorumOf(voters);
+}
+
+// A linearizable read on one server proves a quorum, whichever other servers this member can reach.
+bool Survey::HasWorkingLeader(const Rival& rival) {
+  // Without a leader the request times out, which must not delay the first start of a cluster.
+  if (std::ranges::all_of(rival.members, [](const auto& m) { return m.client_urls.empty(); }) ||
+      MS_FAULT(kQuorumNeedsAllLinks)) {
+    return false;
+  }
+  const StatusOr<PeerDocument> read = get_(rival.url, transport::kDowngradeEnabledRoute.path);
+  if (!read.ok() || read->status != kHttpOk) {
+    return false;
+  }
+  // The server may have been catching up. Only a report from after the read is current.
+  reports_.erase(rival.url);
+  const Report* const now = ReportOf(rival.url);
+  return now != nullptr && now->claim.lineage == rival.lineage && now->members == rival.members;
+}
+
+Rival* Survey::Ask(const std::string& url, Contact contact) {
+  // A caller names its own URL, so it could otherwise evade the check of its certificate.
+  const bool evades_tls = contact == Contact::kCalled && !IsTlsUrl(url) &&
+                          std::ranges::all_of(self_.peer_urls, IsTlsUrl);
+  const Report* const report = evades_tls ? nullptr : ReportOf(url);
+  if (report == nullptr) {
+    return nullptr;
+  }
+  Rival rival{contact, url, report->cluster_id, report->members, report->claim.lineage};
+  rival.has_quorum = HasVotingMajority(rival) || HasWorkingLeader(rival);
+  return &rivals_.emplace_back(std::move(rival));
 }
 
 Survey::Decision Survey::Decide(const OwnSide& own) const {

@@ -3,7 +3,7 @@
 // member lists come from GET /members, which etcd serves too.
 //
 // Threads     A Survey belongs to one thread, which it blocks for up to a second for each request.
-// Limits      One Survey asks at most kSurveyUrlsMax URLs, and each of them only once.
+// Limits      One Survey asks at most kSurveyUrlsMax URLs.
 #pragma once
 
 #include <map>
@@ -31,15 +31,15 @@ class Survey {
   Survey(PeerGetter get, membership::Member self) : get_(std::move(get)), self_(std::move(self)) {}
 
   // Asks the server at the peer URL `url` for its cluster, and then asks that cluster's voters. If
-  // the server responds with a member list, the cluster is added to rivals().
-  void Ask(const std::string& url, Contact contact);
-  const std::vector<Rival>& rivals() const { return rivals_; }
+  // the server responds with a member list, returns that cluster, and otherwise null. The pointer
+  // is valid until the next call.
+  Rival* Ask(const std::string& url, Contact contact);
 
   struct Decision {
     Ruling ruling = Ruling::kContinue;
     Rival rival{};  // The rival that caused the ruling, unless that is kContinue.
   };
-  // Applies the rules to each of rivals(), and returns the greatest ruling.
+  // Applies the rules to each cluster that Ask() has found, and returns the greatest ruling.
   Decision Decide(const OwnSide& own) const;
 
  private:
@@ -50,6 +50,8 @@ class Survey {
   };
   // Returns what the server at `url` says about itself, or null if it gives no usable response.
   const Report* ReportOf(const std::string& url);
+  bool HasVotingMajority(const Rival& rival);
+  bool HasWorkingLeader(const Rival& rival);
   bool VotesIn(const Rival& rival, const membership::Member& voter);
 
   const PeerGetter get_;

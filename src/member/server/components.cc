@@ -39,10 +39,11 @@ int ElectionTicksOf(const Options& options) {
                                       std::max(options.heartbeat, std::chrono::milliseconds(1))));
 }
 
-raft::CoreOptions CoreOptionsOf(const Context& context) {
+raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) {
   const Options& options = context.options;
   raft::CoreOptions core;
   core.id = context.self;
+  core.directory = boot.directory;
   core.election_ticks = ElectionTicksOf(options);
   core.heartbeat_ticks = 1;
   core.seed = context.random.Next64();
@@ -103,7 +104,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       space(options, shared),
       examiner(options, env.metrics, space, *boot.store, *boot.users),
       space_gate(options, env.metrics, space, *boot.store, shared.disk),
-      driver(context, *this, *boot.log, CoreOptionsOf(context), boot.initial, &space_gate),
+      driver(context, *this, *boot.log, CoreOptionsOf(context, boot), boot.initial, &space_gate),
       proposer(context, driver, authorizer, *boot.alarms, space, examiner),
       leader_calls(context),
       wal_task(context, *boot.log, stores),
@@ -136,7 +137,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       disk_monitor(context, boot.dir.wal, stores, *boot.store, space, snapshot_receiver),
       log_repair(context, boot.log_fault, boot.initial),
       corruption(context, *this, boot.was_initialized),
-      store_repair(context, *this, stores, StoreFaultOf(boot)),
+      store_repair(context, *this, stores, StoreFaultOf(boot), boot.reset_store),
       split_guard(context, *this, lineage_guard, log_repair, env.get_from_peer),
       peer_host(context,
                 {driver, snapshot_sender, snapshot_receiver, routes, log_repair, lineage_guard,
@@ -238,7 +239,8 @@ void Components::FreeSpace() {
 // has been without a leader for a while. The files were left unchanged, so a restart succeeds once
 // the errors have stopped.
 void Components::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
-  if (IsReady() || shared.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
+  if (IsReady() || IsReceivingSnapshot() ||
+      shared.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
   }
   for (const Status* fault : {&boot.store_fault, &boot.log_fault}) {
@@ -261,7 +263,8 @@ void Components::RaiseCorruptAlarm(MemberId member) {
 }
 
 bool Components::MayPublish() const {
-  return corruption.start_checked() && !log_repair.looks_new() && split_guard.MayPublish();
+  return corruption.start_checked() && !log_repair.looks_new() &&
+         shared.repair.log() != LogPhase::kMissing && split_guard.MayPublish();
 }
 
 bool Components::HoldsData() const {

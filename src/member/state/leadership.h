@@ -60,10 +60,12 @@ class Leadership {
   // Returns true if the raft thread has processed a tick recently. Otherwise the thread is stalled,
   // and leader() and term() may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
-  // Returns true if this leader may have been replaced, because its raft thread is or was recently
-  // stalled, or because no quorum has responded for kSilenceMax.
+  // Returns true if the raft thread is or was recently stalled, so that it may have missed an election.
+  bool WasStalled(MonoTime now) const { return !Ticking(now) || now < doubt_until_.load(); }
+  // Returns true if this leader may have been replaced, because it was stalled or because no quorum
+  // has responded for kSilenceMax.
   bool InDoubt(MonoTime now) const {
-    return !Ticking(now) || now < doubt_until_.load() || now - kSilenceMax > quorum_heard_.load();
+    return WasStalled(now) || now - kSilenceMax > quorum_heard_.load();
   }
 
  private:

@@ -74,14 +74,13 @@ struct Options {
   std::optional<JoinedCluster> join{};
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
-  // If true, `force_new_cluster` takes effect even while the other members have a quorum.
+  // If true, `force_new_cluster` or a restore takes effect although other members have a quorum.
   bool force_despite_quorum = false;
-  // How long the only member of a new cluster waits for former peers before it serves clients. It
-  // has no flag. See member/repair/split_guard.h.
+  // If true, `force_new_cluster` takes effect even if the previous start had it too.
+  bool force_always = false;
+  // How long the only member of a new or restored cluster waits for former peers before it serves
+  // clients. It has no flag. See member/repair/split_guard.h.
   std::chrono::nanoseconds founder_wait{0};
-  // If true, this member votes even though it has lost part of its Raft log. The cluster may then
-  // lose acknowledged writes. By default, such a member does not vote until it has caught up.
-  bool force_vote = false;
   // If true, this member raises the cluster version when it is the leader and all members support a
   // newer version. After that, members that run an older etcd cannot rejoin.
   bool raise_cluster_version = false;

@@ -15,8 +15,8 @@
 //    kSwitched    kStoreInstalled   apply thread  The member serves clients again.
 //
 //    Log phase    Event              Raised by    Effect
-//    kComplete    kLogLost           LogRepair    The member does not vote (raft/recovery.cc).
-//    kMissing     kLogCaughtUp       raft thread  The member votes again.
+//    kComplete    kLogLost           LogRepair    The member does not count (raft/places.cc).
+//    kMissing     kLogCaughtUp       raft thread  The member holds its place again.
 //    kCaughtUp    kLogMarkerRemoved  LogRepair    None. The marker on disk has been removed.
 //
 // An ordinary Raft snapshot from the leader also replaces the store, so kStoreInstalled may occur

@@ -1,7 +1,7 @@
 mainstay_script_test(disk_faults faults_test.py TIMEOUT 900 QUICK
   DiskFaultTest.test_a_hole_in_the_wal_stops_a_single_member_until_it_is_repaired
   DiskFaultTest.test_a_hole_in_the_wal_is_filled_from_the_cluster
-  DiskFaultTest.test_a_wiped_member_does_not_vote
+  DiskFaultTest.test_a_wiped_member_does_not_count_although_it_starts_while_no_peer_responds
   DiskFaultTest.test_an_old_member_does_not_undo_a_restore)
 mainstay_script_test(disk_split split_test.py TIMEOUT 600 QUICK
   SplitTest.test_force_new_cluster_is_refused_while_the_others_have_a_quorum

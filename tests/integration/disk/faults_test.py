@@ -307,32 +307,36 @@ class DiskFaultTest(TestCase):
         follower.start()
         self.assertEqual(follower.contents(), written)
 
-    def wipe_one_of_two_up_to_date_members(self, *flags):
-        """Leaves m1 stopped with the latest writes, m2 running on an empty directory, and m3 running without those writes."""
+    def test_a_wiped_member_does_not_count_although_it_starts_while_no_peer_responds(self):
         m1, m2, m3 = self.cluster(3).start()
         m3.contents()
         m3.stop()
         written = m1.put(pairs('k', 10))
-        m2.kill()
+        m2.lose_disk()
         m1.stop()
-        shutil.rmtree(m2.dir)
+        m2.launch()
+        m2.expect_log('serving peer traffic')
         m3.launch()
-        self.assertTrue(m3.wait_for_log('added remote peer'))
-        m2.launch('--initial-cluster-state', 'existing', *flags)
-        return m1, m2, written
-
-    def test_a_wiped_member_does_not_vote(self):
-        m1, m2, written = self.wipe_one_of_two_up_to_date_members()
-        self.assertTrue(m2.wait_for_log('does not vote until it has caught up'), m2.log())
+        m3.expect_log('not counting a vote')
         m1.start()
         self.assertTrue(m2.wait_ready())
         self.assertEqual(m2.contents(), written)
 
     def test_a_member_with_committed_writes_that_the_leader_lacks_keeps_them(self):
-        m1, m2, written = self.wipe_one_of_two_up_to_date_members('--force-vote')
-        self.assertTrue(m2.wait_ready(), m2.log())
+        m1, m2, m3 = self.cluster(3).start()
+        m2.stop()
+        older = shutil.copytree(m2.dir, m2.cluster.work / 'older')
+        m2.start()
+        m3.stop()
+        written = m1.put(pairs('k', 10))
+        m2.lose_disk()
+        m1.stop()
+        older.rename(m2.dir)
+        m3.launch()
+        m2.start()
         self.assertIn('holds committed writes that the leader lacks', m1.startup_error())
         m2.kill()
+        m3.kill()
         m1.start('--force-new-cluster')
         self.assertEqual(m1.contents(), written)
 

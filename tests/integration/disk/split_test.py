@@ -1,6 +1,6 @@
 """Usage: split_test.py BIN_DIR [TEST...]
 
-Tests on real members that one cluster never becomes two. tests/sim/split_test.cc covers the whole table of cases.
+Tests on real members that one cluster never becomes two. The simulator's recovery workload searches for more cases.
 If $MAINSTAY_ETCD names an etcd binary, the script runs the tests of mixed clusters instead.
 """
 import contextlib
@@ -12,6 +12,7 @@ from tests.harness import TestCase, check_output, main, paused, start_together, 
 from tests.harness.cluster import READY
 
 FORCE = '--force-new-cluster'
+OVERRIDE = '--force-new-cluster-despite-quorum'
 REJOINING = 'rejoining the cluster instead of creating a new one'
 
 
@@ -53,7 +54,7 @@ class SplitTestCase(TestCase):
         self.assertTrue(member.is_running(), member.log())
         self.assertEqual(member.contents(), written)
 
-    def check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(self, founder, m2, m3, written):
+    def stop_as_stray_and_launch_empty(self, founder, m2, m3):
         founder.lose_disk()
         with paused(m2, m3):
             founder.start()
@@ -63,7 +64,6 @@ class SplitTestCase(TestCase):
             self.assertIn('cluster of its own', founder.startup_error())
         founder.dir.rename(founder.cluster.work / 'moved')
         founder.launch()
-        self.assert_rejoins(founder, written)
 
 
 class SplitTest(SplitTestCase):
@@ -106,7 +106,7 @@ class SplitTest(SplitTestCase):
         m2.start('--initial-cluster-state=existing')
 
     def test_leftover_flags_do_not_take_effect_when_the_client_url_changes(self):
-        flags = FORCE, '--force-new-cluster-despite-quorum'
+        flags = FORCE, OVERRIDE
         m1, *others = self.cluster(3).members
         m1.start(*initial_cluster(m1), *flags)
         grow(m1, *others)
@@ -122,6 +122,25 @@ class SplitTest(SplitTestCase):
             self.assertIn('has already been bootstrapped', m1.startup_error())
         m1.launch()
         self.assert_rejoins(m1, written)
+
+    def test_one_of_two_voters_returns_from_a_lost_disk(self):
+        *members, written = self.grown(2)
+        for member in members:
+            member.lose_disk()
+            member.start()
+            self.assertEqual(member.contents(), written)
+
+    def test_the_old_host_of_a_moved_member_is_refused_even_while_the_peers_are_silent(self):
+        m1, m2, old = self.cluster(3).start()
+        member_id = old.call('maintenance/status', {})['header']['member_id']
+        old.stop()
+        m1.call('cluster/member/update', {'ID': member_id, 'peerURLs': [f'http://127.0.0.1:{m1.cluster.reserve_port()}']})
+        m2.contents()
+        old.lose_disk()
+        self.assertIn('has moved to', old.startup_error())
+        m1.kill()
+        m2.kill()
+        self.assertIn('has lost its data or has moved', old.startup_error())
 
     def test_a_second_process_does_not_take_the_place_of_a_running_member(self):
         m1, *_ = self.cluster(3).start()
@@ -139,10 +158,13 @@ class SplitTest(SplitTestCase):
         self.assert_rejoins(founder, written)
 
     def test_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(self):
-        self.check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(*self.grown())
+        founder, m2, m3, written = self.grown()
+        self.stop_as_stray_and_launch_empty(founder, m2, m3)
+        self.assert_rejoins(founder, written)
 
     def test_a_founder_remembers_a_peer_that_has_no_quorum(self):
-        founder, m2, _ = self.grown(2)
+        founder, m2, m3, _ = self.grown()
+        m3.kill()
         founder.lose_disk()
         founder.launch()
         self.assertIn('has already been bootstrapped', exit_error(founder))
@@ -162,7 +184,7 @@ class SplitTest(SplitTestCase):
     def test_members_that_were_forced_out_stop_and_stay_stopped(self):
         forced, *others = self.cluster(3).start()
         written = forced.put({'old': 'v'})
-        forced.restart(FORCE, '--force-new-cluster-despite-quorum')
+        forced.restart(FORCE, OVERRIDE)
         for member in others:
             self.assertRegex(exit_error(member), 'restored or forced without this member.*bootstrapped.*forced.*--join')
         self.assertEqual(forced.contents(), written)
@@ -201,26 +223,44 @@ class SplitTest(SplitTestCase):
         (member.dir / 'member/force.used').unlink()
         member.start(FORCE)
         self.assertEqual(len(member.call('cluster/member/list', {})['members']), 1)
+        member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
+        member.restart(FORCE, '--force-new-cluster-always')
 
-    def test_a_restore_of_one_member_wins_over_the_old_majority(self):
+    def test_the_survivor_of_two_voters_can_be_forced_again_and_keeps_its_whole_log(self):
+        m1, m2 = self.cluster(2).members
+        m1.start(*initial_cluster(m1), FORCE)
+        grow(m1, m2)
+        written = m2.put({'old': 'v'})
+        m2.kill()
+        m1.kill()
+        m1.start(FORCE)
+        self.assertEqual(m1.contents(), written)
+
+    def test_a_restore_of_one_member_wins_over_a_quorum_only_with_the_override(self):
         founder, m2, m3, written = self.grown()
         snapshot = founder.cluster.work / 'snapshot.db'
         founder.ctl('snapshot', 'save', snapshot)
         founder.put({'mistake': 'v'})
         founder.lose_disk()
         check_output('mainstayutl', 'snapshot', 'restore', snapshot, *founder.identity_flags(), *initial_cluster(founder))
-        founder.start()
+        founder.launch('--election-timeout=30000')  # It then waits long enough for peers on a loaded machine.
+        self.assertIn('the other members still have a quorum', exit_error(founder))
+        self.assertIn('mistake', m2.contents())
+        founder.start(OVERRIDE)
         for member in m2, m3:
             self.assertIn('restored or forced without this member', exit_error(member))
         self.assertEqual(founder.contents(), written)
 
-    def test_a_restore_from_a_data_directory_wins_although_the_cluster_id_changes(self):
+    def test_members_that_return_after_a_restore_stop_although_the_cluster_id_has_changed(self):
         survivor, *others = self.cluster(3).start()
         written = survivor.put({'old': 'v'})
-        survivor.stop()
+        for member in survivor, *others:
+            member.kill()
         source = survivor.dir.rename(survivor.cluster.work / 'source')
         check_output('mainstayutl', 'snapshot', 'restore', source, *survivor.identity_flags(), *initial_cluster(survivor))
         survivor.start()
+        for member in others:
+            member.launch()
         for member in others:
             self.assertIn('restored or forced without this member', exit_error(member))
         self.assertEqual(survivor.contents(), written)
@@ -243,8 +283,9 @@ class SplitTest(SplitTestCase):
 
 class MixedSplitTest(SplitTestCase):
     def test_a_founder_yields_to_etcd_members(self):
-        self.check_a_founder_that_has_accepted_writes_stops_until_its_directory_is_moved(
-            *self.grown(peer_binary=os.environ['MAINSTAY_ETCD']))
+        founder, m2, m3, _ = self.grown(peer_binary=os.environ['MAINSTAY_ETCD'])
+        self.stop_as_stray_and_launch_empty(founder, m2, m3)
+        self.assertRegex(exit_error(founder), 'leader that runs etcd.*member remove.*member add')
 
     def test_force_new_cluster_is_refused_beside_a_quorum_of_etcd_members(self):
         founder, *_ = self.grown(peer_binary=os.environ['MAINSTAY_ETCD'])
