@@ -50,19 +50,6 @@ StatusOr<Names> NamesIn(FileSystem& files, const std::string& dir) {
   return names;
 }
 
-// Returns the paths of a store's value log segments, oldest first. These files make up nearly all
-// of the store's size.
-StatusOr<Names> ValueLogSegmentsIn(FileSystem& files, const std::string& store_dir) {
-  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
-  Names paths;
-  for (const std::string& name : names) {
-    if (backend::ValueLogSegment::ParseName(name)) {
-      paths.push_back(store_dir + "/" + name);
-    }
-  }
-  return paths;
-}
-
 // Truncates a value log segment, because the backend may still have it open, and deleting an open
 // file frees no space. Deletes the segment if it is too damaged to be opened.
 Status FreeFaultySegment(FileSystem& files, const std::string& path) {
@@ -267,21 +254,12 @@ Status LockLog(FileSystem& files, DataDir* dir) {
 
 Status TestWritable(FileSystem& files, const std::string& dir) {
   const std::string probe = dir + "/.touch";
-  {
-    StatusOr<std::unique_ptr<File>> file = files.Open(probe, OpenMode::kCreateOrOpen);
-    if (!file.ok()) {
-      return file.status();
-    }
-  }
+  MS_RETURN_IF_ERROR(files.Open(probe, OpenMode::kCreateOrOpen).status());
   return files.Remove(probe);
 }
 
 void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
-  StatusOr<std::vector<std::string>> names = files.List(data_dir);
-  if (!names.ok()) {
-    return;
-  }
-  for (const std::string& name : *names) {
+  for (const std::string& name : files.List(data_dir).value_or(Names())) {
     if (name != "member" && name != "lost+found" && name != "fixtures") {
       MS_LOG(kWarn, "found invalid file under data directory")
           .Str("filename", name)
@@ -563,9 +541,12 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
 
 Status RemoveStore(FileSystem& files, const std::string& store_dir) {
   MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, store_dir));
-  MS_ASSIGN_OR_RETURN(const Names paths, ValueLogSegmentsIn(files, store_dir));
-  for (const std::string& path : paths) {
-    MS_RETURN_IF_ERROR(files.Remove(path));
+  MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, store_dir));
+  // The value log segments make up nearly all of the store's size. Remove() frees them gradually.
+  for (const std::string& name : names) {
+    if (backend::ValueLogSegment::ParseName(name)) {
+      MS_RETURN_IF_ERROR(files.Remove(store_dir + "/" + name));
+    }
   }
   return files.RemoveTree(store_dir);
 }

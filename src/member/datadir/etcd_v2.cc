@@ -174,9 +174,8 @@ V2Request TranslateV2Put(uint64_t id, std::string_view path, std::string_view va
   membershippb::ClusterMemberAttrSetRequest request;
   request.set_member_id(member->value());
   request.mutable_member_attributes()->set_name(attributes->name);
-  for (const std::string& url : attributes->client_urls) {
-    request.mutable_member_attributes()->add_client_urls(url);
-  }
+  const std::vector<std::string>& urls = attributes->client_urls;
+  request.mutable_member_attributes()->mutable_client_urls()->Add(urls.begin(), urls.end());
   return TranslatedV2(id, RequestKind::kClusterMemberAttrSet, request.SerializeAsString());
 }
 

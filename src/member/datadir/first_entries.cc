@@ -23,12 +23,10 @@ raft::Entry ConfEntry(raft::EntryId at,
   change.type = type;
   change.node_id = member;
   change.context = Buffer::Copy(context);
-  raft::Entry entry;
-  entry.term = at.term;
-  entry.index = at.index;
-  entry.type = raft::EntryType::kConfChange;
-  entry.data = raft::EncodeConfChange(change);
-  return entry;
+  return {.term = at.term,
+          .index = at.index,
+          .type = raft::EntryType::kConfChange,
+          .data = raft::EncodeConfChange(change)};
 }
 
 enum class Standing : uint8_t { kVoter, kLearner, kRemoved };

@@ -63,9 +63,7 @@ bool SharesAddress(const ResolvedUrl& url, const std::vector<ResolvedUrl>& other
 
 std::vector<std::string> Without(std::vector<std::string> urls,
                                  const std::vector<std::string>& others) {
-  std::erase_if(urls, [&](const std::string& url) {
-    return std::find(others.begin(), others.end(), url) != others.end();
-  });
+  std::erase_if(urls, [&](const std::string& url) { return std::ranges::count(others, url) > 0; });
   return urls;
 }
 

@@ -21,8 +21,7 @@ StatusOr<std::optional<std::string>> ReadMarkFile(FileSystem& files, const std::
   if (!exists) {
     return std::nullopt;
   }
-  MS_ASSIGN_OR_RETURN(const std::string text, ReadWholeFile(files, path, kSplitMarkBytesMax));
-  return std::optional(text);
+  return ReadWholeFile(files, path, kSplitMarkBytesMax);
 }
 
 Status RemoveMarkFile(FileSystem& files, const std::string& member_dir, const char* name) {
