@@ -1,5 +1,6 @@
 #include "member/transport/caller.h"
 
+#include <future>
 #include <utility>
 
 #include "fmt/format.h"
@@ -26,10 +27,7 @@ OutgoingCall::OutgoingCall(net::Loop& loop,
 }
 
 void OutgoingCall::TryNext() {
-  net::ClientRequest request;
-  request.method = call_.method;
-  request.path = call_.path;
-  request.headers = headers_;
+  net::ClientRequest request{.method = call_.method, .path = call_.path, .headers = headers_};
   if (!call_.content_type.empty()) {
     request.headers.emplace_back("Content-Type", call_.content_type);
   }
@@ -130,9 +128,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
     std::unique_ptr<net::Client> client;
     std::unique_ptr<OutgoingCall> call;
   } work;
-  Mutex mu;
-  CondVar changed;
-  std::optional<StatusOr<UrlResponse>> response;
+  std::promise<StatusOr<UrlResponse>> response;
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
   const auto finish = [&](StatusOr<UrlResponse> result) {
@@ -141,9 +137,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
     loop.Post([&, result = std::move(result)]() mutable {
       work.call = nullptr;
       work.client = nullptr;
-      MutexLock lock(mu);
-      response = std::move(result);
-      changed.notify_all();
+      response.set_value(std::move(result));
     });
   };
   loop.Post([&] {
@@ -153,9 +147,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
     work.call = std::make_unique<OutgoingCall>(loop, *work.client, std::vector{parsed}, call,
                                                RequestHeaders{}, timeout, finish);
   });
-  MutexLock lock(mu);
-  changed.wait(mu, [&] { return response.has_value(); });
-  return *std::move(response);
+  return response.get_future().get();
 }
 
 }  // namespace mainstay::transport

@@ -24,15 +24,12 @@ struct Link::Metrics {
         received_failures(r.AddCounter(
             kReceivedFailures, "The total number of receive failures from peers.", from)) {}
   ~Metrics() {
-    for (const char* name : {kActive, kDisconnected}) {
-      registry.Remove(name, both);
-    }
-    for (const char* name : {kSentBytes, kSentFailures}) {
-      registry.Remove(name, to);
-    }
-    for (const char* name : {kReceivedBytes, kReceivedFailures}) {
-      registry.Remove(name, from);
-    }
+    registry.Remove(kActive, both);
+    registry.Remove(kDisconnected, both);
+    registry.Remove(kSentBytes, to);
+    registry.Remove(kSentFailures, to);
+    registry.Remove(kReceivedBytes, from);
+    registry.Remove(kReceivedFailures, from);
   }
   static constexpr const char* kActive = "etcd_network_active_peers";
   static constexpr const char* kDisconnected = "etcd_network_disconnected_peers_total";

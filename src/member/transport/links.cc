@@ -26,8 +26,7 @@ void Links::SetMembers(const Members& members) {
   std::erase_if(links_, [&](const auto& entry) {
     const MemberId id = entry.first;
     const auto& link = entry.second;
-    const bool stays = std::any_of(members.members.begin(), members.members.end(),
-                                   [id](const PeerInfo& member) { return member.id == id; });
+    const bool stays = std::ranges::count(members.members, id, &PeerInfo::id) > 0;
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
       MS_LOG(kInfo, "removed remote peer")
@@ -86,8 +85,7 @@ void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
 void Links::Send(std::vector<raft::Message> messages) {
   std::set<Link*> used;
   for (raft::Message& message : messages) {
-    if (const auto found = links_.find(message.to); found != links_.end()) {
-      Link* const link = found->second.get();
+    if (Link* const link = Find(message.to)) {
       link->Send(std::move(message));
       used.insert(link);
     }

@@ -1,6 +1,7 @@
 #include "member/transport/network.h"
 
 #include <algorithm>
+#include <future>
 #include <optional>
 #include <set>
 #include <utility>
@@ -206,20 +207,15 @@ void NetworkImpl::Stop() {
     gate = std::exchange(gate_, nullptr);
     outbox_.clear();
   }
+  std::promise<void> closed;  // It outlives the event loop, which Shutdown() ends.
   if (gate != nullptr) {
-    Mutex mu;
-    CondVar changed;
-    bool done = false;
     server_.loops().front()->Post([&] {
       gate->Close();
       acceptor_.Close();
       running_ = nullptr;
-      MutexLock lock(mu);
-      done = true;
-      changed.notify_all();
+      closed.set_value();
     });
-    MutexLock lock(mu);
-    changed.wait(mu, [&] { return done; });
+    closed.get_future().wait();
   }
   server_.Shutdown({});
 }

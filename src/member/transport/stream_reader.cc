@@ -203,10 +203,7 @@ void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
 }
 
 void StreamReader::Refused(int status, const std::string& text) {
-  std::string reason = text;
-  while (!reason.empty() && reason.back() == '\n') {
-    reason.pop_back();
-  }
+  const std::string reason = text.substr(0, text.find_last_not_of('\n') + 1);
   if (SaysRemoved(status, text)) {
     context_.host.OnRemoved(remote_);
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
