@@ -443,8 +443,7 @@ void RaftDriver::HandleOutput(raft::Output output) {
   }
   if (c_.core.role() == raft::Role::kLeader) {
     MS_FAILPOINT(raftBeforeLeaderSend);
-  }
-  if (c_.core.role() != raft::Role::kLeader) {
+  } else {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);

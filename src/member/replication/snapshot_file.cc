@@ -79,11 +79,6 @@ class PinnedSnapshotStream : public ByteStream {
   const std::function<Status()> on_read_;
 };
 
-StatusOr<snapshot::BucketEntries> NonKeyBuckets(const PinnedState& state) {
-  return LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(),
-                           {state.applied_term, state.applied_index});
-}
-
 }  // namespace
 
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state, const WorkControl& control) {
@@ -95,7 +90,9 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state, const Work
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                         const WorkControl& control,
                                                         const std::function<Status()>& on_read) {
-  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets, NonKeyBuckets(state));
+  MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
+                      LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(),
+                                        {state.applied_term, state.applied_index}));
   state.backend_snapshot.reset();
   MS_ASSIGN_OR_RETURN(
       snapshot::SnapshotStreams forms,

@@ -13,8 +13,7 @@ namespace {
 // Returns the replication status of `peer`, or null if `peer` was removed or this member is no
 // longer the leader.
 const raft::PeerStatus* FindFollower(const raft::CoreStatus& status, MemberId peer) {
-  const auto at = std::find_if(status.peers.begin(), status.peers.end(),
-                               [&](const raft::PeerStatus& p) { return p.id == peer; });
+  const auto at = std::ranges::find(status.peers, peer, &raft::PeerStatus::id);
   return at == status.peers.end() ? nullptr : &*at;
 }
 
