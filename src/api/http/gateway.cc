@@ -394,13 +394,6 @@ void GatewayCall::Throttle() {
   }
 }
 
-// Discards the body of a request that has already been rejected.
-class DoneSink : public net::StreamSink {
- public:
-  void OnBody(Buffer) override {}
-  void OnEnd() override {}
-};
-
 // Applies the "grpc-timeout" header to `call`. If the header is invalid, responds with an error and
 // returns false.
 bool SetDeadline(GatewayCall& call, Exchange& exchange) {
@@ -426,16 +419,16 @@ std::unique_ptr<net::StreamSink> StartGateway(api::Services& services,
   const api::Method* method = services.methods().FindRoute(path);
   if (method == nullptr) {
     RespondStatus(*exchange, Code::kNotFound, "Not Found");
-    return std::make_unique<DoneSink>();
+    return std::make_unique<net::DiscardingSink>();
   }
   if (exchange->head().method != "POST") {
     // As in grpc-gateway, a wrong HTTP method gets status 501 and not 405.
     RespondStatus(*exchange, Code::kUnimplemented, "Method Not Allowed");
-    return std::make_unique<DoneSink>();
+    return std::make_unique<net::DiscardingSink>();
   }
   auto call = std::make_shared<GatewayCall>(loop, *method, exchange);
   if (!SetDeadline(*call, *exchange)) {
-    return std::make_unique<DoneSink>();
+    return std::make_unique<net::DiscardingSink>();
   }
   services.Begin(call);
   return std::make_unique<GatewaySink>(services, std::move(call), std::move(exchange));

@@ -202,13 +202,6 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   bool cancelled_ = false;
 };
 
-// Discards all further input from a client whose WebSocket handshake was rejected.
-class RefusedSink : public net::StreamSink {
- public:
-  void OnBody(Buffer) override {}
-  void OnEnd() override {}
-};
-
 }  // namespace
 
 net::RequestHead SocketRequest(const net::RequestHead& outer, std::string_view path) {
@@ -245,7 +238,7 @@ std::unique_ptr<net::StreamSink> StartGatewaySocket(api::Services& services,
          {"sec-websocket-version", "13"},
          {"x-content-type-options", "nosniff"}},
         Buffer::Static(status == kHttpMethodNotAllowed ? "Method Not Allowed\n" : "Bad Request\n"));
-    return std::make_unique<RefusedSink>();
+    return std::make_unique<net::DiscardingSink>();
   }
   const size_t message_max = 2 * (services.options().request_bytes_max + kGrpcOverheadBytes);
   auto socket = std::make_unique<GatewaySocket>(stream, message_max, path);

@@ -16,13 +16,6 @@ namespace {
 
 constexpr std::string_view kStreams = "/raft/stream/";
 
-// Discards the body of a request whose response has already been sent.
-class DiscardingSink : public net::StreamSink {
- public:
-  void OnBody(Buffer) override {}
-  void OnEnd() override {}
-};
-
 }  // namespace
 
 void RespondError(net::Stream& stream, int status, std::string_view text, ClusterId cluster) {
@@ -218,7 +211,7 @@ class Acceptor::CallSink : public net::StreamSink {
 
 std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   const net::RequestHead& head = stream.head();
-  const auto discard = [] { return std::make_unique<DiscardingSink>(); };
+  const auto discard = [] { return std::make_unique<net::DiscardingSink>(); };
   if (links_ == nullptr) {
     RespondError(stream, kHttpUnavailable, "not serving", {});
     return discard();
@@ -298,7 +291,7 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
 std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
   if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
     RespondError(stream, kHttpUnavailable, "too many snapshots", cluster_);
-    return std::make_unique<DiscardingSink>();
+    return std::make_unique<net::DiscardingSink>();
   }
   return std::make_unique<SnapshotReceiver>(
       stream,
@@ -350,7 +343,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
                     {"X-Server-Version", identity.version},
                     {"X-Etcd-Cluster-ID", id}},
                    Buffer::Copy(std::string(text) + "\n"));
-    return std::make_unique<DiscardingSink>();
+    return std::make_unique<net::DiscardingSink>();
   };
   if (name != "message" && name != "msgapp") {
     return refuse(kHttpNotFound, "invalid path");

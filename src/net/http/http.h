@@ -160,6 +160,13 @@ class StreamSink {
   virtual void OnClosed() {}
 };
 
+// Discards the body of a request whose response has already been sent.
+class DiscardingSink : public StreamSink {
+ public:
+  void OnBody(Buffer) override {}
+  void OnEnd() override {}
+};
+
 class Handler {
  public:
   virtual ~Handler() = default;
