@@ -6,6 +6,7 @@
 
 #include "base/common/error_table.h"
 #include "base/common/keys.h"
+#include "base/common/status.h"
 #include "client/admin_client.h"
 #include "client/transport.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
@@ -31,9 +32,7 @@ absl::StatusOr<Response> Run(Transport& transport,
       [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
         return (Stub(channel).*method)(&context, request, &response);
       });
-  if (!status.ok()) {
-    return status;
-  }
+  MS_RETURN_IF_ERROR(status);
   return response;
 }
 
@@ -51,16 +50,9 @@ std::string PrefixEnd(std::string_view prefix) {
 
 absl::StatusOr<std::unique_ptr<Client>> Client::Create(Options options,
                                                        std::chrono::nanoseconds dial_timeout) {
-  absl::StatusOr<std::shared_ptr<Transport>> transport = Transport::Create(std::move(options));
-  if (!transport.ok()) {
-    return transport.status();
-  }
-  const absl::Status login =
-      (*transport)->Login((*transport)->Deadline(CallOptions{.timeout = dial_timeout}));
-  if (!login.ok()) {
-    return login;
-  }
-  return std::unique_ptr<Client>(new Client(std::move(*transport)));
+  MS_ASSIGN_OR_RETURN(std::shared_ptr<Transport> transport, Transport::Create(std::move(options)));
+  MS_RETURN_IF_ERROR(transport->Login(transport->Deadline(CallOptions{.timeout = dial_timeout})));
+  return std::unique_ptr<Client>(new Client(std::move(transport)));
 }
 
 Client::Client(std::shared_ptr<Transport> transport) : transport_(std::move(transport)) {}
@@ -73,14 +65,11 @@ const std::vector<std::string>& Client::endpoints() const {
 absl::StatusOr<std::optional<std::string>> Client::Get(std::string_view key) {
   pb::RangeRequest request;
   request.set_key(key.data(), key.size());
-  absl::StatusOr<pb::RangeResponse> response = Range(request);
-  if (!response.ok()) {
-    return response.status();
-  }
-  if (response->kvs().empty()) {
+  MS_ASSIGN_OR_RETURN(const pb::RangeResponse response, Range(request));
+  if (response.kvs().empty()) {
     return std::optional<std::string>();
   }
-  return std::optional<std::string>(response->kvs(0).value());
+  return std::optional<std::string>(response.kvs(0).value());
 }
 
 absl::Status Client::Put(std::string_view key, std::string_view value, int64_t lease) {
@@ -95,11 +84,8 @@ absl::StatusOr<int64_t> Client::Delete(std::string_view key, std::string_view ra
   pb::DeleteRangeRequest request;
   request.set_key(key.data(), key.size());
   request.set_range_end(range_end.data(), range_end.size());
-  absl::StatusOr<pb::DeleteRangeResponse> response = DeleteRange(request);
-  if (!response.ok()) {
-    return response.status();
-  }
-  return response->deleted();
+  MS_ASSIGN_OR_RETURN(const pb::DeleteRangeResponse response, DeleteRange(request));
+  return response.deleted();
 }
 
 absl::StatusOr<pb::RangeResponse> Client::Range(const pb::RangeRequest& request, CallOptions call) {
@@ -120,9 +106,7 @@ absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& re
         }
         return reader->Finish();
       });
-  if (!status.ok()) {
-    return status;
-  }
+  MS_RETURN_IF_ERROR(status);
   return all;
 }
 
@@ -194,9 +178,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id
         }
         return stream->Finish();
       });
-  if (!status.ok()) {
-    return status;
-  }
+  MS_RETURN_IF_ERROR(status);
   if (response.ttl() <= 0) {
     return EtcdStatus(Error::kLeaseNotFound);
   }
@@ -303,12 +285,8 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
         sink_status.Update(FromGrpc(ended));
         return grpc::Status();
       });
-  if (!sink_status.ok()) {
-    return sink_status;
-  }
-  if (!status.ok()) {
-    return status;
-  }
+  MS_RETURN_IF_ERROR(sink_status);
+  MS_RETURN_IF_ERROR(status);
   return info;
 }
 

@@ -16,11 +16,8 @@ constexpr char kSessionExpired[] = "mutex: session is expired";
 }  // namespace
 
 absl::Status DistributedLock::StartSession(int64_t ttl_s) {
-  const auto lease = client_.LeaseGrant(ttl_s);
-  if (!lease.ok()) {
-    return lease.status();
-  }
-  lease_ = lease->id();
+  MS_ASSIGN_OR_RETURN(const auto lease, client_.LeaseGrant(ttl_s));
+  lease_ = lease.id();
   keeper_ = client_.KeepAlive(lease_);
   return absl::OkStatus();
 }
@@ -38,14 +35,11 @@ absl::Status DistributedLock::Acquire(const std::string& name, const std::string
   put.set_value(value);
   put.set_lease(lease_);
   request.add_failure()->mutable_request_range()->set_key(key_);
-  const auto response = client_.Txn(request);
-  if (!response.ok()) {
-    return response.status();
-  }
-  header_revision_ = response->header().revision();
-  create_revision_ = response->succeeded()
+  MS_ASSIGN_OR_RETURN(const auto response, client_.Txn(request));
+  header_revision_ = response.header().revision();
+  create_revision_ = response.succeeded()
                          ? header_revision_
-                         : response->responses(0).response_range().kvs(0).create_revision();
+                         : response.responses(0).response_range().kvs(0).create_revision();
   MS_RETURN_IF_ERROR(WaitForOlder(prefix));
   // The lease may have ended during the wait, and another client may hold the lock by now.
   MS_ASSIGN_OR_RETURN(const std::optional<std::string> own, client_.Get(key_));
@@ -61,16 +55,13 @@ absl::Status DistributedLock::WaitForOlder(const std::string& prefix) {
   older.set_limit(1);
   older.set_max_create_revision(create_revision_ - 1);
   while (true) {
-    const auto response = client_.Range(older);
-    if (!response.ok()) {
-      return response.status();
-    }
-    header_revision_ = response->header().revision();
-    if (response->kvs().empty()) {
+    MS_ASSIGN_OR_RETURN(const auto response, client_.Range(older));
+    header_revision_ = response.header().revision();
+    if (response.kvs().empty()) {
       return absl::OkStatus();
     }
     client::WatchOptions options;
-    options.key = response->kvs(0).key();
+    options.key = response.kvs(0).key();
     options.start_revision = header_revision_ + 1;
     options.no_put = true;
     const auto watch = client_.StartWatch(std::move(options));
