@@ -199,9 +199,7 @@ absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::s
                                                         bool learner,
                                                         CallOptions call) {
   pb::MemberAddRequest request;
-  for (const std::string& url : peer_urls) {
-    request.add_peerurls(url);
-  }
+  request.mutable_peerurls()->Add(peer_urls.begin(), peer_urls.end());
   request.set_islearner(learner);
   return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberAdd);
 }
@@ -216,9 +214,7 @@ absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
     uint64_t id, const std::vector<std::string>& peer_urls, CallOptions call) {
   pb::MemberUpdateRequest request;
   request.set_id(id);
-  for (const std::string& url : peer_urls) {
-    request.add_peerurls(url);
-  }
+  request.mutable_peerurls()->Add(peer_urls.begin(), peer_urls.end());
   return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberUpdate);
 }
 

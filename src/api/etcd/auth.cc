@@ -268,9 +268,7 @@ void UserGet(const CallPtr& call, const etcdserverpb::AuthUserGetRequest& reques
         }
         etcdserverpb::AuthUserGetResponse response;
         FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
-        for (const std::string& role : account->user.roles) {
-          response.add_roles(role);
-        }
+        response.mutable_roles()->Add(account->user.roles.begin(), account->user.roles.end());
         ReplyWith(c, response);
       });
 }

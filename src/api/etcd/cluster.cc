@@ -14,12 +14,8 @@ void Fill(etcdserverpb::Member* to, const membership::Member& from) {
   to->set_id(from.id.value());
   to->set_name(from.name);
   to->set_islearner(from.is_learner);
-  for (const std::string& url : from.peer_urls) {
-    to->add_peerurls(url);
-  }
-  for (const std::string& url : from.client_urls) {
-    to->add_clienturls(url);
-  }
+  to->mutable_peerurls()->Add(from.peer_urls.begin(), from.peer_urls.end());
+  to->mutable_clienturls()->Add(from.client_urls.begin(), from.client_urls.end());
 }
 
 // Builds the fields that all Cluster responses share: a header with revision 0, and the member list

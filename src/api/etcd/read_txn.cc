@@ -1,5 +1,6 @@
 #include "api/etcd/read_txn.h"
 
+#include <algorithm>
 #include <compare>
 #include <utility>
 
@@ -97,12 +98,8 @@ bool ReadTxn::Holds(const mvcc::Compare& compare) {
 }
 
 bool ReadTxn::Compares() {
-  for (const mvcc::Compare& compare : request.compare) {
-    if (!Holds(compare)) {
-      return false;
-    }
-  }
-  return true;
+  return std::ranges::all_of(request.compare,
+                             [this](const mvcc::Compare& compare) { return Holds(compare); });
 }
 
 void ReadTxn::RunHeld() {

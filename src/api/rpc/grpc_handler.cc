@@ -1,5 +1,6 @@
 #include "api/rpc/grpc_handler.h"
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -153,12 +154,8 @@ std::unique_ptr<net::GrpcSink> GrpcFront::OnCall(net::GrpcCall& call) {
 }
 
 bool GrpcFront::HasService(std::string_view service) const {
-  for (const Method& method : services_.methods().all()) {
-    if (method.service == service) {
-      return true;
-    }
-  }
-  return false;
+  return std::ranges::any_of(services_.methods().all(),
+                             [service](const Method& method) { return method.service == service; });
 }
 
 }  // namespace mainstay::api

@@ -1,9 +1,10 @@
 #include "cmd/ctl/console/access.h"
 
 #include <fmt/format.h>
-#include <openssl/crypto.h>
 
 #include <algorithm>
+
+#include "base/common/crypto.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -11,12 +12,6 @@ namespace {
 // Returns 128 random bits in hexadecimal.
 std::string NewConsoleSecret(Random& random) {
   return fmt::format("{:016x}{:016x}", random.Next64(), random.Next64());
-}
-
-// Compares in constant time, so that the response time does not reveal a part of the secret.
-bool MatchesSecret(std::string_view given, std::string_view secret) {
-  return given.size() == secret.size() &&
-         CRYPTO_memcmp(given.data(), secret.data(), secret.size()) == 0;
 }
 
 }  // namespace
@@ -28,7 +23,8 @@ std::string ConsoleAccess::NewToken() {
 
 std::optional<std::string> ConsoleAccess::OpenSession(std::string_view token) {
   MutexLock lock(mu_);
-  if (!token_.has_value() || !MatchesSecret(token, *token_)) {
+  // SameDigest() takes constant time, so the response time does not reveal a part of a secret.
+  if (!token_.has_value() || !SameDigest(token, *token_)) {
     return std::nullopt;
   }
   token_.reset();
@@ -41,7 +37,7 @@ std::optional<std::string> ConsoleAccess::OpenSession(std::string_view token) {
 bool ConsoleAccess::HasSession(std::string_view secret) const {
   MutexLock lock(mu_);
   return std::ranges::any_of(
-      sessions_, [secret](const std::string& session) { return MatchesSecret(secret, session); });
+      sessions_, [secret](const std::string& session) { return SameDigest(secret, session); });
 }
 
 }  // namespace mainstay::cmd
