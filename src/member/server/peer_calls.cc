@@ -24,15 +24,8 @@ namespace {
 
 using transport::CallResponse;
 
-// Maximum body size of a forwarded lease request. etcd has the same limit.
-constexpr size_t kLeaseBodyMax = 64 << 10;
-
 CallResponse Unreadable() {
   return TextResponse(kHttpBadRequest, "error unmarshalling request");
-}
-
-CallResponse TooLarge() {
-  return TextResponse(kHttpTooLarge, "request body too large");
 }
 
 struct ErrorResponse {
@@ -181,9 +174,6 @@ void ServeHashKv(Components& member, PeerCall call) {
 }
 
 void ServeRenew(Components& member, PeerCall call) {
-  if (call.request.body.size() > kLeaseBodyMax) {
-    return call.respond(TooLarge());
-  }
   etcdserverpb::LeaseKeepAliveRequest request;
   if (!wire::Parse(call.request.body, &request)) {
     return call.respond(Unreadable());
@@ -207,9 +197,6 @@ void ServeRenew(Components& member, PeerCall call) {
 }
 
 void ServeTimeToLive(Components& member, PeerCall call) {
-  if (call.request.body.size() > kLeaseBodyMax) {
-    return call.respond(TooLarge());
-  }
   leasepb::LeaseInternalRequest request;
   if (!wire::Parse(call.request.body, &request)) {
     return call.respond(Unreadable());
@@ -276,9 +263,6 @@ void ServeStore(Components& member, PeerCall call) {
 }
 
 void ServeLeaseDeadlines(Components& member, PeerCall call) {
-  if (call.request.body.size() > kLeaseBodyMax) {
-    return call.respond(TooLarge());
-  }
   member.lease_handover.Receive(std::move(call.request.body), std::move(call.respond));
 }
 

@@ -38,7 +38,7 @@ inline constexpr size_t kRemotesMax = 64;
 // Maximum number of concurrent non-Raft requests between members ("calls"), such as GET /version.
 // Incoming and outgoing calls are counted separately.
 inline constexpr size_t kCallsMax = 1024;
-// Maximum body size of a non-Raft request from a peer.
+// Maximum body size of a non-Raft request from a peer. etcd has the same limit for leases.
 inline constexpr size_t kCallBytesMax = 64 << 10;
 inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);

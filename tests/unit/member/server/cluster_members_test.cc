@@ -440,7 +440,6 @@ TEST_F(PeerCallsTest, ResponsesMatchEtcd) {
        "membership: can only promote a learner member\n"},
       {{"POST", "/leases"}, 404, text, "lease not found\n"},
       {{"POST", "/leases", "", "\x08"}, 400, text, "error unmarshalling request\n"},
-      {{"POST", "/leases", "", std::string(65537, 'x')}, 413, text, "request body too large\n"},
       {{"GET", "/members/hashkv", "", R"({"revision":0})"},
        200,
        json,
