@@ -397,10 +397,8 @@ void Applier::CompleteReads(std::vector<PendingRead>& reads) {
   }
   c_.shared.reads_pending.fetch_sub(reads.size());
   for (PendingRead& read : reads) {
-    Reply reply;
-    reply.revision = p_.state.store.revision();
-    reply.raft_term = last_.term.value();
-    replies_.Add(read.responder, std::move(reply));
+    replies_.Add(read.responder,
+                 Reply{.revision = p_.state.store.revision(), .raft_term = last_.term.value()});
   }
   reads.clear();
 }
@@ -534,9 +532,8 @@ void Applier::FailWaiting(Error error) {
     for (PendingReply& pending : *replies) {
       replies_.Add(pending.waiter.responder, error);
     }
+    replies->clear();
   }
-  pending_replies_.clear();
-  physical_waiting_.clear();
   reads_waiting_.emplace(0, std::move(reads_ready_));
   for (auto& [index, reads] : reads_waiting_) {
     for (PendingRead& read : reads) {

@@ -11,7 +11,6 @@ namespace {
 
 struct Gather {
   Mutex mu;
-  size_t open ABSL_GUARDED_BY(mu) = 0;
   MemberResponses responses ABSL_GUARDED_BY(mu);
   absl::AnyInvocable<void(MemberResponses)> then;
 };
@@ -28,27 +27,23 @@ void FanOut(transport::Peers& peers,
   }
   auto gather = std::make_shared<Gather>();
   gather->then = std::move(then);
-  {
-    MutexLock lock(gather->mu);
-    gather->open = members.size();
-  }
   for (const MemberId member : members) {
-    peers.SendCall(member, call, timeout,
-                   [gather, member](StatusOr<transport::CallResponse> result) {
-                     MemberResponses all;
-                     {
-                       MutexLock lock(gather->mu);
-                       gather->responses.push_back({member, std::move(result)});
-                       if (--gather->open > 0) {
-                         return;
-                       }
-                       all.swap(gather->responses);
-                     }
-                     // Sort the responses, so that no decision depends on their arrival order.
-                     std::sort(all.begin(), all.end(),
-                               [](const auto& a, const auto& b) { return a.member < b.member; });
-                     gather->then(std::move(all));
-                   });
+    peers.SendCall(
+        member, call, timeout,
+        [gather, member, count = members.size()](StatusOr<transport::CallResponse> result) {
+          MemberResponses all;
+          {
+            MutexLock lock(gather->mu);
+            gather->responses.push_back({member, std::move(result)});
+            if (gather->responses.size() < count) {
+              return;
+            }
+            all.swap(gather->responses);
+          }
+          // Sort the responses, so that no decision depends on their arrival order.
+          std::ranges::sort(all, {}, &MemberResponse::member);
+          gather->then(std::move(all));
+        });
   }
 }
 

@@ -1,6 +1,6 @@
 #include "member/request/entry_codec.h"
 
-#include <cstring>
+#include <algorithm>
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
@@ -26,14 +26,10 @@ size_t SubmessageSize(uint32_t field, size_t length) {
 }
 
 char* PutSubmessage(char* to, uint32_t field, std::string_view bytes) {
-  to = PutBytesHead(to, field, bytes.size());
-  if (!bytes.empty()) {
-    std::memcpy(to, bytes.data(), bytes.size());
-  }
-  return to + bytes.size();
+  return std::copy(bytes.begin(), bytes.end(), PutBytesHead(to, field, bytes.size()));
 }
 
-void DecodeHeader(std::string_view bytes, EntryHeader* out, bool* ok) {
+bool DecodeHeader(std::string_view bytes, EntryHeader* out) {
   WireReader r(bytes);
   while (r.Next()) {
     switch (r.tag()) {
@@ -50,7 +46,7 @@ void DecodeHeader(std::string_view bytes, EntryHeader* out, bool* ok) {
         break;
     }
   }
-  *ok = *ok && r.ok();
+  return r.ok();
 }
 
 char* PutHeader(char* to, const EntryHeader& h) {
@@ -74,7 +70,7 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
         legacy_id = r.varint();
         break;
       case BytesTag(field::log_request::kHeader):
-        DecodeHeader(r.bytes(), &out->header, &ok);
+        ok = DecodeHeader(r.bytes(), &out->header) && ok;
         break;
       case BytesTag(field::log_request::kClientAddress):
         out->header.client_address = r.bytes();
@@ -204,9 +200,7 @@ uint64_t PeekRequestId(std::string_view data) {
   while (r.Next()) {
     if (r.tag() == BytesTag(field::log_request::kHeader)) {
       EntryHeader header;
-      bool ok = true;
-      DecodeHeader(r.bytes(), &header, &ok);
-      return ok ? header.id : 0;
+      return DecodeHeader(r.bytes(), &header) ? header.id : 0;
     }
     if (r.tag() == VarintTag(field::log_request::kId) && r.varint() != 0) {
       return r.varint();

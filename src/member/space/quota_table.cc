@@ -16,8 +16,8 @@ namespace {
 constexpr std::string_view kChangeMark = "mainstay: change quotas";
 constexpr std::string_view kRepetitionMark = "mainstay: repeat quotas";
 
-StatusOr<PrefixQuota> QuotaFromJson(std::string pattern, const Json& json) {
-  PrefixQuota quota{std::move(pattern), json["bytes"].Signed(), json["keys"].Signed(),
+StatusOr<PrefixQuota> QuotaFromJson(const Json& json) {
+  PrefixQuota quota{json["pattern"].String(), json["bytes"].Signed(), json["keys"].Signed(),
                     json["warn-only"].Bool()};
   if (!json.ok()) {
     return InvalidArgument("the value is not a quota in JSON");
@@ -60,7 +60,7 @@ StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
   const Json json(text);
   QuotaTable table{.version = json["version"].Unsigned()};
   for (const Json& item : json["quotas"].Items()) {
-    MS_ASSIGN_OR_RETURN(PrefixQuota quota, QuotaFromJson(item["pattern"].String(), item));
+    MS_ASSIGN_OR_RETURN(PrefixQuota quota, QuotaFromJson(item));
     table.quotas.push_back(std::move(quota));
   }
   if (!json.ok() || table.version == 0 || table.quotas.size() > kQuotasMax) {
