@@ -331,24 +331,6 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   return absl::OkStatus();
 }
 
-// Returns true if the member directory uses on-disk format 1, which only development builds
-// wrote. `names` lists the files in the directory.
-bool HasFormat1(FileSystem& files, const std::string& member_dir, const Names& names) {
-  if (HasFile(names, kMemberIdFile)) {
-    return false;
-  }
-  // There is no member.id. Either the directory has format 1, which had no such file, or the file
-  // was lost. Assume format 1 if the directory has members.copy and a store, but none of the files
-  // that later formats added.
-  const auto is_from_later_format = [&](const std::string& name) {
-    const std::string path = "/" + name;
-    return path == wal::kNewestMarkFile || path == wal::kSyncedMarkFile || path == kSnapDir ||
-           (IsStoreName(name) && files.Exists(member_dir + path + kMemberIdFile));
-  };
-  return HasFile(names, kMembersFile) && std::any_of(names.begin(), names.end(), IsStoreName) &&
-         std::none_of(names.begin(), names.end(), is_from_later_format);
-}
-
 }  // namespace
 
 // This function fails for any directory that may hold data in a form that Mainstay cannot open.
@@ -387,9 +369,6 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
                               "--data-dir at the directory above it");
   }
   MS_RETURN_IF_ERROR(CheckFormat(files, dir.member));
-  if (HasFormat1(files, dir.member, names)) {
-    return mvcc::UnreleasedFormatError();
-  }
   dir.has_log = std::any_of(log.begin(), log.end(),
                             [](const std::string& name) { return name.ends_with(".wal"); });
   dir.log_incomplete = HasFile(names, kIncompleteFile);

@@ -425,13 +425,6 @@ class DiskFaultTest(TestCase):
                     self.set_format(path, number)
                 self.assert_rejected(member, 'was never released')
 
-    def test_a_directory_with_the_layout_of_format_1_is_rejected_and_left_untouched(self):
-        member = self.member_with_format_3_directory()
-        # Imitate a directory of format 1 by deleting the files that later formats added.
-        for name in 'member.id', 'store/member.id', 'log.newest', 'log.synced', 'snap':
-            (member.dir / 'member' / name).unlink()
-        self.assert_rejected(member, 'was never released')
-
 
 if __name__ == '__main__':
     main()

@@ -238,18 +238,6 @@ TEST_F(DataDirTest, NewerFormatIsRejected) {
   EXPECT_NE(OpenError().find("says format 5"), std::string::npos) << OpenError();
 }
 
-TEST_F(DataDirTest, Format1IsRejectedAndLeftUntouched) {
-  const std::string member = options_.data_dir + "/member";
-  for (const char* file : {"/wal/0.wal", "/store/CURRENT", "/members.copy"}) {
-    Touch(member + file);
-  }
-  const std::vector<std::string> before = files_.List(member).value();
-  EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
-  EXPECT_EQ(files_.List(member).value(), before);
-  Touch(member + "/log.newest");
-  EXPECT_EQ(OpenError(), "") << "a current directory may have lost its member.id";
-}
-
 TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
   const std::string member = options_.data_dir + "/member";
   const LogIdentity identity{MemberId(1), ClusterId(2), 3};
