@@ -5,7 +5,6 @@
 #include <optional>
 #include <tuple>
 #include <utility>
-#include <vector>
 
 #include "api/rpc/handler_util.h"
 #include "member/context/context.h"

@@ -1,11 +1,9 @@
 #include "api/rpc/loop.h"
 
 #include <algorithm>
-#include <span>
 #include <utility>
 #include <vector>
 
-#include "api/rpc/errors.h"
 #include "api/rpc/services.h"
 #include "base/common/status.h"
 #include "member/context/context.h"

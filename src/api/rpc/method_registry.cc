@@ -3,7 +3,6 @@
 #include <string>
 #include <utility>
 
-#include "api/rpc/errors.h"
 #include "base/common/check.h"
 
 namespace mainstay::api {

@@ -7,7 +7,6 @@
 
 #include "fmt/format.h"
 
-#include "api/rpc/errors.h"
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"
 #include "base/common/log.h"

@@ -6,7 +6,6 @@
 #include "fmt/format.h"
 
 #include "backup/restore/inventory.h"
-#include "backup/scheduler/full_backup.h"
 #include "backup/scheduler/target_check.h"
 
 namespace mainstay::backup {

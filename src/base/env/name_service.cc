@@ -10,7 +10,6 @@
 
 #include <algorithm>
 #include <array>
-#include <optional>
 #include <thread>
 #include <tuple>
 #include <utility>

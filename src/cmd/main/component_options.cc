@@ -5,7 +5,6 @@
 #include <cstdint>
 
 #include "base/common/url.h"
-#include "net/grpc/grpc.h"
 
 namespace mainstay::cmd::main {
 

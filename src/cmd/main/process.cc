@@ -21,7 +21,6 @@
 #include "api/etcd/methods.h"
 #include "api/http/front.h"
 #include "api/http/profiles.h"
-#include "api/rpc/errors.h"
 #include "api/rpc/grpc_handler.h"
 #include "api/rpc/services.h"
 #include "backup/scheduler/scheduler.h"

@@ -8,7 +8,6 @@
 #include "cmd/config/flag_table.h"
 #include "cmd/main/component_options.h"
 #include "member/datadir/data_dir.h"
-#include "member/server/server.h"
 #include "member/state/version.h"
 
 namespace mainstay::cmd::main {

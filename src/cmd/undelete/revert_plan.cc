@@ -1,7 +1,5 @@
 #include "cmd/undelete/revert_plan.h"
 
-#include <optional>
-
 #include "fmt/format.h"
 
 #include "base/common/text.h"

@@ -16,7 +16,6 @@
 #include <vector>
 
 #include "absl/cleanup/cleanup.h"
-#include "fmt/format.h"
 
 #include "backup/restore/replay.h"
 #include "base/common/log.h"

@@ -9,7 +9,6 @@
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/first_entries.h"
 #include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"

@@ -5,7 +5,6 @@
 
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
-#include "base/common/text.h"
 
 namespace mainstay::member {
 namespace {

@@ -13,7 +13,6 @@
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "member/context/fan_out.h"
-#include "member/datadir/data_dir.h"
 
 namespace mainstay::member {
 namespace {

@@ -3,8 +3,6 @@
 #include <future>
 #include <utility>
 
-#include "fmt/format.h"
-
 #include "base/common/mutex.h"
 
 namespace mainstay::transport {

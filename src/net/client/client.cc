@@ -8,13 +8,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <system_error>
 
 #include "fmt/format.h"
 
-#include "base/common/check.h"
 #include "net/http/http1_parser.h"
 #include "net/io/socket_io.h"
 #include "net/io/unix_address.h"

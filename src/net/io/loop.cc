@@ -8,7 +8,6 @@
 #include <array>
 #include <cerrno>
 
-#include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/env/this_thread.h"
 

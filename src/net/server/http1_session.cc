@@ -2,7 +2,6 @@
 // stays in the input buffer until the previous response has been sent.
 #include <algorithm>
 #include <deque>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/match.h"

@@ -10,20 +10,17 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 #include <cctype>
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
-#include <optional>
 #include <system_error>
 #include <thread>
 #include <unordered_map>
 
 #include "fmt/format.h"
 
-#include "base/common/check.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
 #include "base/common/log_limit.h"

@@ -20,8 +20,6 @@
 #include <thread>
 #include <utility>
 
-#include "fmt/format.h"
-
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/log.h"

@@ -2,7 +2,6 @@
 // then deletes the superseded versions in small steps. Only a write since the previous compaction
 // can have superseded a version, so CompactSome() scans only those writes. The cost thus depends on
 // the number of writes, and not on the size of the store.
-#include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "store/mvcc/store_impl.h"

@@ -1,5 +1,4 @@
 // Implements the methods of ReadView (store.h) for point reads, counts and the event history.
-#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/keys.h"
 #include "base/common/limits.h"

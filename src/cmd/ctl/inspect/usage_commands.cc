@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "base/common/key_schema.h"
-#include "base/common/text.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
