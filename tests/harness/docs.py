@@ -19,6 +19,13 @@ def marked_commands(directory, name):
     return textwrap.dedent(block)
 
 
+def recovery_commands(plan):
+    """Returns the commands in the output of `mainstayctl recover-quorum`."""
+    commands = re.findall(r'(?m)^ {6}.*\n', plan.split('To recover:')[1])
+    assert commands, f'the plan has no commands:\n{plan}'
+    return ''.join(commands)
+
+
 def section_blocks(page, heading, language='sh'):
     """Returns the code blocks in `language` that the section `heading` of docs/`page` contains, in their order."""
     sections = re.split(r'^## ', (ROOT / 'docs' / page).read_text(), flags=re.MULTILINE)

@@ -2,9 +2,9 @@
 import datetime
 
 import yaml
-from tests.harness.docs import section_blocks
+from tests.harness.docs import recovery_commands, section_blocks
 
-from tests.kubeadm.nodes import eventually, require
+from tests.kubeadm.nodes import Node, eventually, require
 from tests.helm.kubernetes_cluster import CHART
 from tests.helm.release import Release
 
@@ -82,22 +82,31 @@ def lost_volume(store):
     assert store.check() == members
 
 
+def _freeze_member(store, ordinal):
+    name = store.get(f'pod {store.pods}-{ordinal}')['spec']['nodeName']
+    node = Node(store.node.work, int(name.removeprefix('node')), store.node.log)
+    # A node sees only its own processes. The brackets keep the pattern from matching this shell.
+    node.sh(f'pkill -STOP -f "name={store.pods}-[{ordinal}] --data-dir"')
+
+
 def lost_quorum(store):
-    """Deletes three of five volumes, compares the two survivors, and continues with one of them."""
+    """Destroys three of five members while the client writes, and continues with the newer survivor."""
     store.scale(5)
     store.check(5)
-    store.stop_writer()
-    eventually(lambda: store.ctl(1, 'get key'))  # This survivor now has all writes.
-    store.scale(0)
-    store.sh('kubectl delete pvc data-store-mainstay-{0,3,4}')
-    store.scale(5)
-    eventually(lambda: require(store.get('pod store-mainstay-1')['status'].get('containerStatuses', [{}])[0].get('started'),
-                               'the survivor does not pass its startup probe'))
-    compare, force = section_blocks(OPERATE, 'Recover from the loss of most volumes')
-    eventually(lambda: require('store-mainstay-2' in store.sh(compare).split('Newest:')[0], 'the other survivor was not compared'))
-    store.sh(force)
-    store.start_writer()
+    # Without pod 4, each quorum includes a survivor, so the newer one holds every acknowledged write.
+    _freeze_member(store, 4)
+    store.await_writes()
+    for ordinal in (0, 3):
+        _freeze_member(store, ordinal)
+    store.sh('kubectl delete pvc data-store-mainstay-{0,3,4} --wait=false; kubectl delete pod store-mainstay-{0,3,4} --grace-period=1')
+
+    def compare():
+        plan = store.sh(*section_blocks(OPERATE, 'Recover from the loss of most volumes'))
+        require(all(f'store-mainstay-{n}' in plan.split('Newest:')[0] for n in (1, 2)), f'a survivor was not compared:\n{plan}')
+        return plan
+    store.sh(recovery_commands(eventually(compare)))
     store.check(5)
+    assert max(int(revision) for _, _, revision in store.acknowledged()) > 10**9, 'the revision was not bumped'
     store.scale(3)
     store.check()
 
@@ -115,7 +124,7 @@ def restore(store):
     store.start_writer()
     members = store.check()
     response = store.ctl(0, 'get too-late')
-    assert 'kvs' not in response and response['header']['revision'] > 10**9, response
+    assert 'kvs' not in response and response['header']['revision'] > late + 10**6, response
     store.sh(*section_blocks(OPERATE, 'Replace a volume'))
     assert store.check() == members
     eventually(lambda: store.ctl(0, 'backup now'))

@@ -5,7 +5,7 @@ import re
 import shlex
 
 import yaml
-from tests.harness.docs import section_blocks
+from tests.harness.docs import recovery_commands, section_blocks
 
 from tests.kubeadm.checks import Split, runs_mainstay
 from tests.kubeadm.cluster import KUBERNETES, MANIFEST, PKI, published_image, substitute
@@ -141,7 +141,7 @@ def founder_window(cluster, checks):
     del checks.workload_pids[first.name]  # The kubelet may have ended the pods that the empty store did not contain.
     listed = eventually(lambda: first.sh('mainstayctl backup list'))
     for directory in re.findall(r'in\s+(\S+)/:[^;]*;\s+members\s+"node1";', listed):
-        first.sh(f'rm -r /mnt/backups/mainstay/{directory}')
+        first.sh(f'mv /mnt/backups/mainstay/{directory} "$(mktemp -d -p /root)"')
 
 
 def _wait_for_archive(node):
@@ -209,25 +209,35 @@ def reset(cluster, checks):
     eventually(lambda: first.sh('mainstayctl backup check'))
 
 
+def _destroy_quorum_during_writes(lost, survivor):
+    """Destroys the two `lost` members while a client writes to the survivor. Returns the acknowledged keys."""
+    # Once one member is gone, no write is acknowledged unless the survivor holds it.
+    _destroy_member(lost[0])
+    loop = 'until [ -e stop-writing ]; do key=/written/$((++n)); mainstayctl put $key value >&2 && echo $key; done'
+    survivor.sh(f'setsid -f flock writing bash -c {shlex.quote(loop)} >acknowledged 2>/var/log/writer.log')
+    eventually(lambda: require(len(survivor.sh('cat acknowledged').split()) >= 20, 'the client cannot write'))
+    _destroy_member(lost[1])
+    return set(survivor.sh('touch stop-writing; flock writing cat acknowledged').split())
+
+
 def quorum_loss(cluster, checks):
-    """Destroys two members. The third must continue with all records, and the other nodes must join it."""
+    """Destroys two members. The third must continue with all acknowledged writes, and the other nodes must join it."""
     *lost, survivor = cluster.nodes
     cluster.route_endpoint_to(survivor)
     _, last_revision = checks.records[checks.write_record(survivor)]
+    acknowledged = _destroy_quorum_during_writes(lost, survivor)
     for node in lost:
-        _destroy_member(node)
         del checks.workload_pids[node.name]
     settings = _backup_variables(survivor)
     survivor.sh(*section_blocks(QUORUM_LOSS, '1. Stop the control plane'))
     plan = survivor.sh(settings + section_blocks(QUORUM_LOSS, '2. Find the newest data')[0])
-    # The controllers write until the quorum is lost, so the archive can have an entry that the survivor lacks.
-    if re.search(r'Newest: +the backup archive', plan):
-        survivor.sh('DATA_DIR=/var/lib/etcd\n' + re.search(r'(?s)Then run:(.*)\n3\. ', plan)[1])
-    else:
-        survivor.sh(*section_blocks(QUORUM_LOSS, '3. Make a cluster of one'))
+    assert f'Newest:  {survivor.name}' in plan, plan
+    survivor.sh('DATA_DIR=/var/lib/etcd\n' + recovery_commands(plan))
     survivor.sh(''.join(section_blocks(QUORUM_LOSS, '4. Start the control plane')))
     cluster.joined, checks.cluster_id, checks.member_ids = [survivor], None, {}
     checks.check_member(survivor)
+    missing = acknowledged - set(eventually(lambda: survivor.sh('mainstayctl get /written/ --prefix --keys-only')).split())
+    assert not missing, f'the recovery has lost these acknowledged writes: {missing}'
     _, revision = checks.records[checks.write_record(survivor)]
     assert revision > last_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
     reset_node, print_join_command = section_blocks(MAINTENANCE, 'Reset a node and join it again')

@@ -99,7 +99,7 @@ std::string BelowList(const Lineages& lineages, std::string_view problem) {
 
 Status MustChoose(const Lineages& candidates, std::string_view why) {
   return FailedPrecondition(BelowList(
-      candidates, fmt::format("{}; choose one with --lineage ID, or remove the directories of "
+      candidates, fmt::format("{}; choose one with --lineage ID, or move away the directories of "
                               "those that are no longer needed",
                               why)));
 }

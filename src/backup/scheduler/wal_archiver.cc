@@ -76,7 +76,7 @@ StatusOr<WalArchiver::Resumed> WalArchiver::Resume(const LogHead& head,
   }
   const uint32_t last_timeline = std::max(end.timeline, leased.timeline);
   if (!from && last_timeline == UINT32_MAX) {
-    return DataLoss(fmt::format("no timeline can follow {}; remove it", end.Text()));
+    return DataLoss(fmt::format("no timeline can follow {}; move it away", end.Text()));
   }
   timeline_ = from ? end.timeline : last_timeline + 1;
   archived_ = from.value_or(ArchivedEnd{head.point, head.auth_enabled});

@@ -551,7 +551,7 @@ void Promoter::WarnIfRemoved() const {
                0) {
       MS_LOG(kError, "the cluster has removed this member before it caught up")
           .Hex("local-member-id", self.member_id.value())
-          .Str("advice", "to join again, empty the data directory and restart");
+          .Str("advice", "to join again, move the data directory aside and restart");
     }
   }
 }

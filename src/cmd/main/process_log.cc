@@ -52,7 +52,7 @@ int LogRemoval(const Status& status, bool served) {
   LogLine(served ? LogLevel::kWarn : LogLevel::kFatal, __FILE__, __LINE__,
           "data-dir used by this member must be removed")
       .Error(Message(status))
-      .Str("advice", "to rejoin, empty the data directory and start with --join");
+      .Str("advice", "to rejoin, move the data directory aside and start with --join");
   FlushLog();
   return served ? 0 : 1;
 }

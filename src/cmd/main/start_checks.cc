@@ -230,7 +230,7 @@ void WarnOfContradictingFlags(const Config& config,
                       member::InitialClusterText(stored),
                       "this is harmless if members were added or removed since the first start. If "
                       "this member should belong to the cluster that the flag names, stop it and "
-                      "empty its data directory, which deletes its data");
+                      "move its data directory aside");
   }
   // Check --initial-cluster-token. The token itself is not stored, but an initial member's ID is a
   // hash of its peer URLs and the token. If that hash differs from the stored ID, the token has

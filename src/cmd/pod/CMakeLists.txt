@@ -1,3 +1,3 @@
 mainstay_library(pod
-  SRCS child_process.cc kubernetes_api.cc pod_command.cc
-  DEPS common env fetch datadir client cli session)
+  SRCS child_process.cc kubernetes_api.cc pod_command.cc volume_notice.cc
+  DEPS common env fetch net transport datadir client cli session utl)

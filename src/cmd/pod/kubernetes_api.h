@@ -19,7 +19,7 @@ namespace mainstay::cmd {
 
 struct ClusterRecord {
   uint64_t cluster_id = 0;   // 0 if there is no record.
-  std::string forced_pod{};  // The pod that the operator wants to start with --force-new-cluster.
+  std::string forced_pod{};  // The pod from which the operator wants to recover the quorum.
 };
 
 struct KubernetesApi {

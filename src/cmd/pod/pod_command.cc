@@ -22,9 +22,12 @@
 #include "base/env/random.h"
 #include "cmd/pod/child_process.h"
 #include "cmd/pod/kubernetes_api.h"
+#include "cmd/pod/volume_notice.h"
 #include "cmd/session/session.h"
+#include "cmd/utl/local_snapshot.h"
+#include "cmd/utl/stopped_member.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/split_marks.h"
+#include "member/datadir/initial_cluster.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -38,6 +41,8 @@ constexpr std::chrono::seconds kRetryPause(1);
 constexpr std::chrono::seconds kRepeatedWarningWindow(30);
 // How long a terminating pod tries to learn the StatefulSet's size, and to remove surplus members.
 constexpr std::chrono::seconds kSizeWaitMax(10), kShrinkWaitMax(60);
+
+constexpr char kRunbook[] = "docs/kubernetes/helm-operations.md";
 
 std::atomic<bool> g_terminating{false};
 
@@ -64,7 +69,11 @@ Status RenameDurably(const std::string& from, const std::string& to) {
 
 class Pod {
  public:
-  Pod(const Invocation& in, const Session& session, const std::string& stateful_set, int ordinal)
+  Pod(const Invocation& in,
+      const Session& session,
+      const std::string& stateful_set,
+      int ordinal,
+      StatusOr<std::unique_ptr<ScratchDir>> scratch)
       : flags_(in.flags),
         command_(in.args),
         session_(session),
@@ -72,6 +81,7 @@ class Pod {
         ordinal_(ordinal),
         data_dir_(flags_.String("volume") + "/data"),
         new_dir_(data_dir_ + ".new"),
+        scratch_(std::move(scratch)),
         api_{flags_.String("kubernetes-url"), flags_.String("service-account-dir"), stateful_set,
              std::chrono::ceil<std::chrono::milliseconds>(flags_.Duration("command-timeout"))} {}
 
@@ -85,13 +95,13 @@ class Pod {
       std::this_thread::sleep_for(kRetryPause);
     }
     MS_RETURN_IF_ERROR(flags.status());
+    notice_.reset();
     for (const int signal : {SIGTERM, SIGINT}) {
       std::signal(signal, [](int) { g_terminating.store(true); });
     }
-    ChildProcess server;
-    MS_RETURN_IF_ERROR(server.Start(ServerCommand(data_dir_, *flags)));
+    MS_RETURN_IF_ERROR(server_.Start(ServerCommand(data_dir_, *flags)));
     bool removed = false;
-    while (!removed && AwaitNextCheck(server)) {
+    while (!removed && AwaitNextCheck()) {
       const Status status = Reconcile();
       if (absl::IsAborted(status)) {
         return status;
@@ -100,13 +110,13 @@ class Pod {
       removed = own_client_ == nullptr && !g_terminating.load() && WasRemoved();
     }
     if (g_terminating.load()) {
-      ShrinkBeforeStop(server);
-      const int code = server.Stop();
+      ShrinkBeforeStop();
+      const int code = server_.Stop();
       return code == 128 + SIGTERM ? kExitOk : code;
     }
-    const int code = server.Stop();
+    const int code = server_.Stop();
     if (removed || (code <= kExitError && WasRemoved())) {
-      MS_RETURN_IF_ERROR(MoveDataAside());
+      MS_RETURN_IF_ERROR(MoveDataAside(".removed"));
     }
     return code;
   }
@@ -172,6 +182,12 @@ class Pod {
     return list;
   }
 
+  // Returns the member list as another pod reports it, which proves a quorum.
+  StatusOr<MemberList> ListOtherPods() const {
+    std::unique_ptr<client::Client> client;
+    return ListMembers(OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), client);
+  }
+
   void Warn(const char* message, const Status& status) {
     if (!status.ok() && warnings_.Allow(SystemClock().Now())) {
       MS_LOG(kWarn, message).Error(Message(status));
@@ -210,7 +226,11 @@ class Pod {
     const StatusOr<ClusterRecord> record = api_.ReadRecord();
     member::Options member;
     member.data_dir = data_dir_;
-    if (member::HasMember(PosixFileSystem(), member)) {
+    const bool has_data = member::HasMember(PosixFileSystem(), member);
+    if (record.ok() && record->cluster_id == 0 && ordinal_ != 0 && notice_ == nullptr) {
+      MS_ASSIGN_OR_RETURN(notice_, VolumeNotice::Serve(Url("peer-url", ordinal_), !has_data));
+    }
+    if (has_data) {
       MS_RETURN_IF_ERROR(CheckNoRestoreIsPending(record));
       Warn("starting without the cluster record", record.status());
       return FlagsWithData(record.value_or(ClusterRecord()));
@@ -221,6 +241,7 @@ class Pod {
       return Unavailable(fmt::format("the StatefulSet has only {} replicas", replicas));
     }
     if (record->cluster_id == 0 && ordinal_ == 0 && !AnyOtherResponds(replicas)) {
+      MS_RETURN_IF_ERROR(CheckPodsAreEmpty(replicas));
       if (const Status status = CreateCluster(); !status.ok()) {
         return Annotate(absl::StatusCode::kAborted, status, "cannot create the cluster: ");
       }
@@ -228,10 +249,38 @@ class Pod {
                !ids.ok() || ids->cluster.value() != record->cluster_id) {
       return FlagsWithoutData(*record, replicas);
     }
-    // This start or an interrupted one has created the cluster and its record.
-    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(data_dir_ + "/member"));
+    return UseNewDirectory();
+  }
+
+  // Switches to the cluster that this start or an interrupted one has prepared in `new_dir_`.
+  StatusOr<Words> UseNewDirectory() const {
+    if (PosixFileSystem().Exists(data_dir_)) {
+      MS_RETURN_IF_ERROR(MoveDataAside(".before"));
+    }
     MS_RETURN_IF_ERROR(RenameDurably(new_dir_, data_dir_));
-    return FlagsWithData({});
+    return JoinFlags(OtherEndpoints(ordinal_));
+  }
+
+  // Returns Unavailable unless a majority of the pods, including pod 0 itself, say that they are
+  // empty, and the rest is silent.
+  Status CheckPodsAreEmpty(int replicas) const {
+    int empty = 1;
+    for (int ordinal = 1; ordinal < replicas; ++ordinal) {
+      const StatusOr<bool> is_empty =
+          VolumeNotice::SaysEmpty(Url("peer-url", ordinal), api_.timeout);
+      if (is_empty.ok() && !*is_empty) {
+        return Unavailable(fmt::format(
+            "no cluster is created, because pod {} may have data; read its log", ordinal));
+      }
+      empty += is_empty.ok() ? 1 : 0;
+    }
+    if (empty < membership::QuorumOf(replicas)) {
+      return Unavailable(
+          fmt::format("only {} of {} pods say that they are empty, and a new cluster needs a "
+                      "majority; start the other pods",
+                      empty, replicas));
+    }
+    return absl::OkStatus();
   }
 
   // Returns Unavailable if a restore is requested and the record is known to be missing. An old
@@ -242,33 +291,75 @@ class Pod {
     }
     return Unavailable(fmt::format(
         "this volume has data, but a restore is requested and the ConfigMap {} does not exist; to "
-        "restore, delete this pod and its PersistentVolumeClaim; to keep the data, unset "
-        "restore.from and delete all pods",
-        api_.RecordName()));
+        "keep the data, unset restore.from and restart all pods; to restore, set the volumes aside "
+        "as {} shows",
+        api_.RecordName(), kRunbook));
   }
 
-  // Returns Aborted if the volume and the record belong to different clusters.
-  Status CheckVolumeMatches(const ClusterRecord& record) const {
+  // Stops the server and returns Aborted if the volume and the record belong to different clusters.
+  Status CheckVolumeMatches(const ClusterRecord& record) {
     const auto ids = IdentityIn(data_dir_);
     if (!ids.ok() || record.cluster_id == 0 || record.cluster_id == ids->cluster.value()) {
       return absl::OkStatus();
     }
-    return absl::AbortedError(
-        fmt::format("this volume belongs to cluster {:x}, but the ConfigMap {} names cluster {:x}; "
-                    "to join that cluster, delete this pod and its PersistentVolumeClaim",
-                    ids->cluster.value(), api_.RecordName(), record.cluster_id));
+    server_.Stop();
+    return absl::AbortedError(fmt::format(
+        "this volume belongs to cluster {:x} ({}), but the ConfigMap {} names cluster {:x} ({}); "
+        "both keep their data, and {} shows how to choose one",
+        ids->cluster.value(), DescribeVolume(), api_.RecordName(), record.cluster_id,
+        DescribeCluster(record.cluster_id), kRunbook));
   }
 
-  StatusOr<Words> FlagsWithData(const ClusterRecord& record) const {
+  // Returns the revision of the data on the volume, or the reason why it is unknown.
+  std::string DescribeVolume() const {
+    const StatusOr<StoppedMemberState> state =
+        scratch_.ok()
+            ? InspectStoppedMember({data_dir_ + "/member"}, "", (*scratch_)->path() + "/copy")
+            : scratch_.status();
+    return state.ok() ? fmt::format("at revision {}", state->revision)
+                      : std::string(Message(state.status()));
+  }
+
+  // Returns the revision of the cluster `id` as another pod reports it, or says that none does.
+  std::string DescribeCluster(uint64_t id) const {
+    const auto client = client::Client::Create(
+        OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), api_.timeout);
+    const StatusOr<pb::StatusResponse> status = client.ok() ? (*client)->Status() : client.status();
+    return status.ok() && status->header().cluster_id() == id
+               ? fmt::format("at revision {}", status->header().revision())
+               : "which does not respond";
+  }
+
+  StatusOr<Words> FlagsWithData(const ClusterRecord& record) {
     MS_RETURN_IF_ERROR(CheckVolumeMatches(record));
-    if (record.forced_pod == name_) {
-      // The annotation is never left over, so the server must obey even if its last start was forced.
-      MS_RETURN_IF_ERROR(
-          PosixFileSystem().RemoveTree(data_dir_ + "/member" + member::kForceUsedFile));
-      MS_RETURN_IF_ERROR(api_.ClearForcedPod());
-      return Words{"--force-new-cluster"};
+    // An interrupted recovery leaves a copy that has never served. No later start may use it.
+    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(new_dir_));
+    if (record.forced_pod != name_ || ListOtherPods().ok()) {
+      return JoinFlags(OtherEndpoints(ordinal_));
     }
-    return JoinFlags(OtherEndpoints(ordinal_));
+    if (const Status status = RecoverQuorum(record); !status.ok()) {
+      return Annotate(absl::StatusCode::kAborted, status, "cannot recover from this volume: ");
+    }
+    MS_RETURN_IF_ERROR(api_.ClearForcedPod());
+    return UseNewDirectory();
+  }
+
+  // Restores the member's store and whole log to `new_dir_`, as a cluster of one. The cluster ID
+  // stays, so the record remains true, and other survivors find that they were removed.
+  Status RecoverQuorum(const ClusterRecord& record) const {
+    MS_RETURN_IF_ERROR(scratch_.status());
+    member::RestoreOptions options;
+    options.snapshot = (*scratch_)->path() + "/snapshot.db";
+    options.bump_revision = kRecoveryRevisionBump;
+    options.cluster_id = record.cluster_id;
+    options.member.name = name_;
+    options.member.data_dir = new_dir_;
+    options.member.initial_cluster = member::InitialMembers({{name_, {Url("peer-url", ordinal_)}}});
+    // The random token gives the member an ID that no old member knows.
+    options.member.initial_cluster_token = fmt::format("{:x}", SystemRandom().Next64());
+    MS_RETURN_IF_ERROR(ConvertToSnapshot(data_dir_, "", options.snapshot));
+    MS_RETURN_IF_ERROR(RestoreFrom(data_dir_, options));
+    return PosixFileSystem().Remove(options.snapshot);
   }
 
   StatusOr<Words> FlagsWithoutData(const ClusterRecord& record, int replicas) const {
@@ -280,9 +371,8 @@ class Pod {
           Message(list.status()),
           record.cluster_id == 0
               ? "pod 0 creates the cluster, so read its log"
-              : fmt::format("no new cluster is created while the ConfigMap {} exists. See "
-                            "docs/kubernetes/helm-operations.md",
-                            api_.RecordName())));
+              : fmt::format("no new cluster is created while the ConfigMap {} exists. See {}",
+                            api_.RecordName(), kRunbook)));
     }
     if (record.cluster_id != 0 && record.cluster_id != list->header().cluster_id()) {
       return Unavailable("a member of another cluster has responded; DNS may be out of date");
@@ -377,9 +467,9 @@ class Pod {
   // ---- While the member runs
 
   // Waits for --check-every. Returns false as soon as the server has ended or the pod terminates.
-  bool AwaitNextCheck(ChildProcess& server) const {
+  bool AwaitNextCheck() {
     const MonoTime end = SystemClock().Now() + flags_.Duration("check-every");
-    while (server.IsRunning() && !g_terminating.load()) {
+    while (server_.IsRunning() && !g_terminating.load()) {
       if (SystemClock().Now() >= end) {
         return true;
       }
@@ -426,7 +516,7 @@ class Pod {
   }
 
   // Keeps the server running until the surplus members are removed, which may need its vote.
-  void ShrinkBeforeStop(ChildProcess& server) {
+  void ShrinkBeforeStop() {
     const MonoTime began = SystemClock().Now();
     bool shrinks = false;
     Status status;
@@ -434,7 +524,7 @@ class Pod {
       const StatusOr<int> replicas = api_.Replicas();
       status = replicas.status();
       // The StatefulSet and the permission to read it are gone after `helm uninstall`.
-      if (!server.IsRunning() || (status.ok() ? *replicas == 0 : !absl::IsUnavailable(status))) {
+      if (!server_.IsRunning() || (status.ok() ? *replicas == 0 : !absl::IsUnavailable(status))) {
         return;
       }
       if (status.ok()) {
@@ -458,19 +548,19 @@ class Pod {
     if (!ids.ok()) {
       return false;
     }
-    std::unique_ptr<client::Client> client;
-    const auto list =
-        ListMembers(OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), client);
+    const StatusOr<MemberList> list = ListOtherPods();
     return list.ok() && list->header().cluster_id() == ids->cluster.value() &&
            std::ranges::count(list->members(), ids->member.value(), &pb::Member::id) == 0;
   }
 
-  Status MoveDataAside() const {
-    const std::string aside = data_dir_ + ".removed";
-    MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(aside));
+  // Appends `suffix` to the data directory's name, and a number if that name is taken.
+  Status MoveDataAside(const char* suffix) const {
+    std::string aside = data_dir_ + suffix;
+    for (int number = 2; PosixFileSystem().Exists(aside); ++number) {
+      aside = fmt::format("{}{}-{}", data_dir_, suffix, number);
+    }
     MS_RETURN_IF_ERROR(RenameDurably(data_dir_, aside));
-    MS_LOG(kWarn, "moved the data of a removed member aside; the pod joins at its next start")
-        .Str("path", aside);
+    MS_LOG(kWarn, "moved the data of this pod's former member aside").Str("path", aside);
     return absl::OkStatus();
   }
 
@@ -480,8 +570,11 @@ class Pod {
   const std::string name_;
   const int ordinal_;
   const std::string data_dir_, new_dir_;
+  const StatusOr<std::unique_ptr<ScratchDir>> scratch_;  // An ordinary start does not need it.
   const KubernetesApi api_;
+  std::unique_ptr<VolumeNotice> notice_;  // Set while the pod waits for pod 0 to create a cluster.
   std::unique_ptr<client::Client> own_client_;  // Null while the own member reports no quorum.
+  ChildProcess server_;
   bool authentication_checked_ = false;
   LogLimit warnings_{kRepeatedWarningWindow};
 };
@@ -502,6 +595,7 @@ int RunPod(Invocation& in) {
   if (in.args.empty() || in.flags.String("volume").empty()) {
     return Fail(kExitBadArguments, "run-pod needs --volume, and the server's command after --");
   }
+  auto scratch = ScratchDir::Make("");  // This forks, so it must precede gRPC's threads.
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
   // The server reads only one line of --join-credentials-file, so no pod could join the first one.
@@ -510,7 +604,8 @@ int RunPod(Invocation& in) {
                 "the password contains a line break; create its Secret again without one");
   }
   SetLogFormat(LogFormat::kJson);
-  const StatusOr<int> code = Pod(in, session, name.substr(0, dash), ordinal).Run();
+  const StatusOr<int> code =
+      Pod(in, session, name.substr(0, dash), ordinal, std::move(scratch)).Run();
   return code.ok() ? *code : Fail(kExitError, Message(code.status()));
 }
 

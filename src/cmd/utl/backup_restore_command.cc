@@ -111,8 +111,8 @@ Status CheckStartIsUnused(const backup::Catalog& catalog,
   }
   return FailedPrecondition(fmt::format(
       "the plan starts at revision {}, but a cluster has already reached revision {}. If that "
-      "is the restored cluster and it is running, start this member with an empty data "
-      "directory and --initial-cluster-state existing. To restore again, make a new plan",
+      "is the restored cluster and it is running, move this member's data aside and "
+      "start it with --initial-cluster-state existing. To restore again, make a new plan",
       start, highest));
 }
 

@@ -21,7 +21,6 @@
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/initial_cluster.h"
-#include "member/datadir/lineage_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/restore.h"
 #include "member/takeover/export.h"
@@ -127,16 +126,7 @@ Status Restore(const Invocation& in) {
       return ConvertToSnapshot(in.args[0], in.flags.String("source-wal-dir"), options.snapshot);
     };
   }
-  if (const std::optional<MemberDirectory> source = FindMemberDirectory(in.args[0])) {
-    // The parent lineage lets the source's former peers recognize the restored cluster.
-    const auto stored = member::ReadLineage(PosixFileSystem(), source->path);
-    if (!stored.ok()) {
-      MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(stored.status()));
-    }
-    options.parent_lineage =
-        stored.value_or(std::nullopt).value_or(member::StoredLineage()).lineage.id;
-  }
-  MS_RETURN_IF_ERROR(member::RestoreMember(PosixFileSystem(), OpenStore, options));
+  MS_RETURN_IF_ERROR(RestoreFrom(in.args[0], options));
   if (options.bump_revision == 0) {
     WarnIfKubernetesNeedsBump(options.snapshot);
   }
@@ -229,7 +219,8 @@ Status RepairLog(const member::Options& options, bool dry_run) {
   }
   fmt::print("The member can start. {}\n",
              plan.has_other_voters
-                 ? "It votes again when it has caught up with a leader, or with --force-vote."
+                 ? "It votes again when it has caught up with a leader. If none can be elected, "
+                   "run `mainstayctl recover-quorum`."
                  : "Lost revisions will be used again: restart clients that cache or watch.");
   return absl::OkStatus();
 }

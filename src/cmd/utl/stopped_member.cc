@@ -39,6 +39,7 @@ constexpr size_t kCopyChunkBytes = 1 << 20;
 struct StoreAndLog {
   std::unique_ptr<backend::Backend> store;
   wal::Contents log;
+  bool log_incomplete = false;
 };
 
 std::string EtcdDatabaseIn(const std::string& member_dir) {
@@ -110,9 +111,7 @@ StatusOr<StoreAndLog> ReadMainstayMember(const std::string& member_dir,
                     "; use the directory of another member, or run `mainstayutl log repair` to "
                     "continue without the lost entries");
   }
-  if (dir.log_incomplete) {
-    MS_LOG(kWarn, "this member has lost entries of its WAL, so acknowledged writes may be missing");
-  }
+  out.log_incomplete = dir.log_incomplete;
   out.log = std::move(plan.kept);
   return out;
 }
@@ -147,6 +146,9 @@ StatusOr<StoreAndLog> ReadEtcdMember(const std::string& member_dir,
 }
 
 Status ReplayAndExport(StoreAndLog member, const std::string& output) {
+  if (member.log_incomplete) {
+    MS_LOG(kWarn, "this member has lost entries of its WAL, so acknowledged writes may be missing");
+  }
   MS_ASSIGN_OR_RETURN(const auto replay,
                       backup::Replay::Open(backup::SystemEnvironment(), std::move(member.store)));
   const std::vector<raft::Entry>& entries = member.log.entries;
@@ -259,6 +261,19 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
   });
 }
 
+Status RestoreFrom(const std::string& source, member::RestoreOptions options) {
+  if (const std::optional<MemberDirectory> directory = FindMemberDirectory(source)) {
+    const auto stored = member::ReadLineage(PosixFileSystem(), directory->path);
+    if (!stored.ok()) {
+      MS_LOG(kWarn, "ignoring an unreadable lineage file").Error(Message(stored.status()));
+    } else if (stored->has_value()) {
+      options.parent_lineage = (*stored)->lineage.id;
+    }
+  }
+  const auto open_store = [](const std::string& dir) { return backend::OpenRocks(dir, {}); };
+  return member::RestoreMember(PosixFileSystem(), open_store, options);
+}
+
 StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
                                                   const std::string& wal_dir,
                                                   const std::string& work_dir) {
@@ -271,7 +286,8 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
              .cluster = log.metadata.cluster.value(),
              .commit_index = std::max(log.hard_state.commit, replay->applied()).value(),
              .last_term = log.snapshot.term.value(),
-             .members = *replay->members()};
+             .members = *replay->members(),
+             .log_incomplete = read.log_incomplete};
     const auto apply = [&](const raft::Entry& entry) -> Status {
       MS_RETURN_IF_ERROR(replay->Apply(entry));
       state.last_term = entry.term.value();

@@ -15,6 +15,7 @@
 #include <string>
 
 #include "base/common/status.h"
+#include "member/datadir/restore.h"
 #include "store/membership/cluster.h"
 
 namespace mainstay::cmd {
@@ -42,6 +43,13 @@ Status SnapshotStoppedMember(const MemberDirectory& member,
                              const std::string& wal_dir,
                              const std::string& output);
 
+// How far a recovery from a lost quorum raises the revision, so that no revision is used twice.
+inline constexpr uint64_t kRecoveryRevisionBump = 1'000'000'000;
+
+// Calls member::RestoreMember() on the real disk. If `source` is a data directory, its lineage
+// becomes the parent, by which its former peers recognize the restored cluster.
+Status RestoreFrom(const std::string& source, member::RestoreOptions options);
+
 // Who a stopped member is, and how far its Raft log reaches.
 struct StoppedMemberState {
   uint64_t member = 0, cluster = 0;
@@ -49,6 +57,7 @@ struct StoppedMemberState {
   uint64_t commit_index = 0, last_term = 0, last_index = 0;
   int64_t revision = 0;  // The revision after the last entry.
   membership::View members{};
+  bool log_incomplete = false;  // True if the member knows that it has lost entries.
 };
 // Returns the state of the member. It uses the new directory `work_dir` for temporary files.
 // `wal_dir` and the errors are as for SnapshotStoppedMember().

@@ -129,11 +129,14 @@ class PodTest(TestCase):
         members = self.scale(3)
         self.ctl(0, 'put', 'key', 'kept')
 
-        # Pod 0 has lost its volume, and is alone.
+        # Pod 0 has lost its volume, and is alone. The record is then lost too.
         self.stop_all()
         self.erase(0)
         self.api.replicas = 3
         self.wait_for_log(0, 'no new cluster is created while the ConfigMap store-cluster exists')
+        self.stop_all()
+        self.api.record, self.api.replicas = None, 3
+        self.launch(0).expect_log('only 1 of 3 pods say that they are empty')
         self.flags = ['--command-timeout=10s']  # Pod 1 has only one termination in which to shrink the cluster below.
         self.assertEqual(self.scale(3), members)
         self.flags = []
@@ -145,16 +148,21 @@ class PodTest(TestCase):
         self.scale(1)
         self.scale(3)
         self.assert_value(2, 'kept')
-        self.assertTrue((self.work / '2/data.removed/member').exists())
 
-        # Only pod 1 survives. No quorum can form, so the annotation stays until pod 1 uses it.
+        # The cluster continues from pod 1. No quorum can form, so the annotation stays until pod 1 uses it.
         self.stop_all()
-        self.erase(0, 2)
+        self.erase(0)
         self.api.record = self.api.record | {'metadata': {'annotations': {'force-new-cluster': 'store-1'}}}
-        self.flags = ['--command-timeout=30s']  # The pod reads the annotation only once.
-        self.scale(2)
+        self.api.replicas = 3
+        self.flags = ['--command-timeout=10s']  # The pod reads the annotation only once.
+        self.wait(lambda: self.try_ctl(1, 'get', 'key'), [1])
+        self.flags = []
+        self.scale(3)
         self.assert_value(0, 'kept')
+        self.assertGreater(json.loads(self.ctl(0, 'get', 'key', '-w=json'))['header']['revision'], 10**9)
         self.assertNotIn('metadata', self.api.record)
+        for old in ('1/data.before', '2/data.removed', '2/data.removed-2'):
+            self.assertTrue((self.work / old / 'member').exists(), old)
 
     def test_only_a_pod_without_data_needs_the_api(self):
         self.api.down = True
@@ -202,8 +210,10 @@ class PodTest(TestCase):
         self.wait_for_log(1, 'this volume has data, but a restore is requested')
         self.flags.pop()
         self.assertNotIn(READY, self.pods[1].log())
+        self.wait_for_log(0, 'pod 1 may have data')
+        self.api.replicas = 1
         self.wait(lambda: self.api.record, [0])
-        self.pods[1].expect_log('this volume belongs to cluster')
+        self.pods[1].expect_log('(at revision 2), but the ConfigMap')
         self.scale(1)
         self.assert_value(0, 'saved')
         self.assertTrue((self.work / '1/data/member').exists())

@@ -1,10 +1,12 @@
 """Tests `mainstayctl recover-quorum`, by following the steps that it prints."""
 import os
 import re
+import shutil
 import subprocess
 
 from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
 from tests.harness.backups import BackupCluster
+from tests.harness.docs import recovery_commands
 
 WRITES = {f'k{i}': 'v' for i in range(20)}
 
@@ -24,16 +26,17 @@ class QuorumLossTest(FastTestCase):
         self.assertEqual((done.returncode, done.stdout), (1, ''))
 
     def follow(self, plan, first):
-        """Performs the steps 1 to 3 of the plan on the member `first`."""
+        """Performs the steps 1 to 3 of the plan on the member `first`. Returns the log of the commands."""
         for member in first.cluster.members:
             member.stop()
         variables = {'DATA_DIR': first.dir, 'NAME': first.name, 'PEER_URL': first.peer_url}
-        commands = ''.join(re.findall(r'(?m)^ {6}.*\n', plan.split('To recover:')[1]))
-        done = subprocess.run(['sh', '-ec', commands], capture_output=True, text=True, timeout=TIMEOUT_S, env={
+        done = subprocess.run(['sh', '-ec', recovery_commands(plan)], capture_output=True, text=True, timeout=TIMEOUT_S, env={
             'PATH': f'{binary("")}:{os.defpath}', **{name: value for name, value in variables.items() if name in plan}})
         self.assertEqual(done.returncode, 0, plan + done.stderr)
         self.assertTrue(list(first.dir.glob('member.before-*/wal/*.wal')))
-        first.start(*re.findall(r'Start \w+ with (--[\w-]+)', plan))
+        first.start()
+        self.assertGreater(first.metric('etcd_debugging_mvcc_current_revision'), 10**6)
+        return done.stderr
 
     def test_the_newest_survivor_is_found_and_the_cluster_regrows(self):
         leader, behind, newest, *others = self.cluster(5).start()
@@ -49,6 +52,7 @@ class QuorumLossTest(FastTestCase):
         behind.ctl('endpoint', 'status')
         plan = self.plan([behind])
         self.assertRegex(plan, rf'(?s)\n{behind.name} [^\n]* 2\d\n.*Newest:  {newest.name}')
+        self.assertIn(f'force-new-cluster={newest.name}', self.plan([behind], '--helm'))
         self.follow(plan, newest)
         behind.dir.rename(behind.dir.with_suffix('.old'))
         behind.start(re.search(r'--join=\S+', plan)[0])
@@ -69,6 +73,29 @@ class QuorumLossTest(FastTestCase):
         self.follow(self.plan([leader], '--user=root:secret'), leader)
         leader.log_in()
         self.assertEqual(leader.contents(), {'last': 'v'})
+
+    def test_survivors_that_have_all_lost_entries_are_recovered_with_a_warning(self):
+        members = self.cluster(3).start()
+        members[0].put(WRITES)
+        for member in members:
+            member.contents()
+        for member in members:
+            member.stop()
+            shutil.rmtree(member.dir / 'member/wal')
+            self.assertIn('recover-quorum', run('mainstayutl', 'log', 'repair', '--data-dir', member.dir).stdout)
+        plan = self.plan(members, *(member.dir for member in members))
+        self.assertEqual(plan.count('has lost entries of its WAL'), 3, plan)
+        newest, = (member for member in members if f'Newest:  {member.name}' in plan)
+        self.assertIn('acknowledged writes may be missing', self.follow(plan, newest))
+        self.assertEqual(newest.contents(), WRITES)
+
+    def test_a_learner_that_remembers_a_leader_is_no_quorum(self):
+        voter, learner = self.cluster(2).members
+        voter.start(f'--initial-cluster={voter.name}={voter.peer_url}')
+        voter.call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
+        learner.start('--initial-cluster-state=existing')
+        voter.kill()
+        self.follow(self.plan([learner], '--dial-timeout=2s'), learner)
 
     def test_a_longer_log_of_an_earlier_term_is_not_the_newest(self):
         cluster = self.cluster(4, '--election-timeout=3000')

@@ -99,8 +99,8 @@ class WaitingForPeersTest(FastTestCase):
         self.assertEqual(line['remote-peer-urls'], absent.peer_url)
         line = member.wait_for_entry('there is no leader, and a peer belongs to another cluster')
         self.assertEqual(line['remote-peer-name'], 'm2')
-        self.assertIn('empty its data directory', line['advice'])
-        self.assertIn('empty its data directory', foreign.wait_for_entry('request cluster ID mismatch')['advice'])
+        self.assertIn('move its data directory aside', line['advice'])
+        self.assertIn('move its data directory aside', foreign.wait_for_entry('request cluster ID mismatch')['advice'])
         absent.start()
         self.assertEqual(member.wait_for_entry('peer became active')['peer-name'], 'm3')
 

@@ -23,13 +23,35 @@ uint64_t FirstIdOrZero(const std::set<uint64_t>& ids) {
   return ids.empty() ? 0 : *ids.begin();
 }
 
-EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
-  const std::chrono::nanoseconds timeout =
-      session.dial_timeout().count() > 0 ? session.dial_timeout() : kIdentityTimeout;
+std::chrono::nanoseconds IdentityTimeout(const Session& session) {
+  return session.dial_timeout().count() > 0 ? session.dial_timeout() : kIdentityTimeout;
+}
+
+client::Options QuietOptionsFor(const Session& session, const std::string& endpoint) {
   client::Options options = session.options();
   options.endpoints = {endpoint};
   options.on_unreachable = nullptr;
   options.on_no_response = nullptr;
+  return options;
+}
+
+StatusOr<transport::UrlResponse> GetEndpointPage(const Session& session,
+                                                 const std::string& endpoint,
+                                                 const char* path) {
+  const client::TlsOptions& tls = session.options().tls;
+  return transport::CallUrl(client::RouteTo(QuietOptionsFor(session, endpoint), endpoint).url,
+                            {.path = path},
+                            {.cert_file = tls.cert_file,
+                             .key_file = tls.key_file,
+                             .ca_file = tls.ca_file,
+                             .server_name = tls.server_name,
+                             .skip_verify = tls.skip_verify},
+                            IdentityTimeout(session));
+}
+
+EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
+  const std::chrono::nanoseconds timeout = IdentityTimeout(session);
+  client::Options options = QuietOptionsFor(session, endpoint);
   EndpointFacts facts;
   facts.identity.place = endpoint;
   facts.status = client::ProbeEndpoint(options, endpoint, timeout);
@@ -45,19 +67,10 @@ EndpointFacts AskEndpoint(const Session& session, const std::string& endpoint) {
     facts.members =
         (*client)->MemberList(/*linearizable=*/false, {timeout}).value_or(pb::MemberListResponse());
   }
-  const client::TlsOptions& tls = options.tls;
-  const auto page = transport::CallUrl(client::RouteTo(options, endpoint).url, {.path = "/metrics"},
-                                       {.cert_file = tls.cert_file,
-                                        .key_file = tls.key_file,
-                                        .ca_file = tls.ca_file,
-                                        .server_name = tls.server_name,
-                                        .skip_verify = tls.skip_verify},
-                                       timeout);
+  const auto page = GetEndpointPage(session, endpoint, "/metrics");
   if (page.ok() && page->response.status == kHttpOk) {
     facts.metrics.lines = Split(page->response.body, '\n');
   }
-  // The probe can also fail before the member looks for a leader.
-  facts.has_leader = facts.metrics.Value("etcd_server_has_leader").value_or(facts.has_leader) != 0;
   facts.identity.lineage = FirstIdOrZero(facts.metrics.Ids("mainstay_history_info", "history_id"));
   facts.identity.member = FirstIdOrZero(facts.metrics.Ids("etcd_server_id", "server_id"));
   if (facts.status.ok()) {
@@ -105,6 +118,19 @@ std::vector<EndpointFacts> AskEndpoints(const Session& session,
     }
   }
   return all;
+}
+
+bool ProvesQuorum(const Session& session, const std::string& endpoint) {
+  // This page needs no login, and a learner serves it too.
+  const auto page = GetEndpointPage(session, endpoint, "/readyz/linearizable_read");
+  const int status = page.ok() ? page->response.status : 0;
+  if (status == kHttpOk || status == kHttpUnavailable) {
+    return status == kHttpOk;
+  }
+  // The endpoint may serve only gRPC.
+  const std::chrono::nanoseconds timeout = IdentityTimeout(session);
+  const auto client = client::Client::Create(QuietOptionsFor(session, endpoint), timeout);
+  return client.ok() && (*client)->MemberList(/*linearizable=*/true, {timeout}).ok();
 }
 
 Status CheckSameLineage(const std::vector<MemberIdentity>& members) {

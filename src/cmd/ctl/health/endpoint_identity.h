@@ -42,7 +42,7 @@ struct EndpointFacts {
   MemberIdentity identity;
   MetricsPage metrics;  // Empty if the endpoint serves no HTTP.
   StatusOr<pb::StatusResponse> status;
-  // True if the member has a leader. This is known even if the member refuses to show its status.
+  // True if the member remembers a leader, which may be long gone. See ProvesQuorum().
   bool has_leader = false;
   pb::MemberListResponse members;  // Empty if the member refuses to list them.
 };
@@ -50,6 +50,9 @@ struct EndpointFacts {
 // Asks the endpoints in parallel. Returns their facts in the order of the set.
 std::vector<EndpointFacts> AskEndpoints(const Session& session,
                                         const std::set<std::string>& endpoints);
+
+// Returns true if a linearizable read succeeds at `endpoint`.
+bool ProvesQuorum(const Session& session, const std::string& endpoint);
 
 // Returns FailedPrecondition if the members have different cluster IDs or lineage IDs. The message
 // names the IDs of each member.

@@ -4,12 +4,16 @@
 
 #include <algorithm>
 
+#include "base/common/coding.h"
 #include "base/common/text.h"
+#include "base/common/url.h"
 #include "client/probe.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/recovery/survivors.h"
 #include "cmd/utl/snapshot_source.h"
+#include "cmd/utl/stopped_member.h"
+#include "store/snapshot/bolt_reader.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -20,8 +24,24 @@ struct ArchiveEnd {
   uint64_t lineage = 0, index = 0;
   int64_t revision = 0, highest_revision = 0;
   WallTime last_written{0};
-  std::string doubt{};  // See backup::Rebuilt.
+  std::string doubt{};     // See backup::Rebuilt.
+  bool is_newest = false;  // True if it has committed entries that the newest survivor lacks.
 };
+
+// Returns the term of the last entry that the snapshot file contains.
+StatusOr<uint64_t> TermOfSnapshot(const std::string& path) {
+  MS_ASSIGN_OR_RETURN(const auto file, PosixFileSystem().Open(path, OpenMode::kRead));
+  MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
+  StatusOr<uint64_t> term = DataLoss("the backup records no Raft term");
+  const auto find = [&term](std::string_view bucket, std::string_view key, std::string_view value) {
+    if (bucket == "meta" && key == "term" && value.size() == sizeof(uint64_t)) {
+      term = LoadBE64(value.data());
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); }, find, "key"));
+  return term;
+}
 
 // Reads the end of the archive. If it is ahead of the survivors, also proves that it can be
 // restored.
@@ -67,6 +87,10 @@ StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
     end.index = rebuilt.index;
     end.revision = rebuilt.revision;
     end.doubt = rebuilt.doubt;
+    // By Raft's election rule, a log that does not end before a committed entry contains it.
+    MS_ASSIGN_OR_RETURN(const uint64_t term, TermOfSnapshot(scratch + "/archive.db"));
+    end.is_newest = end.index > survivors.CommitIndex() &&
+                    survivors.Newest().last_entry < std::pair(term, end.index);
   }
   return end;
 }
@@ -80,7 +104,7 @@ class RecoveryPlan {
         first_(survivors.Newest()),
         name_(survivors.Name(first_.identity.member)),
         archive_(std::move(archive)),
-        from_archive_(archive_ && archive_->index > survivors.CommitIndex()) {}
+        from_archive_(archive_ && archive_->is_newest) {}
 
   StatusOr<std::string> Text(const Session& session) {
     if (first_.store_faulty && !from_archive_) {
@@ -98,7 +122,11 @@ class RecoveryPlan {
     SayLoss();
     SayWarnings();
     text_ += "\nNothing has been changed. To recover:\n\n";
-    SaySteps(session);
+    if (flags_.Bool("helm")) {
+      MS_RETURN_IF_ERROR(SayChartSteps());
+    } else {
+      SayHostSteps(session);
+    }
     return text_;
   }
 
@@ -144,7 +172,7 @@ class RecoveryPlan {
     }
     std::ranges::sort(missing);
     Say("Lost:    ", fmt::format("any write after entry {} that only the missing members have ({})",
-                                 kept_index(), Join(missing, ", ")));
+                                 kept_index(), missing.empty() ? "none" : Join(missing, ", ")));
     const int64_t revision = from_archive_ ? archive_->revision : first_.revision;
     if (archive_ && archive_->highest_revision > revision) {
       Say("Warning: ", fmt::format("The cluster had reached revision {}, but this plan is only "
@@ -164,6 +192,10 @@ class RecoveryPlan {
     }
     for (const Survivor& one : survivors_.found) {
       const std::string name = survivors_.Name(one.identity.member);
+      if (one.log_incomplete) {
+        Say("Warning: ",
+            name + " has lost entries of its WAL, so acknowledged writes may be missing.");
+      }
       if (!one.last_entry) {
         Say("Warning: ", name +
                              " does not report the end of its Raft log, which may hold more "
@@ -185,8 +217,9 @@ class RecoveryPlan {
       urls = ShellWord(Join(member->peer_urls, ","));
       cluster = ShellWord(name_ + "=" + Join(member->peer_urls, "," + name_ + "="));
     }
-    std::string line =
-        R"(mainstayutl snapshot restore "${DATA_DIR:?}" --bump-revision 1000000000 --mark-compacted)";
+    std::string line = fmt::format(
+        R"(mainstayutl snapshot restore "${{DATA_DIR:?}}" --bump-revision {} --mark-compacted)",
+        kRecoveryRevisionBump);
     if (from_archive_) {
       line = fmt::format("mainstayutl restore --at latest --lineage {} --from {}",
                          backup::LineageName(archive_->lineage), ShellWord(archive_->url));
@@ -203,50 +236,56 @@ class RecoveryPlan {
                               name, cluster, urls);
   }
 
-  void SaySteps(const Session& session) {
-    const membership::Member* const member = survivors_.Describe(first_.identity.member);
-    const std::string old = fmt::format(R"("$DATA_DIR/member.before-{}")", kept_index());
-    const std::string prepare = fmt::format(
-        "On the host of {}, as the user that runs it, set DATA_DIR to its data directory", name_);
-    Say("1. ", "Stop all survivors. Make sure that the missing members are down and stay down.");
-    // --force-new-cluster drops the entries after the commit index, although they may have been
-    // acknowledged.
-    if (!from_archive_ && first_.last_entry && first_.last_index() == first_.commit_index) {
-      Say("2. ", prepare + " and keep a copy:");
-      // The file force.used would make the server take the flag for a leftover.
-      text_ += fmt::format(R"(
-      cp -aT "${{DATA_DIR:?}}/member" {} &&
-      rm -f "$DATA_DIR/member/force.used"
-
+  Status SayChartSteps() {
+    Say("1. ", "Make sure that the missing members are down and stay down.");
+    if (from_archive_) {
+      Say("2. ", "Follow \"Restore from backups\" in docs/kubernetes/helm-operations.md.");
+      return absl::OkStatus();
+    }
+    std::string pod = name_;
+    if (survivors_.Describe(first_.identity.member) == nullptr) {
+      // A pod's host name begins with its name, which is that of the StatefulSet and an ordinal.
+      const std::string_view host = SplitUrlOrAddress(first_.identity.place).host;
+      pod = host.substr(0, host.find('.'));
+      if (pod.find('-') == std::string::npos) {
+        return InvalidArgument(first_.identity.place + " names no pod; give the pods' DNS names");
+      }
+    }
+    Say("2. ", "Run these commands in the release's namespace:");
+    text_ += fmt::format(R"(
+      kubectl annotate --overwrite configmap {0}-cluster force-new-cluster={1} &&
+      kubectl delete pod {1}
 )",
-                           old);
-      Say("3. ", fmt::format("Start {} with --force-new-cluster. Remove that flag from its "
-                             "settings once it serves.",
-                             name_));
-    } else {
-      Say("2. ", prepare +
-                     (member != nullptr ? "" : ", NAME to its name and PEER_URL to its peer URL") +
-                     ". If it has a --wal-dir, first move those files to $DATA_DIR/member/wal and "
-                     "remove that setting. Then run:");
-      text_ += fmt::format(R"(
+                         ShellWord(pod.substr(0, pod.rfind('-'))), ShellWord(pod));
+    return absl::OkStatus();
+  }
+
+  void SayHostSteps(const Session& session) {
+    const membership::Member* const member = survivors_.Describe(first_.identity.member);
+    Say("1. ", "Stop all survivors. Make sure that the missing members are down and stay down.");
+    Say("2. ",
+        fmt::format("On the host of {}, as the user that runs it, set DATA_DIR to its data "
+                    "directory{}. If it has a --wal-dir, first move those files to "
+                    "$DATA_DIR/member/wal and remove that setting. Then run:",
+                    name_,
+                    member != nullptr ? "" : ", NAME to its name and PEER_URL to its peer URL"));
+    text_ += fmt::format(R"(
       {} &&
-      mv -T "$DATA_DIR/member" {} &&
+      mv -T "$DATA_DIR/member" "$DATA_DIR/member.before-{}" &&
       mv -T "$DATA_DIR/recovered/member" "$DATA_DIR/member"
 
 )",
-                           RestoreLine(), old);
-      Say("3. ", fmt::format("Start {} with its usual settings.{}", name_,
-                             first_.runs_etcd ? " The new data needs Mainstay. To run etcd on it, "
-                                                "see docs/migration/rollback.md."
-                                              : ""));
-    }
+                         RestoreLine(), first_.revision);
+    Say("3. ", fmt::format("Start {} with its usual settings.{}", name_,
+                           first_.runs_etcd ? " The new data needs Mainstay. To run etcd on it, "
+                                              "see docs/migration/rollback.md."
+                                            : ""));
     const std::string url = member != nullptr && !member->client_urls.empty()
                                 ? Join(member->client_urls, ",")
                                 : client::RouteTo(session.options(), first_.identity.place).url;
-    Say("4. ",
-        fmt::format(
-            "Move the data directory of each other member aside, and start it with --join={}",
-            url));
+    Say("4. ", fmt::format("Move the data directory of each other member aside, and add it again, "
+                           "for example with --join={}",
+                           url));
     Say("5. ", "Restart the clients that cache or watch, such as Kubernetes API servers.");
   }
 
@@ -327,6 +366,8 @@ Command RecoverQuorumCommand() {
            "if the survivors belong to different lineages.",
        .group = "Cluster maintenance commands",
        .flags = WithBackupFlags({kBackupUrlFlag,
+                                 {"helm", 0, FlagType::kBool, "false",
+                                  "print the steps for a release of the Helm chart"},
                                  {"without-backups", 0, FlagType::kBool, "false",
                                   "do not compare the backups, although they may be newer"},
                                  {"source-wal-dir", 0, FlagType::kStrings, "",

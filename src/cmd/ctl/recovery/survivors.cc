@@ -22,8 +22,8 @@ Survivor RunningSurvivor(const EndpointFacts& facts) {
       .runs_etcd = !page.Value("mainstay_store_faulty"),
       .makes_backups = value("mainstay_backup_interval_seconds") > 0,
       .store_faulty = value("mainstay_store_faulty") > 0,
-      .votes = !status.islearner() && value("etcd_server_is_learner") == 0 &&
-               value("mainstay_log_incomplete") == 0,
+      .is_learner = status.islearner() || value("etcd_server_is_learner") > 0,
+      .log_incomplete = value("mainstay_log_incomplete") > 0,
       .commit_index = std::max({status.raftindex(), value("etcd_server_proposals_committed_total"),
                                 value("etcd_server_proposals_applied_total")}),
       .revision = std::max(status.header().revision(),
@@ -47,6 +47,24 @@ Survivor RunningSurvivor(const EndpointFacts& facts) {
   return out;
 }
 
+// Returns an error if a member that remembers a leader has a quorum, or cannot be examined.
+Status CheckLeaderIsGone(const Session& session, const EndpointFacts& facts) {
+  const std::string& endpoint = facts.identity.place;
+  if (ProvesQuorum(session, endpoint)) {
+    return FailedPrecondition(
+        fmt::format("the cluster has a quorum, because {} serves linearizable reads. To replace a "
+                    "dead member, see docs/operations/replace-member.md",
+                    endpoint));
+  }
+  if (facts.identity.member == 0) {
+    return FailedPrecondition(
+        fmt::format("{} may have a quorum, but cannot be examined ({}). Add --user, or stop it and "
+                    "give its data directory",
+                    endpoint, Message(facts.status.status())));
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 Status Survivors::AddDirectory(const std::string& data_dir,
@@ -63,6 +81,7 @@ Status Survivors::AddDirectory(const std::string& data_dir,
                       InspectStoppedMember(*directory, wal_dir, work_dir));
   found.push_back({.identity = {data_dir, state.member, state.cluster, state.lineage},
                    .runs_etcd = directory->of_etcd,
+                   .log_incomplete = state.log_incomplete,
                    .commit_index = state.commit_index,
                    .last_entry = std::pair(state.last_term, state.last_index),
                    .revision = state.revision,
@@ -83,8 +102,8 @@ void Survivors::AddRunning(const Session& session, const std::vector<std::string
         return known.running && known.identity.member == who.member &&
                known.identity.lineage == who.lineage;
       };
-      if (facts.has_leader) {
-        led.push_back(who.place);
+      if (facts.has_leader && objection.ok()) {
+        objection = CheckLeaderIsGone(session, facts);
       }
       if (who.member == 0) {
         const std::string_view reason = Message(facts.status.status());
@@ -114,12 +133,7 @@ Status Survivors::CheckQuorumIsLost() const {
     return Annotate(absl::StatusCode::kFailedPrecondition, split, "",
                     fmt::format(". {}", kSplitAdvice));
   }
-  if (!led.empty()) {
-    return FailedPrecondition(
-        fmt::format("the cluster has a quorum, because {} has a leader. To replace a dead member, "
-                    "see docs/operations/replace-member.md",
-                    led.front()));
-  }
+  MS_RETURN_IF_ERROR(objection);
   if (found.empty()) {
     return FailedPrecondition(fmt::format(
         "no survivor was found at {}. Give the running members in --endpoints, and the data "
@@ -139,7 +153,7 @@ Status Survivors::CheckQuorumIsLost() const {
   int voters = 0, surviving = 0;
   for (const auto& entry : Newest().members) {
     const auto can_vote = [&entry](const Survivor& one) {
-      return one.votes && one.identity.member == entry.first.value();
+      return !one.is_learner && !one.log_incomplete && one.identity.member == entry.first.value();
     };
     if (!entry.second.is_learner) {
       ++voters;

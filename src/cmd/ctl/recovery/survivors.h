@@ -22,7 +22,8 @@ namespace mainstay::cmd {
 struct Survivor {
   MemberIdentity identity{};
   bool running = false, runs_etcd = false, makes_backups = false, store_faulty = false;
-  bool votes = true;  // False for a learner, and for a member that waits for lost WAL entries.
+  bool is_learner = false;
+  bool log_incomplete = false;  // True if it has lost WAL entries, so that its vote does not count.
   uint64_t commit_index = 0;
   // The term and the index of the last entry in the Raft log. The entries after `commit_index` may
   // have been acknowledged too. A running etcd does not report this.
@@ -38,7 +39,7 @@ struct Survivor {
 struct Survivors {
   std::vector<Survivor> found;
   std::vector<std::string> silent;  // Each endpoint that did not respond, with the reason.
-  std::vector<std::string> led;     // The endpoints that have a leader.
+  Status objection;                 // An error if an endpoint has a quorum, or may have one.
 
   // Adds the stopped member in `data_dir`. The arguments and errors are those of
   // InspectStoppedMember().
