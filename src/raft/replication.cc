@@ -54,7 +54,8 @@ void Core::TickLeader() {
       return;
     }
     for (auto& [id, progress] : progress_) {
-      progress.was_active = std::exchange(progress.recent_active, false);
+      // A successor that has failed to take over must respond again before it is chosen again.
+      progress.was_active = std::exchange(progress.recent_active, false) && id != transferee_;
     }
     transferee_ = kNoMember;
   }
@@ -158,16 +159,15 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
 // Returns true if the leader may append the configuration change in `entry`. Only one change may be
 // pending at a time, so that the old and new majorities overlap (Raft thesis 4.1).
 bool Core::ConfChangeFits(const Entry& entry) const {
-  const StatusOr<ConfChange> change = DecodeChangeOf(entry);
-  if (!change.ok() || pending_conf_index_ > log_.applied()) {
+  if (!DecodeChangeOf(entry).ok() || pending_conf_index_ > log_.applied()) {
     return false;
   }
-  // A membership change would end the exception for two voters, and then could never commit.
+  // A change of the voters would end the exception for two voters, and then could never commit.
   const auto is_in_place = [this](MemberId id) {
     const bool is_known = id == options_.id || progress_.at(id).catch_up_to || !RecordedPlace(id);
     return is_known && MaySucceed(id);
   };
-  return config_.voters.size() != 2 || PlacesOf(*change) ||
+  return config_.voters.size() != 2 || KeepsVoters(entry) ||
          std::ranges::all_of(config_.voters, is_in_place);
 }
 
