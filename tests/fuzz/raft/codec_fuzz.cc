@@ -7,6 +7,7 @@
 
 #include "base/common/check.h"
 #include "raft/codec.h"
+#include "raft/conf_change.h"
 
 namespace mainstay::raft {
 namespace {
@@ -57,7 +58,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       (void)raft::DecodeConfChange(bytes);
       break;
     default:
-      (void)raft::DecodeConfChangeV2(bytes);
+      (void)raft::PlacesFromJson(bytes.view());
       break;
   }
   return 0;

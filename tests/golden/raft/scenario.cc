@@ -97,16 +97,10 @@ std::string Details(const Message& m, RoundNames* rounds) {
 
 std::string Describe(const ConfState& conf) {
   std::string out = "voters=" + Joined(conf.voters);
-  if (!conf.voters_outgoing.empty()) {
-    out += " outgoing=" + Joined(conf.voters_outgoing);
-  }
   if (!conf.learners.empty()) {
     out += " learners=" + Joined(conf.learners);
   }
-  if (!conf.learners_next.empty()) {
-    out += " learners-next=" + Joined(conf.learners_next);
-  }
-  return out + (conf.auto_leave ? " auto-leave" : "");
+  return out;
 }
 
 std::string RoundNames::Of(const Buffer& context) {
@@ -350,20 +344,12 @@ void Scenario::Propose(const Command& command) {
 }
 
 void Scenario::Change(const Command& command) {
-  ConfChangeV2 change;
-  const std::string joint = command.Text("joint", "auto");
-  change.transition = joint == "explicit"   ? ConfChangeTransition::kJointExplicit
-                      : joint == "implicit" ? ConfChangeTransition::kJointImplicit
-                                            : ConfChangeTransition::kAuto;
-  for (const auto& [key, value] : command.named) {
-    if (key != "joint") {
-      const ConfChangeType type = key == "add"       ? ConfChangeType::kAddNode
-                                  : key == "learner" ? ConfChangeType::kAddLearnerNode
-                                                     : ConfChangeType::kRemoveNode;
-      change.changes.push_back({.type = type, .node_id = MemberId(std::stoull(value))});
-    }
-  }
-  At(command).member->core().Propose({{EntryType::kConfChangeV2, EncodeConfChangeV2(change)}});
+  const auto& [key, value] = *command.named.begin();
+  const ConfChangeType type = key == "add"       ? ConfChangeType::kAddNode
+                              : key == "learner" ? ConfChangeType::kAddLearnerNode
+                                                 : ConfChangeType::kRemoveNode;
+  const ConfChange change{.type = type, .node_id = MemberId(std::stoull(value))};
+  At(command).member->core().Propose({{EntryType::kConfChange, EncodeConfChange(change)}});
 }
 
 // ---- Message delivery and output

@@ -6,7 +6,7 @@
 //   start                                Starts all members.
 //   tick 1 [count=n], campaign 1, stepdown 1, transfer 1 to=2
 //   propose 1 a b c, propose 1 bytes=100
-//   change 1 add=4 remove=3 learner=5 joint=explicit, change 1 leave
+//   change 1 add=4, change 1 remove=3, change 1 learner=5
 //   read 1 7 8                           Requests a read index for the tokens 7 and 8.
 //   status 1, log 1                      Print the member's state or its log.
 //   run [max=n]                          Delivers messages until none is left, or for n rounds.

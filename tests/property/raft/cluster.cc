@@ -10,16 +10,16 @@ namespace mainstay::raft {
 
 RandomCluster::RandomCluster(uint64_t seed, const ClusterPlan& plan)
     : seed_(seed), plan_(plan), random_(seed), cut_(plan.member_count, false) {
-  ConfState first;
   for (size_t i = 1; i <= plan.voter_count; ++i) {
-    first.voters.emplace_back(i);
+    first_.voters.emplace_back(i);
   }
   for (size_t i = 1; i <= plan.member_count; ++i) {
     CoreOptions options = plan.options;
     options.id = MemberId(i);
+    options.directory = random_.Next64();
     // Give every member the initial configuration directly, instead of through configuration
     // entries at the start of its log.
-    members_.push_back(std::make_unique<TestMember>(options, first));
+    members_.push_back(std::make_unique<TestMember>(options, first_));
     Start(*members_.back());
   }
   states_.push_back({.hash = 0, .id = {}, .seen_in = Term(0)});
@@ -32,13 +32,31 @@ void RandomCluster::Fail(const std::string& what) {
 }
 
 std::string RandomCluster::Run() {
+  if (!plan_.lose_directories) {
+    RunRound();
+    return broken_;
+  }
+  Heal();
+  for (int round = 0; round < 2 && broken_.empty() && !stranded_; ++round) {
+    // A loss is detectable only after the others have recorded the place.
+    for (auto& member : members_) {
+      member->FlushStore();
+    }
+    if (plan_.change_configs) {
+      MaybeLoseDirectory(Any());
+    }
+    RunRound();
+  }
+  return broken_;
+}
+
+void RandomCluster::RunRound() {
   for (size_t i = 0; i < plan_.steps && broken_.empty(); ++i) {
     Step();
   }
   if (broken_.empty()) {
     Heal();
   }
-  return broken_;
 }
 
 // ---- Random steps
@@ -102,33 +120,19 @@ void RandomCluster::StepClient(TestMember& member) {
 }
 
 void RandomCluster::ProposeChange(TestMember& member) {
-  const auto random_change = [this] {
-    return ConfChangeSingle{.type = static_cast<ConfChangeType>(random_.Below(4)),
-                            .node_id = MemberId(1 + random_.Below(members_.size()))};
-  };
-  Proposal proposal;
-  if (Chance(50)) {
-    const ConfChangeSingle one = random_change();
-    proposal.type = EntryType::kConfChange;
-    proposal.data =
-        EncodeConfChange({.id = random_.Next64(), .type = one.type, .node_id = one.node_id});
-  } else {
-    ConfChangeV2 change;
-    change.transition = static_cast<ConfChangeTransition>(random_.Below(3));
-    for (uint64_t i = random_.Below(4); i > 0; --i) {
-      change.changes.push_back(random_change());
-    }
-    proposal.type = EntryType::kConfChangeV2;
-    proposal.data = EncodeConfChangeV2(change);
-  }
-  member.core().Propose({proposal});
+  const ConfChange change{.type = static_cast<ConfChangeType>(random_.Below(4)),
+                          .node_id = Any().id()};
+  member.core().Propose({{EntryType::kConfChange, EncodeConfChange(change)}});
 }
 
 void RandomCluster::StepFaults(TestMember& member) {
   const uint64_t dice = random_.Below(100);
   Core& core = member.core();
   const MemberId other = Any().id();
-  if (dice < 20) {
+  // During a membership change, a lost directory may have been the only voter's.
+  if (plan_.lose_directories && !plan_.change_configs && Chance(15)) {
+    MaybeLoseDirectory(member);
+  } else if (dice < 20) {
     Crash(member);
   } else if (dice < 45) {
     member.FlushStore();
@@ -159,18 +163,43 @@ void RandomCluster::StepFaults(TestMember& member) {
 }
 
 void RandomCluster::Start(TestMember& member) {
+  const bool recovers = member.id() == lost_ && knows_of_loss_;
+  if (recovers) {
+    member.options().directory = random_.Next64();
+  }
   member.Start(random_.Next64(), Chance(50));
-  ++restarts_;
+  if (recovers) {
+    member.core().BeginRecovery();
+  }
 }
 
 void RandomCluster::Crash(TestMember& member) {
+  if (member.id() == lost_) {
+    knows_of_loss_ = member.core().recovering();
+  }
   member.Crash(random_.Below(member.writes_in_flight() + 1));
+}
+
+void RandomCluster::MaybeLoseDirectory(TestMember& member) {
+  const bool is_recovering = knows_of_loss_ && (!At(lost_).up() || At(lost_).core().recovering());
+  if (is_recovering || NewestStore().conf.voters.size() == 1 || !AllHoldTheirPlaces()) {
+    return;
+  }
+  ++losses_;
+  lost_ = member.id();
+  // An unaware member could form a majority of an outdated configuration with removed members.
+  knows_of_loss_ = plan_.change_configs || Chance(50);
+  member.options().directory = random_.Next64();
+  member = TestMember(member.options(), first_);
 }
 
 void RandomCluster::Pump(TestMember& member) {
   for (Message& message : member.Pump()) {
     CheckDurableBeforeSend(member, message);
     network_.push_back(std::move(message));
+  }
+  if (member.conflict) {
+    Fail("a member reported a conflict");
   }
   while (network_.size() > 400) {
     Lose(network_.front());
@@ -226,7 +255,6 @@ void RandomCluster::Lose(const Message& message) {
 // ---- Recovery after the faults
 
 void RandomCluster::Heal() {
-  healing_ = true;
   std::fill(cut_.begin(), cut_.end(), false);
   for (auto& member : members_) {
     if (!member->up()) {
@@ -257,43 +285,74 @@ void RandomCluster::Heal() {
         DeliverNow(message);
       }
     }
-    if (proposed && states_.size() > before && Converged()) {
+    if (proposed && states_.size() > before && Converged() && AllHoldTheirPlaces()) {
       return;
     }
   }
-  if (!StrandedByRemoval()) {
+  stranded_ = StrandedByRemoval() || StrandedByLoss();
+  if (!stranded_) {
     Fail("no agreement after the faults ended");
   }
 }
 
-// Recognizes a known limitation, which about one seed in several thousand reaches. The leader of two
-// voters removes itself, and the other voter never learns that the removal was committed. That voter
-// still needs the former leader's vote, but has a shorter log. The real server avoids this case by
-// transferring its leadership before it removes itself.
+// Recognizes a known limitation, which about one seed in several thousand reaches. A leader removes
+// itself, and a voter with a shorter log never learns that the removal was committed. That voter
+// needs the former leader's vote if it is alone, or if a third one has lost its directory. The real
+// server avoids this case by transferring its leadership before it removes itself.
 bool RandomCluster::StrandedByRemoval() {
-  return std::ranges::any_of(members_, [this](const auto& member) {
+  const bool one_is_lost = knows_of_loss_ && At(lost_).core().recovering();
+  return std::ranges::any_of(members_, [&](const auto& member) {
     const CoreStatus gone = member->core().GetStatus();
-    if (gone.conf_state.voters.size() != 1) {
-      return false;
-    }
-    const CoreStatus left = At(gone.conf_state.voters[0]).core().GetStatus();
-    const auto counts_on_it = [&gone](const ConfState& conf) {
-      return JointVoters{conf.voters, conf.voters_outgoing}.Contains(gone.id);
+    const Voters& voters = gone.conf_state.voters;
+    const auto waits_for_it = [&](MemberId id) {
+      const CoreStatus left = At(id).core().GetStatus();
+      return !At(id).core().recovering() && HasMember(left.conf_state.voters, gone.id) &&
+             left.last.index < gone.last.index;
     };
-    return !counts_on_it(gone.conf_state) && counts_on_it(left.conf_state) &&
-           left.last.index < gone.last.index;
+    return (voters.size() == 1 || one_is_lost) && !HasMember(voters, gone.id) &&
+           std::ranges::any_of(voters, waits_for_it);
   });
 }
 
-bool RandomCluster::Converged() {
+// Recognizes another known limitation. One of two voters has lost its directory, and the other has a
+// membership change in its log that it does not know to be committed.
+bool RandomCluster::StrandedByLoss() {
+  return std::ranges::any_of(members_, [this](const auto& member) {
+    const StoreState& store = member->store();
+    const auto is_open_change = [&store](const Entry& entry) {
+      return entry.index > store.applied.index && entry.is_conf_change() &&
+             !PlacesOf(*DecodeChangeOf(entry));
+    };
+    return store.conf.voters.size() == 2 && HasMember(store.conf.voters, lost_) &&
+           At(lost_).core().recovering() && std::ranges::any_of(member->view(), is_open_change);
+  });
+}
+
+bool RandomCluster::AllHoldTheirPlaces() {
+  const ConfState& conf = NewestStore().conf;
+  Places expected;
+  for (const auto& member : members_) {
+    if (IsMember(conf, member->id())) {
+      expected[member->id()] = {member->options().directory};
+    }
+  }
+  return expected.size() == 1 || conf.places == expected;
+}
+
+const StoreState& RandomCluster::NewestStore() const {
   const auto ahead =
       std::max_element(members_.begin(), members_.end(), [](const auto& a, const auto& b) {
         return a->store().applied.index < b->store().applied.index;
       });
-  const StoreState& best = (*ahead)->store();
-  for (const auto* list : {&best.conf.voters, &best.conf.learners, &best.conf.voters_outgoing}) {
+  return (*ahead)->store();
+}
+
+bool RandomCluster::Converged() {
+  const StoreState& best = NewestStore();
+  for (const auto* list : {&best.conf.voters, &best.conf.learners}) {
     for (MemberId id : *list) {
-      if (At(id).store().applied != best.applied || At(id).store().hash != best.hash) {
+      if (At(id).store().applied != best.applied || At(id).store().hash != best.hash ||
+          At(id).core().recovering()) {
         return false;
       }
     }
@@ -351,7 +410,7 @@ void RandomCluster::CheckApplied(TestMember& member) {
 }
 
 void RandomCluster::CheckDurable(EntryId id) {
-  if (plan_.change_configs) {
+  if (plan_.change_configs || losses_ > 0) {
     return;
   }
   size_t holders = 0;

@@ -1,6 +1,7 @@
 // RandomCluster runs several raft::Core instances under random faults that a seed determines.
 // Messages are lost, duplicated and reordered, and the network is partitioned. Members crash and
-// lose unsynced writes, configurations change, and disks and state machines lag.
+// lose unsynced writes, configurations change, and disks and state machines lag. In some runs, one
+// member at a time loses its data directory, with or without knowing it.
 //
 // After every step it checks these properties, of which the first four come from figure 3 of the
 // Raft paper:
@@ -10,10 +11,11 @@
 // - Leader completeness: a new leader has every entry that was committed in earlier terms.
 // - State machine safety: all members go through the same sequence of states.
 // - A vote or an acknowledgment is sent only after the state behind it is on disk.
-// - An applied entry is on the disks of a majority (checked only without configuration changes).
+// - An applied entry is on the disks of a majority (checked only if members and disks stay).
 // - A read index is at least the highest index that any member had applied when the read began.
 //
-// Finally it heals all faults and checks liveness: all members must converge on one state.
+// Finally it heals all faults and checks liveness: all members must converge on one state, in which
+// their directories hold their places.
 #pragma once
 
 #include <cstdint>
@@ -33,6 +35,7 @@ struct ClusterPlan {
   size_t member_count = 3;  // Includes members that may join later through a configuration change.
   size_t steps = 1500;
   bool change_configs = false;
+  bool lose_directories = false;
   CoreOptions options;
 };
 
@@ -45,7 +48,7 @@ class RandomCluster {
   Index committed() const { return Index(states_.size() - 1); }
   size_t leader_count() const { return leaders_.size(); }
   size_t reads_done() const { return reads_done_; }
-  size_t restarts() const { return restarts_; }
+  size_t losses() const { return losses_; }
   size_t snapshots() const { return snapshots_; }
 
  private:
@@ -54,11 +57,13 @@ class RandomCluster {
   TestMember& At(MemberId id) { return *members_[id.value() - 1]; }
   void Fail(const std::string& what);
 
+  void RunRound();
   void Step();
   void StepFaults(TestMember& member);
   void StepClient(TestMember& member);
   void Start(TestMember& member);
   void Crash(TestMember& member);
+  void MaybeLoseDirectory(TestMember& member);
   void Pump(TestMember& member);
   void Deliver();
   void DeliverNow(const Message& message);
@@ -66,7 +71,10 @@ class RandomCluster {
   void ProposeChange(TestMember& member);
   void Heal();
   bool Converged();
+  const StoreState& NewestStore() const;
+  bool AllHoldTheirPlaces();
   bool StrandedByRemoval();
+  bool StrandedByLoss();
 
   void Check(TestMember& member);
   void CheckWritten(TestMember& member);
@@ -82,7 +90,10 @@ class RandomCluster {
   std::vector<std::unique_ptr<TestMember>> members_;
   std::vector<Message> network_;
   std::vector<bool> cut_;  // For each member, the side of the partition that it is on.
-  bool healing_ = false;
+  ConfState first_;
+  MemberId lost_{};             // The last member that has lost its directory.
+  bool knows_of_loss_ = false;  // True if `lost_` must recover at its next start.
+  bool stranded_ = false;
   std::string broken_;
 
   struct KnownEntry {
@@ -104,7 +115,7 @@ class RandomCluster {
   std::map<uint64_t, Index> reads_;
   uint64_t next_token_ = 1;
   size_t reads_done_ = 0;
-  size_t restarts_ = 0;
+  size_t losses_ = 0;
   size_t snapshots_ = 0;
 };
 

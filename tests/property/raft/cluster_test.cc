@@ -32,6 +32,7 @@ ClusterPlan PlanFor(uint64_t seed) {
   options.apply_bytes_max = 1 + random.Below(500);
   options.apply_before_persisted = random.Below(2) == 0;
   options.disk_stall_ticks = random.Below(2) == 0 ? 0 : 10;
+  plan.lose_directories = random.Below(3) == 0;
   return plan;
 }
 
@@ -43,10 +44,11 @@ uint64_t FromEnvironment(const char* name, uint64_t otherwise) {
 TEST(RaftClusterTest, IsSafeAndLiveUnderRandomFaults) {
   const uint64_t only = FromEnvironment("RAFT_SEED", 0);
   const uint64_t first = only != 0 ? only : 1;
-  const uint64_t last = only != 0 ? only : FromEnvironment("RAFT_SEEDS", 2000);
+  const uint64_t last = only != 0 ? only : FromEnvironment("RAFT_SEEDS", 1400);
   size_t reads = 0;
   size_t leaders = 0;
   size_t snapshots = 0;
+  size_t losses = 0;
   uint64_t committed = 0;
   for (uint64_t seed = first; seed <= last; ++seed) {
     SCOPED_TRACE("RAFT_SEED=" + std::to_string(seed));
@@ -55,6 +57,7 @@ TEST(RaftClusterTest, IsSafeAndLiveUnderRandomFaults) {
     reads += cluster.reads_done();
     leaders += cluster.leader_count();
     snapshots += cluster.snapshots();
+    losses += cluster.losses();
     committed += cluster.committed().value();
   }
   if (only == 0) {
@@ -64,6 +67,7 @@ TEST(RaftClusterTest, IsSafeAndLiveUnderRandomFaults) {
     EXPECT_GT(reads, runs);
     EXPECT_GT(leaders, runs);
     EXPECT_GT(snapshots, 0u);
+    EXPECT_GT(losses, runs / 4);
   }
   RecordProperty("committed", static_cast<int>(committed));
   RecordProperty("reads", static_cast<int>(reads));

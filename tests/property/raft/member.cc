@@ -123,6 +123,7 @@ std::vector<Message> TestMember::Pump() {
   Output out = core_->TakeOutput();
   core_->CheckInvariants();
   MS_CHECK(!core_->HasOutput());
+  conflict = out.conflict;
   if (out.snapshot) {
     view_compacted_ = out.snapshot->meta.id();
     view_.clear();
@@ -196,7 +197,7 @@ bool TestMember::ApplyOne() {
   }
   store_.hash = HashOf(store_.hash, entry);
   if (entry.is_conf_change()) {
-    const StatusOr<ConfChangeV2> change = DecodeChangeOf(entry);
+    const StatusOr<ConfChange> change = DecodeChangeOf(entry);
     MS_CHECK(change.ok());
     const StatusOr<ConfState> conf = ChangeConfState(store_.conf, *change);
     const StatusOr<ConfState> core_conf = core_->ApplyConfChange(entry.index, *change);

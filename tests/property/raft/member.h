@@ -77,6 +77,7 @@ class TestMember {
   std::vector<Entry> written;  // Log entries, in the order in which raft::Core asked to write them.
   std::vector<Entry> applied;
   std::vector<SoftState> soft_states;
+  std::optional<Conflict> conflict;  // The conflict that the last Pump() found.
   bool applies_pending() const { return !apply_queue_.empty(); }
   size_t writes_in_flight() const { return writes_.size(); }
 

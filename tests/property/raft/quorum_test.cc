@@ -1,6 +1,5 @@
-// Tests the commit index and the vote result of simple and joint configurations (Raft paper,
-// sections 5.2 and 5.3; Raft thesis, section 4.3). It compares 50,000 random configurations with a
-// brute-force model. A failure prints its seed.
+// Compares the commit index and the vote result of 50,000 random configurations with a brute-force
+// model (Raft paper, sections 5.2 and 5.3). A failure prints its seed.
 #include "raft/quorum.h"
 
 #include <gtest/gtest.h>
@@ -19,14 +18,13 @@ bool NaiveHas(const Voters& voters, const Matches& matches, Index index) {
     const auto at = matches.find(id);
     count += (at == matches.end() ? Index(0) : at->second) >= index ? 1 : 0;
   }
-  return voters.empty() || 2 * count > voters.size();
+  return 2 * count > voters.size();
 }
 
-// Returns the highest index that a majority of both voter sets has, by trying each index in turn.
-Index NaiveCommitted(const JointVoters& voters, const Matches& matches) {
+// Returns the highest index that a majority of the voters has, by trying each index in turn.
+Index NaiveCommitted(const Voters& voters, const Matches& matches) {
   Index index{20};
-  while (
-      !(NaiveHas(voters.incoming, matches, index) && NaiveHas(voters.outgoing, matches, index))) {
+  while (!NaiveHas(voters, matches, index)) {
     index = index.Prev();
   }
   return index;
@@ -38,23 +36,20 @@ bool NaiveWins(const Voters& voters, const Votes& votes, bool open_votes_are) {
     const auto at = votes.find(id);
     yes += (at == votes.end() ? open_votes_are : at->second) ? 1 : 0;
   }
-  return voters.empty() || 2 * yes > voters.size();
+  return 2 * yes > voters.size();
 }
 
-VoteResult NaiveVote(const JointVoters& voters, const Votes& votes) {
-  const auto wins = [&](bool open) {
-    return NaiveWins(voters.incoming, votes, open) && NaiveWins(voters.outgoing, votes, open);
-  };
-  if (wins(false)) {
+VoteResult NaiveVote(const Voters& voters, const Votes& votes) {
+  if (NaiveWins(voters, votes, false)) {
     return VoteResult::kWon;
   }
-  return wins(true) ? VoteResult::kPending : VoteResult::kLost;
+  return NaiveWins(voters, votes, true) ? VoteResult::kPending : VoteResult::kLost;
 }
 
 Voters RandomVoters(SeededJitter* random, size_t count_max) {
   Voters voters;
   for (uint64_t id = 1; id <= 9 && voters.size() < count_max; ++id) {
-    if (random->Below(2) == 0) {
+    if (random->Below(2) == 0 || (id == 9 && voters.empty())) {
       voters.emplace_back(id);
     }
   }
@@ -64,8 +59,7 @@ Voters RandomVoters(SeededJitter* random, size_t count_max) {
 TEST(QuorumTest, MatchesANaiveModelInRandomConfigurations) {
   for (uint64_t seed = 1; seed <= 50'000; ++seed) {
     SeededJitter random(seed);
-    const JointVoters voters{RandomVoters(&random, random.Below(8)),
-                             random.Below(2) == 0 ? Voters{} : RandomVoters(&random, 7)};
+    const Voters voters = RandomVoters(&random, 1 + random.Below(7));
     Matches matches;
     Votes votes;
     for (uint64_t id = 1; id <= 9; ++id) {
@@ -80,10 +74,8 @@ TEST(QuorumTest, MatchesANaiveModelInRandomConfigurations) {
       const auto at = matches.find(id);
       return at == matches.end() ? Index(0) : at->second;
     };
-    const bool nobody = voters.incoming.empty() && voters.outgoing.empty();
-    ASSERT_EQ(voters.CommittedIndex(match), nobody ? kAllIndexes : NaiveCommitted(voters, matches))
-        << "seed " << seed;
-    ASSERT_EQ(voters.Vote(votes), NaiveVote(voters, votes)) << "seed " << seed;
+    ASSERT_EQ(MajorityIndex(voters, match), NaiveCommitted(voters, matches)) << "seed " << seed;
+    ASSERT_EQ(MajorityVote(voters, votes), NaiveVote(voters, votes)) << "seed " << seed;
   }
 }
 

@@ -61,6 +61,10 @@ struct Features {
           groups == 0 ? type.FindFieldByNumber(static_cast<int>(tag >> 3)) : nullptr;
       const uint64_t wire_type = tag & 7;
       groups += (wire_type == 3) - (wire_type == 4);
+      // These are the fields of joint consensus, and those that Mainstay adds to a message.
+      raft_codec_differs |=
+          (type.name() == "ConfState" && field != nullptr && field->number() > 2) ||
+          (type.name() == "Message" && tag >> 3 >= 100 && tag >> 3 <= 104);
       if (wire_type == 0) {
         const auto value = static_cast<int>(Varint(&in, false));
         raft_codec_differs |=
@@ -238,8 +242,6 @@ constexpr Subject kSubjects[] = {
     {"raftpb.HardState", CheckRaft<raftpb::HardState, DecodeHardState, raft::AppendHardState>},
     {"raftpb.ConfChange",
      CheckRaft<raftpb::ConfChange, raft::DecodeConfChange, raft::AppendConfChange>},
-    {"raftpb.ConfChangeV2",
-     CheckRaft<raftpb::ConfChangeV2, raft::DecodeConfChangeV2, raft::AppendConfChangeV2>},
 };
 
 std::unique_ptr<Message> New(const Schema& schema) {

@@ -74,37 +74,19 @@ TEST(ConfChangeCodecTest, WritesTheBytesOfEtcd37) {
   EXPECT_EQ(*back, first);
 }
 
-TEST(ConfChangeCodecTest, ReadsBothKindsOfEntry) {
-  const ConfChange v1{.id = 1, .type = ConfChangeType::kRemoveNode, .node_id = MemberId(7)};
-  const StatusOr<ConfChangeV2> from_v1 =
-      DecodeChangeOf({.type = EntryType::kConfChange, .data = EncodeConfChange(v1)});
-  ASSERT_TRUE(from_v1.ok());
-  EXPECT_EQ(*from_v1, ToV2(v1));
-  const ConfChangeV2 v2{.transition = ConfChangeTransition::kJointExplicit,
-                        .changes = {{ConfChangeType::kAddNode, MemberId(1)},
-                                    {ConfChangeType::kAddLearnerNode, MemberId(2)}},
-                        .context = Buffer::Static("why")};
-  const StatusOr<ConfChangeV2> from_v2 =
-      DecodeChangeOf({.type = EntryType::kConfChangeV2, .data = EncodeConfChangeV2(v2)});
-  ASSERT_TRUE(from_v2.ok());
-  EXPECT_EQ(*from_v2, v2);
-  // An empty ConfChangeV2 entry tells the cluster to leave its joint configuration.
-  const StatusOr<ConfChangeV2> leave = DecodeChangeOf({.type = EntryType::kConfChangeV2});
-  ASSERT_TRUE(leave.ok());
-  EXPECT_TRUE(leave->leaves_joint());
+TEST(ConfChangeCodecTest, RejectsJointConsensus) {
+  EXPECT_TRUE(DecodeChangeOf({.type = EntryType::kConfChange}).ok());
+  EXPECT_FALSE(DecodeChangeOf({.type = EntryType::kConfChangeV2}).ok());
+  EXPECT_FALSE(DecodeConfState(FromHex("08011801")).ok());
 }
 
 TEST(ConfStateCodecTest, RoundTripsAndReadsPackedLists) {
-  const ConfState state{.voters = {MemberId(1), MemberId(300)},
-                        .learners = {MemberId(4)},
-                        .voters_outgoing = {MemberId(1)},
-                        .learners_next = {MemberId(2)},
-                        .auto_leave = true};
-  EXPECT_EQ(HexOf(state, AppendConfState), "080108ac021004180120022801");
-  const StatusOr<ConfState> back = DecodeConfState(FromHex("080108ac021004180120022801"));
+  const ConfState state{.voters = {MemberId(1), MemberId(300)}, .learners = {MemberId(4)}};
+  EXPECT_EQ(HexOf(state, AppendConfState), "080108ac021004");
+  const StatusOr<ConfState> back = DecodeConfState(FromHex("080108ac021004"));
   ASSERT_TRUE(back.ok());
   EXPECT_EQ(*back, state);
-  const StatusOr<ConfState> packed = DecodeConfState(FromHex("0a0301ac021004180120022801"));
+  const StatusOr<ConfState> packed = DecodeConfState(FromHex("0a0301ac021004"));
   ASSERT_TRUE(packed.ok());
   EXPECT_EQ(*packed, state);
   EXPECT_FALSE(DecodeConfState(FromHex("0a0201ac")).ok());
@@ -127,6 +109,8 @@ Message FullMessage() {
   message.reject = true;
   message.reject_hint = Index(8);
   message.context = Buffer::Static("ctx");
+  message.directory = {7, Standing::kPlaced};
+  message.to_directory = 9;
   return message;
 }
 
@@ -146,7 +130,8 @@ TEST(MessageCodecTest, RoundTripsEveryField) {
             "4a100a04736e617012080a02080110091802"  // snapshot
             "5001"                                  // reject
             "5808"                                  // rejectHint
-            "6203637478");                          // context
+            "6203637478"                            // context
+            "a00607a80602b00609");                  // Mainstay's fields 100 to 102
   const StatusOr<Message> back = DecodeMessage(Buffer::Copy(bytes));
   ASSERT_TRUE(back.ok());
   EXPECT_EQ(*back, FullMessage());

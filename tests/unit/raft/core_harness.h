@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "raft/codec.h"
 #include "raft/core.h"
 
 namespace mainstay::raft {
@@ -17,6 +18,7 @@ struct CoreSetup {
   uint64_t id = 1;
   std::vector<uint64_t> voters = {1, 2, 3};
   std::vector<uint64_t> learners = {};
+  Places places = {};
   std::vector<uint64_t> log = {};  // The term of each log entry, starting at index 1.
   uint64_t term = 0;
   uint64_t vote = 0;
@@ -159,6 +161,7 @@ class CoreHarness {
     for (uint64_t id : setup.learners) {
       state.conf_state.learners.emplace_back(id);
     }
+    state.conf_state.places = setup.places;
     for (uint64_t term : setup.log) {
       state.entries.push_back({.term = Term(term), .index = Index(state.entries.size() + 1)});
     }
@@ -177,6 +180,11 @@ class CoreHarness {
     }
     if (out.snapshot) {
       snapshots.push_back(*out.snapshot);
+    }
+    for (const Entry& entry : out.committed) {
+      if (auto_apply && entry.is_conf_change()) {
+        EXPECT_TRUE(core_.ApplyConfChange(entry.index, DecodeChangeOf(entry).value()).ok());
+      }
     }
     const Index last = out.committed.empty() ? Index(0) : out.committed.back().index;
     MoveTo(&messages, std::move(out.messages));

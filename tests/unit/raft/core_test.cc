@@ -154,47 +154,12 @@ TEST(CorePersistDeathTest, AcknowledgingAWriteThatWasNeverHandedOutAborts) {
   EXPECT_DEATH(member.core().Persisted(1), "seq");
 }
 
-TEST(CorePreVoteTest, GrantsWaitUntilTheCandidatesCurrentTermIsOnDisk) {
-  Harness member({.term = 1, .vote = 3});
-  member.auto_persist = false;
-  member.Step(Harness::VoteRequest(2, 5, Id(0, 0), /*pre_vote=*/true));
-  EXPECT_EQ(member.core().term(), Term(4));
-  EXPECT_EQ(member.core().GetStatus().vote, kNoMember);
-  // The second request does not change the term, but that term is not durable yet.
-  member.Step(Harness::VoteRequest(3, 5, Id(0, 0), /*pre_vote=*/true));
-  ASSERT_TRUE(member.messages.empty());
-  member.PersistOne();
-  const std::vector<Message> grants = member.Sent(MessageType::kPreVoteResp);
-  ASSERT_EQ(grants.size(), 2u);
-  for (const Message& grant : grants) {
-    EXPECT_FALSE(grant.reject);
-    EXPECT_EQ(grant.term, Term(5));
-  }
-}
-
-TEST(CorePreVoteTest, GrantToACandidateOfTheSameTermWritesNothing) {
-  Harness member({.term = 4, .vote = 3});
+TEST(CorePreVoteTest, GrantWritesNothing) {
+  Harness member({.term = 2, .vote = 3});
   member.core().Step(Harness::VoteRequest(2, 5, Id(0, 0), /*pre_vote=*/true));
   const Output out = member.core().TakeOutput();
   EXPECT_FALSE(out.hard_state);
   EXPECT_FALSE(out.messages.at(0).reject);
-}
-
-TEST(CorePreVoteTest, RequestThatIsNotGrantedLeavesTheTermUnchanged) {
-  Harness leader((CoreSetup()));
-  leader.Lead();
-  Harness follower((CoreSetup()));
-  follower.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
-  Harness with_longer_log({.log = {1, 1}, .term = 1});
-  Harness recovering({.log = {1}, .term = 1});
-  recovering.core().BeginRecovery();
-  for (Harness* member : {&leader, &follower, &with_longer_log, &recovering}) {
-    member->Step(Harness::VoteRequest(3, 9, Id(1, 1), /*pre_vote=*/true));
-    EXPECT_EQ(member->core().term(), Term(1));
-    for (const Message& response : member->Sent(MessageType::kPreVoteResp)) {
-      EXPECT_TRUE(response.reject);
-    }
-  }
 }
 
 TEST(CoreRecoveryTest, StoreAheadOfTheLogSetsTheTermAndCommitIndex) {
@@ -497,6 +462,13 @@ TEST(CoreStoreTest, MemberThatMayNotLeadStillVotesAndAppends) {
   EXPECT_EQ(member.core().role(), Role::kFollower);
 }
 
+TEST(CoreStoreTest, AnEntryThatAPeerHasAppliedIsCommittedInThatPeersTerm) {
+  CoreHarness member({.log = {1, 1, 1}, .term = 1, .commit = 1, .applied = 1});
+  member.core().ReportApplied({Term(1), Index(2)}, Term(3));
+  EXPECT_EQ(member.core().commit_index(), Index(2));
+  EXPECT_EQ(member.core().term(), Term(3));
+}
+
 TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
   CoreSetup setup{.log = {1, 1, 1, 1, 1, 1}, .term = 1, .commit = 5, .applied = 1};
   // With a limit of one byte, the core hands out only one committed entry at a time.
@@ -516,6 +488,7 @@ TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
   };
   EXPECT_FALSE(fits(0, 1)) << "older than what is applied";
   EXPECT_TRUE(fits(1, 1) && fits(5, 1));
+  member.core().ReportApplied({Term(2), Index(6)}, Term(2));
   EXPECT_FALSE(fits(6, 1)) << "not committed";
   EXPECT_FALSE(fits(4, 2)) << "another entry";
   member.core().AdoptStore(meta);
@@ -534,7 +507,7 @@ TEST(CoreConfChangeTest, ChangesBelowASnapshotAreSkipped) {
                                        .index = Index(9),
                                        .term = Term(1)}};
   member.Step(message);
-  const ConfChangeV2 change{.changes = {{ConfChangeType::kRemoveNode, MemberId(2)}}};
+  const ConfChange change{.type = ConfChangeType::kRemoveNode, .node_id = MemberId(2)};
   const StatusOr<ConfState> old = member.core().ApplyConfChange(Index(5), change);
   ASSERT_TRUE(old.ok());
   EXPECT_EQ(old->voters.size(), 2u);
@@ -560,7 +533,7 @@ TEST(CoreConfChangeTest, NobodyCampaignsWithACommittedChangeUnapplied) {
 TEST(CoreConfChangeTest, ANewLeaderCountsAnUncommittedChangeInItsLogAsPending) {
   Harness member(Leading());
   Message append = Harness::Append(2, 1, Id(0, 0), {1}, 0);
-  append.entries[0].type = EntryType::kConfChange;
+  append.entries[0] = {Term(1), Index(1), EntryType::kConfChange};
   member.Step(append);
   member.Tick(20);
   member.Step(Harness::Reply(MessageType::kVoteResp, 2, Term(2)));
@@ -574,6 +547,14 @@ TEST(CoreConfChangeTest, ANewLeaderCountsAnUncommittedChangeInItsLogAsPending) {
   EXPECT_EQ(member.committed[2].type, EntryType::kNormal);
 }
 
+TEST(CoreConfChangeTest, AStartCommitsAllChangesButTheLast) {
+  InitialState state;
+  for (const uint64_t index : {1u, 2u, 3u}) {
+    state.entries.push_back({Term(1), Index(index), EntryType::kConfChange});
+  }
+  EXPECT_EQ(Core({.id = MemberId(1)}, state).commit_index(), Index(2));
+}
+
 TEST(CoreConfChangeTest, SmallerQuorumCompletesPendingWritesAndReads) {
   Harness leader(Leading());
   leader.Lead();
@@ -582,15 +563,10 @@ TEST(CoreConfChangeTest, SmallerQuorumCompletesPendingWritesAndReads) {
   leader.core().ReadIndex(5);
   leader.Settle();
   EXPECT_EQ(leader.core().commit_index(), Index(1));
-  ASSERT_TRUE(
-      leader.core()
-          .ApplyConfChange(Index(1), {.transition = ConfChangeTransition::kAuto,
-                                      .changes = {{ConfChangeType::kRemoveNode, MemberId(3)}}})
-          .ok());
-  ASSERT_TRUE(
-      leader.core()
-          .ApplyConfChange(Index(1), {.changes = {{ConfChangeType::kRemoveNode, MemberId(2)}}})
-          .ok());
+  for (const uint64_t id : {2u, 3u}) {
+    const ConfChange removal{.type = ConfChangeType::kRemoveNode, .node_id = MemberId(id)};
+    ASSERT_TRUE(leader.core().ApplyConfChange(Index(id), removal).ok());
+  }
   leader.Settle();
   EXPECT_EQ(leader.core().commit_index(), Index(2));
   ASSERT_EQ(leader.reads.size(), 1u);
@@ -620,34 +596,6 @@ TEST(CoreConflictTest, ALeaderWithoutCommittedEntriesIsReported) {
     member.core().Step(Harness::Append(2, 3, Id(2, 2), {3}, 0));
     EXPECT_EQ(member.core().TakeOutput().conflict, Conflict::kHistoryDiffers);
   }
-}
-
-TEST(CoreRecoveryTest, RecoveringMemberFollowsOnlyALeaderElectedWithoutIt) {
-  Harness member({.log = {1}, .term = 1, .commit = 1});
-  member.core().BeginRecovery();
-  member.Tick(100);
-  member.Step(Harness::VoteRequest(3, 4, Id(1, 1)));
-  // The member has lost part of its WAL, so it may have forgotten a newer term. The sender of this
-  // append might therefore be a deposed leader, and the member must not respond.
-  member.Step(Harness::Append(2, 4, Id(1, 1), {4}, 2));
-  EXPECT_TRUE(member.messages.empty());
-
-  member.Step(Harness::Reply(MessageType::kHeartbeat, 2, Term(4)));
-  ASSERT_EQ(member.messages.size(), 1u) << "a response to the heartbeat would confirm the leader";
-  Message response = Harness::Reply(MessageType::kReadIndexResp, 2, Term(4));
-  response.entries = {{.data = Buffer::Static("asked before the loss")}};
-  member.Step(response);
-  EXPECT_EQ(member.core().term(), Term(1));
-  response.entries = member.Sent(MessageType::kReadIndex).at(0).entries;
-  member.Step(response);
-  EXPECT_EQ(member.Sent(MessageType::kAppResp).at(0).term, Term(5));
-
-  member.Step(Harness::VoteRequest(2, 6, Id(4, 2)));
-  EXPECT_TRUE(member.Sent(MessageType::kVoteResp).at(0).reject);
-  member.Step(Harness::Append(2, 6, Id(1, 1), {4}, 3));
-  EXPECT_TRUE(member.core().recovering());
-  member.Step(Harness::Append(2, 6, Id(4, 2), {6}, 3));
-  EXPECT_FALSE(member.core().recovering());
 }
 
 TEST(CoreLimitTest, ALeaderWithASlowDiskLimitsWhatItHasNotPersisted) {

@@ -122,7 +122,7 @@ TEST_F(BootTest, StoreWithAuthEnabledRequiresALogin) {
 }
 
 // Only one voter survives of a cluster with three voters and a learner. Restarting it with
-// --force-new-cluster must remove all other members and keep the committed data.
+// --force-new-cluster must remove all other members and keep the whole log.
 TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   Start();
   const MemberId self = server_->Header().member_id;
@@ -135,7 +135,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   AppendConf(raft::ConfChangeType::kAddNode, 3, MemberJson(3));
   AppendConf(raft::ConfChangeType::kAddLearnerNode, 4, MemberJson(4, true));
   CommitAll();
-  // This entry stays uncommitted, so no client has been told that the put succeeded.
+  // The lost members may have committed this entry without telling this member.
   Append(last_put);
   Start();
   Pass(seconds(5));
@@ -150,7 +150,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   ASSERT_EQ(server_->Members()->members.size(), 1u);
   EXPECT_EQ(server_->Members()->members.begin()->first, self);
   EXPECT_EQ(peers_.known.members.size(), 1u);
-  EXPECT_EQ(Revision(), revision) << "the entry that was not committed is gone";
+  EXPECT_EQ(Revision(), revision + 1) << "the last entry is kept";
   EXPECT_EQ(Get("a"), "2");
   EXPECT_EQ(Put("b", "3").error, Error::kOk);
   Stop();

@@ -33,8 +33,9 @@ bool SecondHasQuorum(const std::map<std::string, std::vector<uint64_t>>& lists) 
     return response;
   };
   Survey survey(get, SurveyedMember(3));
-  survey.Ask("http://m2:1", Contact::kListed);
-  return survey.rivals().at(0).has_quorum;
+  const Rival* const rival = survey.Ask("http://m2:1", Contact::kListed);
+  EXPECT_NE(rival, nullptr);
+  return rival != nullptr && rival->has_quorum;
 }
 
 TEST(SurveyTest, PartlyReplayedMemberListDoesNotProveARemoval) {

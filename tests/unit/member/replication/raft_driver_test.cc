@@ -297,7 +297,7 @@ TEST_F(RaftDriverTest, ConfChangeGetsAReplyAndEndsInlineReads) {
   shared_.apply_queue.PopAll(&items);
   ASSERT_EQ(items.size(), 1u);
   EXPECT_EQ(Respond(items[0]), 9u);
-  driver_->Configure({raft::ToV2(add), items[0].entry.index});
+  driver_->Configure({add, items[0].entry.index});
   Run();
   EXPECT_TRUE(driver_->ConsumeConfigured());
   EXPECT_FALSE(driver_->ConsumeConfigured());

@@ -2,6 +2,7 @@
 // tests inject forged messages into a cluster of three members.
 #include "base/common/coding.h"
 #include "raft/codec.h"
+#include "raft/conf_change.h"
 #include "tests/unit/member/cluster_harness.h"
 
 namespace mainstay::member {
@@ -47,11 +48,14 @@ class ClusterWireTest : public ClusterTest {
 
 TEST_F(ClusterWireTest, ForwardedProposalsAreMadeCanonicalOrDropped) {
   const Index before = LastEntry(1).index;
+  Forward({{.type = raft::EntryType::kConfChangeV2, .data = Bytes("12021007")}});
   Forward({
       {.data = Bytes("ff")},
       {.data = Bytes("22030a016b")},  // This put is invalid because it has no request ID.
       {.type = raft::EntryType::kConfChange, .data = Bytes("180722017b")},
-      {.type = raft::EntryType::kConfChangeV2, .data = Bytes("12021007")},
+      // Only the leader may change places.
+      {.type = raft::EntryType::kConfChange,
+       .data = raft::EncodeConfChange(raft::ChangeOfPlaces({}))},
       Request(RequestKind{77}, ""),
       Request(RequestKind::kPut, ""),
       Request(RequestKind::kPut, "0a016b18ffffffffffffffffff7f"),
