@@ -57,15 +57,22 @@ void KeepLastOfPeriods(std::span<const Label> backups,
   }
 }
 
+// Returns the newest of `all` that is at least `span` old, or an empty label if there is none. An age
+// is the sum of the steps between objects. Each step is limited, because it may be a clock's jump.
+Label NewestOfAge(WallTime span, const std::set<Label>& all) {
+  auto it = all.rbegin();
+  WallTime age(0);
+  for (; age < span && std::next(it) != all.rend(); ++it) {
+    age += std::clamp(it->time - std::next(it)->time, WallTime(0), span / kLogParts);
+  }
+  return age < span ? Label() : *it;
+}
+
 // Returns the index in `backups` of the newest backup that is at least `span` old, or 0 if there is
 // none. `span` is the retention period of the archived WAL, so the WAL must be kept from that
 // backup on. `all` lists all backups and WAL segments.
 size_t OldestBase(WallTime span, const std::vector<Label>& backups, const std::set<Label>& all) {
-  auto it = all.rbegin();
-  for (WallTime age(0); age < span && std::next(it) != all.rend(); ++it) {
-    age += std::clamp(it->time - std::next(it)->time, WallTime(0), span / kLogParts);
-  }
-  const auto after = std::upper_bound(backups.begin(), backups.end(), *it);
+  const auto after = std::ranges::upper_bound(backups, NewestOfAge(span, all));
   return after == backups.begin() ? 0 : static_cast<size_t>(after - backups.begin()) - 1;
 }
 
@@ -253,10 +260,11 @@ Status RemoveEach(Archive& archive,
 }
 
 // Takes the backups that invariant I7 keeps out of `expired`. `requested` is the sorted list of the
-// backups that operators have requested, and `newest` is the backup that was just written.
-void KeepRequested(std::span<const Label> requested, const Label& newest, Expired* expired) {
+// backups that operators have requested, and `all` lists all backups and WAL segments.
+void KeepRequested(std::span<const Label> requested, const std::set<Label>& all, Expired* expired) {
+  const Label too_old = NewestOfAge(kRequestedBackupAge, all);
   for (const Label& label : requested.last(std::min(requested.size(), kRequestedBackupsMax))) {
-    if (newest.time - label.time < kRequestedBackupAge) {
+    if (label > too_old || all.rbegin()->time - label.time < kRequestedBackupAge) {
       std::erase(expired->backups, label);
     }
   }
@@ -283,7 +291,7 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
       return status;
     } else {
       unreadable_timelines.insert(label.timeline);
-      MS_LOG(kWarn, "an old backup cannot be read; remove it by hand when it is no longer needed")
+      MS_LOG(kWarn, "an old backup cannot be read; move it away when it is no longer needed")
           .Error(Message(status));
     }
   }
@@ -304,7 +312,9 @@ StatusOr<Expired> ReadExpired(Archive& archive, const Retention& retention, cons
     // segments after them.
     KeepCommon(FindExpired(retention, listed, segments), &expired);
   }
-  KeepRequested(requested, verified, &expired);
+  std::set<Label> all(segments.begin(), segments.end());
+  all.insert(backups.begin(), backups.end());
+  KeepRequested(requested, all, &expired);
   MS_RETURN_IF_ERROR(CheckNewestAreKept(backups, segments, expired));
   expired.orphans = ExpiredOrphans(retention, backups, segments, orphans);
   return expired;

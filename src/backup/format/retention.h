@@ -3,7 +3,7 @@
 // Invariants  I1 The two newest backups are kept.
 //             I2 A backup is kept if a retained WAL segment needs it as the start of a replay.
 //             I3 Age is measured between the objects' own timestamps, not against the current time.
-//                A single jump of the clock can age the archived WAL by at most a seventh of its
+//                A single jump of the clock can age an object by at most a seventh of its
 //                retention period.
 //             I4 An unreadable backup is not deleted and does not count toward the retention rules.
 //                The WAL segments after it are kept.

@@ -40,11 +40,6 @@ constexpr std::chrono::seconds kAnnouncedWaitExtra{5};
 constexpr std::chrono::milliseconds kAnnouncedRoundMax{20'000};
 constexpr std::chrono::milliseconds kAnnouncedPollPeriod{100};
 
-Status Ambiguous(std::string_view why, const Label& one, const Label& other) {
-  return FailedPrecondition(fmt::format("{}; choose where to begin with --backup (see {} and {})",
-                                        why, one.Text(), other.Text()));
-}
-
 // Fails if `revision` is ambiguous. A restored cluster assigns the same revision numbers again. So
 // `revision` may also occur in an older timeline than the one that contains `base`.
 Status CheckRevisionIsUnique(Archive& archive,
@@ -66,9 +61,10 @@ Status CheckRevisionIsUnique(Archive& archive,
   all.insert(all.end(), backups.begin(), backups.end());
   for (const Label& label : all) {
     if (rivals.contains(label.timeline) && label.revision >= revision && WentBack(label, first)) {
-      return Ambiguous(
-          fmt::format("the cluster went back, so revision {} may be in two lineages", revision),
-          rivals[label.timeline], base);
+      return FailedPrecondition(
+          fmt::format("the cluster went back, so revision {} may be in two lineages; choose where "
+                      "to begin with --backup (see {} and {})",
+                      revision, rivals[label.timeline].Text(), base.Text()));
     }
   }
   return absl::OkStatus();
@@ -105,6 +101,28 @@ Status CheckNewestTimeline(Archive& archive, const std::vector<Label>& backups, 
   return absl::OkStatus();
 }
 
+// Fails if a wrong clock makes `time` ambiguous. The last object that is dated up to `time` marks
+// that moment in the Raft log. Its date cannot be trusted if an object before it has a later one.
+// REQUIRES: One of `backups` is dated up to `time`.
+Status CheckTimeIsUnique(Archive& archive, const std::vector<Label>& backups, WallTime time) {
+  MS_ASSIGN_OR_RETURN(std::vector<Label> all, archive.ListSegments({}));
+  // A segment without a revision was archived late, possibly after a backup of later entries.
+  std::erase_if(all, [](const Label& segment) { return segment.revision == 0; });
+  all.insert(all.end(), backups.begin(), backups.end());
+  std::ranges::sort(all);
+  while (all.back().time > time) {
+    all.pop_back();
+  }
+  const Label latest = std::ranges::max(all, {}, &Label::time);
+  if (latest.time <= std::min<WallTime>(time, all.back().time + kClockSkewMax)) {
+    return absl::OkStatus();
+  }
+  return FailedPrecondition(fmt::format(
+      "a clock went back, so that time is ambiguous: revision {} is dated {}, and then revision {} "
+      "is dated {}; give a revision, or choose where to begin with --backup",
+      latest.revision, TimeText(latest.time), all.back().revision, TimeText(all.back().time)));
+}
+
 // Returns the full backup on top of which the archived WAL must be replayed to reach `moment`.
 StatusOr<Label> ChooseBase(Archive& archive,
                            const std::vector<Label>& backups,
@@ -129,10 +147,8 @@ StatusOr<Label> ChooseBase(Archive& archive,
   if (moment.revision != 0) {
     MS_RETURN_IF_ERROR(CheckRevisionIsUnique(archive, backups, *base, moment.revision));
   }
-  for (auto earlier = std::next(base); earlier != backups.rend(); ++earlier) {
-    if (moment.time && earlier->time > *moment.time) {
-      return Ambiguous("a clock went back, so that time is ambiguous", *earlier, *base);
-    }
+  if (moment.time) {
+    MS_RETURN_IF_ERROR(CheckTimeIsUnique(archive, backups, *moment.time));
   }
   return *base;
 }

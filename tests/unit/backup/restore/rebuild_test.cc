@@ -86,17 +86,29 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
 }
 
 TEST_F(BackupArchiveTest, RestoreRejectsATimeThatIsAmbiguousAfterAClockJump) {
-  const auto error = [this](WallTime time, const char* file) {
-    return std::string(
-        Message(Rebuild(SystemEnvironment(), archive_, {.time = time}, dir_ + file).status()));
+  int attempts = 0;
+  const auto error = [&](WallTime time, std::optional<Label> backup = std::nullopt) {
+    Moment moment{.time = time};
+    moment.backup = backup;
+    const std::string path = dir_ + "/" + std::to_string(++attempts);
+    return std::string(Message(Rebuild(SystemEnvironment(), archive_, moment, path).status()));
   };
-  AddBackup(1, 5h);
-  ASSERT_EQ(archive_.WriteSegment(
-                {.label = {1, 2, 1h, 1, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),
-            Status());
-  EXPECT_THAT(error(6h, "/a"), HasSubstr("a clock went back after revision 1"));
+  const auto add_segment = [this](uint64_t index, WallTime time) {
+    return archive_.WriteSegment({.label = {1, index, time, 1, index},
+                                  .before = {index - 1},
+                                  .entries = {{Term(1), Index(index)}}});
+  };
+  const Label first = AddBackup(1, 5h);
+  ASSERT_EQ(add_segment(2, 1h), Status());
+  EXPECT_THAT(error(6h, first), HasSubstr("a clock went back after revision 1"));
   AddBackup(2, 2h);
-  EXPECT_THAT(error(3h, "/b"), HasSubstr("a clock went back, so"));
+  EXPECT_THAT(error(3h), HasSubstr("a clock went back, so"));
+  EXPECT_THAT(error(6h), HasSubstr("a clock went back, so")) << "backup 2 may be later than that";
+  AddBackup(3, 7h);
+  EXPECT_EQ(error(7h), "") << "the clock is right again";
+  ASSERT_EQ(add_segment(4, 9h), Status());
+  AddBackup(5, 8h);
+  EXPECT_THAT(error(8h), HasSubstr("a clock went back, so")) << "only a segment shows the jump";
 }
 
 TEST_F(BackupArchiveTest, RestoreRejectsATimeLongBeforeAnUntimedRequestWasArchived) {

@@ -191,7 +191,14 @@ TEST_F(BackupInventoryTest, RetentionKeepsTheNewestRequestedBackupsForAWeek) {
   kept.erase(kept.begin());
   EXPECT_EQ(archive_.ListBackups().value(), kept);
 
-  const Label newest = AddBackup(1, 13, kRequestedBackupAge + 8h);
+  Label newest = AddBackup(1, 13, 10000h);
+  ASSERT_EQ(Prune(archive_, retention, newest), Status());
+  EXPECT_EQ(archive_.ListBackups().value().front(), kept.front()) << "a jump counts as one day";
+
+  for (int day = 1; day <= 6; ++day) {
+    kept.push_back(newest);
+    newest = AddBackup(1, 13 + day, newest.time + (day < 6 ? 24h : 20h));
+  }
   ASSERT_EQ(Prune(archive_, retention, newest), Status());
   EXPECT_THAT(archive_.ListBackups().value(), ElementsAre(kept[7], kept.back(), newest));
 }
