@@ -72,7 +72,7 @@ Error ValidateAdd(const View& view,
     return Error::kPeerUrlExist;
   }
   if (change.type == ChangeType::kAddLearner && context.member.is_learner &&
-      view.Learners().size() >= static_cast<size_t>(learners_max)) {
+      view.Learners().size() >= context.learners_max.value_or(learners_max)) {
     return Error::kTooManyLearners;
   }
   return Error::kOk;

@@ -11,7 +11,6 @@
 //             during startup before that thread exists.
 // Errors      Validate() lists the errors of a membership change. A malformed backend entry gives
 //             DataLoss, and the mark of an unfinished live migration gives FailedPrecondition.
-// Limits      The cluster has at most `learners_max` learners (--max-learners).
 // Sources     docs/internals/on-disk-format.md, buckets members, members_removed and cluster.
 #pragma once
 
@@ -96,6 +95,8 @@ struct Change {
 class Cluster {
  public:
   struct Options {
+    // The limit for a change that names none, because etcd or Mainstay 0.3.0 has proposed it. Those
+    // commit a surplus learner, and expect every member to reject it by its own --max-learners.
     int learners_max = 1;
   };
   explicit Cluster(Options options);
@@ -116,7 +117,7 @@ class Cluster {
   // Returns kOk if the change may be applied, and otherwise:
   // - kMemberNotFound if the ID was removed, or if the member to change does not exist.
   // - kMemberExist or kPeerUrlExist if the ID or a peer URL is already in use.
-  // - kTooManyLearners if another learner would exceed `learners_max`.
+  // - kTooManyLearners if another learner would exceed ChangeContext::learners_max.
   // - kMemberNotLearner if the member to promote is already a voter.
   // - kMemberBadUrls if the context is malformed or names a different ID. The URLs themselves are
   //   checked before the change is proposed, not here.

@@ -82,17 +82,23 @@ std::string ChangeContextToJson(const ChangeContext& context) {
   for (const std::string& url : member.peer_urls) {
     out.Value(url);
   }
-  return out.EndOrNull()
+  out.EndOrNull()
       .AddIfSet("isLearner", member.is_learner)
       .AddIfSet("name", member.name)
       .AddIfSet("clientURLs", member.client_urls)
-      .AddIfSet("isPromote", context.is_promote)
-      .Finish();
+      .AddIfSet("isPromote", context.is_promote);
+  if (context.learners_max) {
+    out.Add("maxLearners", *context.learners_max);
+  }
+  return out.Finish();
 }
 
 StatusOr<ChangeContext> ChangeContextFromJson(std::string_view json) {
   const Json object(json);
   ChangeContext out{.member = ReadMember(object), .is_promote = object["isPromote"].Bool()};
+  if (const Json limit = object["maxLearners"]; limit.exists()) {
+    out.learners_max = limit.Unsigned();
+  }
   if (!object.ok()) {
     return DataLoss(fmt::format("membership: malformed member JSON: {}", json.substr(0, 200)));
   }

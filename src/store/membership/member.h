@@ -50,6 +50,9 @@ StatusOr<std::vector<Member>> MembersFromJson(std::string_view json);
 struct ChangeContext {
   Member member;
   bool is_promote = false;
+  // The proposer's --max-learners, if the change adds a learner. It is part of the entry, so that
+  // members with different flags reach the same result. etcd ignores it.
+  std::optional<uint64_t> learners_max{};
 };
 // Encodes a ConfChange context as etcd does. For an add or an update, the result is the member's
 // JSON. For a promotion, the result holds only the member ID, "peerURLs":null and "isPromote":true.
