@@ -7,6 +7,7 @@
 
 #include "base/common/http_status.h"
 #include "base/common/log.h"
+#include "base/common/text.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/data_dir.h"
 #include "proto/mainstay/peer.pb.h"
@@ -33,10 +34,12 @@ StoreFault DamageFrom(const Status& error) {
 StoreRepair::StoreRepair(const Context& context,
                          RepairHost& host,
                          StoreRegistry& stores,
-                         const std::optional<StoreFault>& fault)
+                         const std::optional<StoreFault>& fault,
+                         std::function<Status()> reset_store)
     : c_(context),
       host_(host),
       stores_(stores),
+      reset_store_(std::move(reset_store)),
       fault_(fault.value_or(StoreFault())),
       replacements_(kPauseMin, kPauseMax, Backoff::FirstRetry::kAtOnce),
       faulty_(c_.metrics.AddGauge("mainstay_store_faulty",
@@ -57,7 +60,8 @@ StoreRepair::StoreRepair(const Context& context,
           "Number of state hash comparisons which found that the members hold different data.")) {
   if (fault) {
     state_.Move({State::kHealthy}, State::kFenced);
-    stores_.Keep(stores_.dir());
+    faulty_dir_ = stores_.dir();
+    stores_.Keep(faulty_dir_);
     c_.shared.repair.Advance(RepairEvent::kStoreUnreadable);
     c_.shared.repair.Advance(RepairEvent::kLeadershipEnded);
   }
@@ -261,15 +265,16 @@ void StoreRepair::Fence(const StoreFault& fault) {
                                ? RepairEvent::kStoreDiverged
                                : RepairEvent::kStoreUnreadable);
   fault_ = fault;
+  faulty_dir_ = stores_.dir();
+  stores_.Keep(faulty_dir_);
+  fenced_while_running_ = true;
   marked_ = false;
   MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
       .Hex("local-member-id", c_.self.value())
       .Str("path", stores_.dir())
       .Error(fault.detail);
   hand_overs_ = 0;
-  if (!marking_.running()) {
-    marking_ = MarkOnDisk();
-  }
+  EnsureMarked();
   ContinueReplacement(c_.clock.Now());
 }
 
@@ -291,16 +296,21 @@ Round StoreRepair::GiveUpLeadership() {
   c_.shared.apply.Wake();
 }
 
+void StoreRepair::EnsureMarked() {
+  if (!marked_ && !marking_.running()) {
+    marking_ = MarkOnDisk();
+  }
+}
+
 Round StoreRepair::MarkOnDisk() {
-  const std::string dir = stores_.dir();
-  stores_.Keep(dir);
+  const std::string dir = faulty_dir_;
   Pending written = c_.RunOnPool(
       [this, dir, fault = fault_] { return MarkStoreFaulty(c_.files, c_.member_dir, dir, fault); });
   const Status status = co_await written;
   if (!status.ok()) {
     MS_LOG(kWarn, "failed to mark the faulty store").Str("path", dir).Error(Message(status));
   }
-  marked_ = status.ok() && dir == stores_.dir();
+  marked_ = status.ok() && dir == faulty_dir_;
 }
 
 void StoreRepair::OnFatalStoreError(const Status& status) {
@@ -331,57 +341,79 @@ void StoreRepair::ContinueReplacement(MonoTime now) {
   if (c_.shared.repair.store() != StorePhase::kParked || host_.IsReceivingSnapshot()) {
     return;
   }
-  // Write the marker file that names this store as faulty, unless that was already done. The marker
-  // is still missing if the store failed to open at startup. Wait until there is a leader, because
-  // the store cannot be replaced without one.
-  if (!marked_ && !marking_.running() && c_.shared.leadership.has_leader()) {
-    marking_ = MarkOnDisk();
+  // A store that failed to open at startup is marked only once a replacement is in sight. A leader
+  // may send one unasked.
+  if (c_.shared.leadership.has_leader()) {
+    EnsureMarked();
   }
   if (state_ != State::kRequesting) {
     state_.Move({State::kFenced}, State::kRequesting);
-    next_helper_ = 0;
     if (fenced_at_ != kNever && now - fenced_at_ >= kPauseMax) {
       replacements_.Reset();
     }
     fenced_at_ = now;
     next_request_ = now + replacements_.NextPause();
   }
-  if (now >= next_request_ && !request_.running()) {
-    request_ = RequestStore(now);
+  if (now >= next_request_ && !request_.running() && !fallback_.running()) {
+    next_request_ = now + kRequestRetryInterval;
+    request_ = RequestStore();
   }
 }
 
-Round StoreRepair::RequestStore(MonoTime now) {
-  next_request_ = now + kRequestRetryInterval;
+// Asks one member after the other, beginning with the leader, until one agrees to send its store.
+Round StoreRepair::RequestStore() {
   std::vector<MemberId> helpers = c_.Others();
-  if (!c_.shared.leadership.has_leader() || helpers.empty()) {
-    if (warnings_.Allow(now)) {
-      MS_LOG(kWarn,
-             "there is no leader from which to request a new store; if the stores of all members "
-             "are faulty, restore a snapshot");
-    }
-    co_return;  // Try again after kRequestRetryInterval.
-  }
-  // Rotate `helpers`, the peers to request a store from, so that the leader comes first. If the
-  // leader is not among them, keep the order.
-  const auto leader = std::find(helpers.begin(), helpers.end(), c_.shared.leadership.leader());
-  std::rotate(helpers.begin(), leader == helpers.end() ? helpers.begin() : leader, helpers.end());
-  const MemberId helper = helpers[next_helper_ % helpers.size()];
+  std::ranges::rotate(helpers, std::ranges::find(helpers, c_.shared.leadership.leader()));
   StoreRequest request;
   request.set_member_id(c_.self.value());
   request.set_applied_index(c_.shared.applied_index.load());
-  Pending asked = c_.Ask({helper}, CallOf(transport::kStoreRoute, request.SerializeAsString()),
-                         kRequestTimeout);
-  const MemberResponses responses = co_await asked;
-  if (responses.front().status() == kHttpAccepted) {
-    co_return;
+  std::vector<std::string> refusals;
+  bool refused_for_good = false;
+  for (const MemberId helper : helpers) {
+    Pending asked = c_.Ask({helper}, CallOf(transport::kStoreRoute, request.SerializeAsString()),
+                           kRequestTimeout);
+    const MemberResponses responses = co_await asked;
+    const MemberResponse& one = responses.front();
+    if (one.status() == kHttpAccepted || c_.shared.repair.store() != StorePhase::kParked ||
+        host_.IsReceivingSnapshot()) {
+      co_return EnsureMarked();
+    }
+    const bool runs_etcd = one.support() == Support::kNo;
+    const bool stays_behind = one.status() == kHttpConflict && !c_.shared.leadership.has_leader();
+    refused_for_good = refused_for_good || runs_etcd || stays_behind;
+    const std::string_view reason =
+        one.result.ok() ? Trim(one.result->body) : Message(one.result.status());
+    refusals.push_back(
+        fmt::format("{:x}: {}", helper.value(), runs_etcd ? "etcd cannot send a store" : reason));
   }
-  ++next_helper_;
-  const StatusOr<transport::CallResponse>& result = responses.front().result;
-  MS_LOG(kWarn, "a member could not provide a copy of its store; trying another member")
-      .Hex("remote-peer-id", helper.value())
-      .Error(result.ok() ? "status " + std::to_string(result->status) + ": " + result->body
-                         : std::string(Message(result.status())));
+  if (refused_for_good && (fenced_while_running_ || reset_store_)) {
+    fallback_ = FallBackOnWal();
+  } else if (warnings_.Allow(c_.clock.Now())) {
+    MS_LOG(kWarn, "no member can provide a copy of its store")
+        .Error(Join(refusals, "; "))
+        .Str("advice",
+             "start the members that are down; if the others run etcd, replace this member with "
+             "`member remove` and `member add`; if all stores are faulty, restore a snapshot");
+  }
+}
+
+// Restarts the member, because only startup can go back in the WAL. A member that starts without a
+// store accepts an older store than it had. If even that has not helped, it gets an empty store, to
+// which the next startup applies the whole WAL.
+Round StoreRepair::FallBackOnWal() {
+  if (!marked_) {
+    co_return EnsureMarked();  // Startup would use an unmarked store again, or delete it.
+  }
+  if (!fenced_while_running_) {
+    Pending reset = c_.RunOnPool([this] { return reset_store_(); });
+    const Status status = co_await reset;
+    if (!status.ok()) {
+      MS_LOG(kWarn, "failed to create an empty store; will retry").Error(Message(status));
+      co_return;
+    }
+  }
+  c_.shared.fatal.Raise(RestartNeeded(
+      Unavailable("no member can provide a recent store, so the repair must replay the WAL")));
 }
 
 }  // namespace mainstay::member

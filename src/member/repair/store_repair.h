@@ -13,8 +13,9 @@
 // Fencing: a member with a faulty store serves neither reads nor writes, and gives up leadership.
 // Its Raft log is intact, so it continues to accept entries and to vote.
 //
-// Replacement: the member requests a store from the leader, or else from another member. The store
-// arrives as a snapshot and is installed by SnapshotTraffic::SwitchStore().
+// Replacement: the member requests a store from the leader, or else from any other member. It needs
+// no leader, because it may be the only member that can win an election. The store arrives as a
+// snapshot and is installed by SnapshotTraffic::SwitchStore().
 //
 // Role        The class reacts to periodic Tick() calls, to errors of the store and to responses
 //             from peers.
@@ -33,6 +34,7 @@
 #pragma once
 
 #include <chrono>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -53,10 +55,12 @@ namespace mainstay::member {
 class StoreRepair {
  public:
   // `fault` says why the store was found faulty at startup, and is nullopt if it is healthy.
+  // `reset_store` is BootResult::reset_store.
   StoreRepair(const Context& context,
               RepairHost& host,
               StoreRegistry& stores,
-              const std::optional<StoreFault>& fault);
+              const std::optional<StoreFault>& fault,
+              std::function<Status()> reset_store);
 
   // If the store is healthy, checks it for read errors and for divergence from the other members.
   // If the store is faulty, takes the next step toward replacing it with a peer's copy. Does not
@@ -101,25 +105,28 @@ class StoreRepair {
   void Decide(const HashVerdict& verdict, const membership::View& cluster);
   void Fence(const StoreFault& fault);
   Round GiveUpLeadership();
+  // Starts to write the marker file for the faulty store, unless that is done or under way.
+  void EnsureMarked();
   Round MarkOnDisk();
   Round CopyMembers(MonoTime now);
   void ContinueReplacement(MonoTime now);
-  Round RequestStore(MonoTime now);
+  Round RequestStore();
+  Round FallBackOnWal();
 
   const Context& c_;
   RepairHost& host_;
   StoreRegistry& stores_;
+  const std::function<Status()> reset_store_;
   Phase<State> state_{State::kHealthy};
-  Round comparison_, handover_, marking_, copy_, request_;
+  Round comparison_, handover_, marking_, copy_, request_, fallback_;
   // The most recent applied index at which all members reported the same hash of their state. No
   // new comparison starts until this member applies another entry.
   uint64_t agreed_at_ = 0;
   // Number of consecutive hash comparisons in which no majority of the members agreed.
   int undecided_ = 0;
-  // Selects the peer from which this member requests a copy of the store. 0 selects the leader.
-  // Each failed request increments the value, which selects the next peer.
-  size_t next_helper_ = 0;
-  bool marked_ = false;  // True once a marker file records that the store is faulty.
+  std::string faulty_dir_;
+  bool fenced_while_running_ = false;  // False if startup has found the fault.
+  bool marked_ = false;                // True once a marker file records that the store is faulty.
   // Number of leadership transfers that were attempted since the store became faulty.
   int hand_overs_ = 0;
   StoreFault fault_;

@@ -40,7 +40,8 @@ void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
   // Leave `message.term` at 0. This message is not part of the Raft protocol, and its sender need
-  // not be the leader.
+  // not be the leader. The sender's term travels in `log_term` instead.
+  message.log_term = c_.core.term();
   message.from = c_.self;
   message.snapshot = raft::Snapshot{.meta = snapshot.meta};
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
@@ -123,6 +124,9 @@ void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
     message.from = c_.core.leader();
+  }
+  if (message.term == Term(0) && message.log_term != Term(0) && c_.shared.repair.apply_stopped()) {
+    c_.core.ReportApplied(message.snapshot->meta.id(), message.log_term);
   }
   offered_ = std::move(incoming.prepared);
   c_.core.Step(std::move(message));

@@ -256,7 +256,7 @@ void ServeStore(Components& member, PeerCall call) {
     return call.respond(Unreadable());
   }
   if (member.shared.applied_index.load() < request.applied_index()) {
-    return call.respond(TextResponse(kHttpUnavailable, "this member is behind itself"));
+    return call.respond(TextResponse(kHttpConflict, "this member's store is too old"));
   }
   member.snapshot_sender.RequestStore(MemberId(request.member_id()));
   call.respond({kHttpAccepted});

@@ -21,6 +21,7 @@
 #include "member/server/components.h"
 #include "member/transport/peers.h"
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "store/lease/lessor.h"
 #include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
@@ -93,6 +94,8 @@ class TestNet {
   void Heal() { cut_.clear(); }
   // The members that respond to peer calls. Calls to all other members fail.
   std::set<MemberId> responding;
+  // If true, a request for a store gets the response that etcd gives.
+  bool lacks_store_route = false;
   // Returns the number of snapshots that were transferred completely.
   int snapshots() const { return snapshots_; }
   // While this is true, all snapshot transfers are paused.
@@ -160,7 +163,9 @@ class TestNet {
     for (const uint64_t number : numbers) {
       OpenCall& call = calls_.at(number);
       call.delivered = true;
-      if (responding.contains(call.to) && Up(call.from, call.to)) {
+      if (lacks_store_route && transport::kStoreRoute.Matches(call.call.path)) {
+        Settle(number, transport::CallResponse{404});
+      } else if (responding.contains(call.to) && Up(call.from, call.to)) {
         links_[call.to]->host_->OnCall(
             call.from, call.call,
             [this, number](transport::CallResponse result) { Settle(number, std::move(result)); });
@@ -410,7 +415,7 @@ class DiskClusterTest : public ::testing::Test {
       const auto leases = [&](Server& server) {
         std::map<LeaseId, std::vector<std::string>> out;
         for (const LeaseId id : server.Leases()) {
-          out[id] = server.LeaseKeys(id);
+          out[id] = server.lessor().Keys(id);
         }
         return out;
       };

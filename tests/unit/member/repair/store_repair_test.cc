@@ -6,6 +6,7 @@
 // editing its backend entries while the member is stopped.
 #include "member/repair/store_repair.h"
 
+#include "base/env/disk_errors.h"
 #include "member/datadir/data_dir.h"
 #include "proto/mainstay/peer.pb.h"
 #include "store/mvcc/entries.h"
@@ -446,6 +447,43 @@ TEST_F(StoreRepairTest, FollowerSendsTheStoreIfTheLeaderCannot) {
   ExpectHealthy();
   EXPECT_EQ(At(bad).GetStatus().leader, Id(leader));
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);
+}
+
+// Only the damaged member has the last write, so no leader can be elected before the repair.
+TEST_F(StoreRepairTest, OlderStoreRepairsTheMemberWithTheLongestLog) {
+  StartAllWithPeerCalls();
+  const size_t leader = *Leader(), bad = Follower(1), behind = Follower(2);
+  Stop(*nodes_[behind]);
+  Put(bad, "last", "1");
+  Stop(*nodes_[leader]);
+  Damage(bad);
+  Pass(seconds(5));
+  EXPECT_FALSE(nodes_[bad]->disk.Exists("/data/member/store.faulty")) << "no store is in sight";
+  Start(behind);
+  Pass(seconds(10));
+  ASSERT_EQ(Leader(), bad);
+  EXPECT_EQ(At(behind).View().revision(), 2);
+  Start(leader);
+  Pass(seconds(5));
+  ExpectHealthy();
+}
+
+TEST_F(StoreRepairTest, StoreIsRebuiltFromTheWalIfNoMemberCanSendOne) {
+  StartAllWithPeerCalls();
+  net_.lacks_store_route = true;
+  const size_t bad = Follower();
+  Put(bad, "a", "1");
+  Lose(bad, "a");
+  Put(*Leader(), "a", "2");
+  for (const char* purpose : {"to read the whole WAL", "to apply it to an empty store"}) {
+    Pass(seconds(8));
+    ASSERT_TRUE(IsRestartNeeded(std::exchange(nodes_[bad]->fatal, {}))) << purpose;
+    Stop(*nodes_[bad]);
+    Start(bad);
+  }
+  Pass(seconds(5));
+  ExpectHealthy();
+  EXPECT_TRUE(nodes_[bad]->disk.Exists(StoreDir(bad))) << "kept for the operator";
 }
 
 TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
