@@ -308,11 +308,14 @@ class Core {
   std::optional<Place> RecordedPlace(MemberId id) const;
   Directory OwnDirectory() const;
   bool HoldsPlace(MemberId id, const Directory& directory) const;
+  bool KeepsVoters(const Entry& change) const;
   bool IsOneOfTwoVoters() const;
   // Returns true if this leader may hand over to member `id`.
   bool MaySucceed(MemberId id) const;
   // Returns false if a leader's `message` must be dropped.
   bool MayFollow(const Message& message);
+  // Returns true if the vote request shows that another directory holds this member's place.
+  bool ShowsLostPlace(const Message& request) const;
   bool MayVoteFor(const Message& request) const;
   void MaybeFinishRecovery();
   // Returns the Progress of the sender of `response`, or null if the response must be dropped.

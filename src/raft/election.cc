@@ -88,6 +88,7 @@ void Core::RequestVotes() {
     request.term = pre_vote ? term_.Next() : term_;
     request.index = last.index;
     request.log_term = last.term;
+    request.to_directory = RecordedPlace(id).value_or(Place()).directory;
     if (campaign_is_transfer_) {
       request.context = Buffer::Static(kCampaignTransfer);
     }
@@ -111,6 +112,10 @@ void Core::ResolveSplitVote(const Message& rival) {
 }
 
 void Core::HandleVoteRequest(const Message& message) {
+  if (ShowsLostPlace(message)) {
+    conflict_ = Conflict::kLogIsOlder;
+    return;
+  }
   const bool pre_vote = message.type == MessageType::kPreVote;
   // A member votes for at most one candidate per term (Election Safety, Raft paper 5.2). This limit
   // does not apply to a pre-vote for a later term, because a pre-vote is not binding.

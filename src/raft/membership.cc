@@ -18,7 +18,12 @@ StatusOr<ConfState> Core::ApplyConfChange(Index index, const ConfChange& change)
 }
 
 void Core::SetConfig(ConfState config) {
+  const bool was_placed = OwnDirectory().standing == Standing::kPlaced;
   config_ = std::move(config);
+  if (was_placed && OwnDirectory().standing == Standing::kRecovering) {
+    conflict_ =
+        Conflict::kLogIsOlder;  // Another directory has acknowledged entries for this member.
+  }
   if (role_ != Role::kLeader) {
     return;
   }

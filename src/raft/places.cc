@@ -40,9 +40,8 @@ Directory Core::OwnDirectory() const {
   if (recovering_ || (place && !holds && !IsOnlyVoter())) {
     return {options_.directory, Standing::kRecovering};
   }
-  const bool placed = holds && !log_.HasUnappliedConfChange();
-  return placed ? Directory{options_.directory, Standing::kPlaced, config_index_}
-                : Directory{options_.directory};
+  return holds ? Directory{options_.directory, Standing::kPlaced, config_index_}
+               : Directory{options_.directory};
 }
 
 bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
@@ -58,16 +57,21 @@ bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
   return place->directory == directory.id && (!place->reserved || directory.as_of > config_index_);
 }
 
+bool Core::KeepsVoters(const Entry& change) const {
+  const StatusOr<ConfChange> decoded = DecodeChangeOf(change);
+  return decoded.ok() &&
+         ChangeConfState(config_, *decoded).value_or(config_).voters == config_.voters;
+}
+
 // Each of two voters has every committed entry and takes part in every election. Its own directory
-// therefore keeps all promises for both. That ends with a membership change, which the other voter
-// may have applied already.
+// therefore keeps all promises for both. That ends with a change of the voters, which the other
+// voter may have applied already.
 bool Core::IsOneOfTwoVoters() const {
-  const auto changes_only_places = [this](Index index) {
-    return index >= log_.memory_begin() &&
-           PlacesOf(DecodeChangeOf(log_.At(index)).value_or(ConfChange()));
+  const auto keeps_voters = [this](Index index) {
+    return index >= log_.memory_begin() && KeepsVoters(log_.At(index));
   };
   return config_.voters.size() == 2 && IsVoter(options_.id) &&
-         std::ranges::all_of(log_.conf_changes(), changes_only_places);
+         std::ranges::all_of(log_.conf_changes(), keeps_voters);
 }
 
 bool Core::Counts(MemberId id, const Directory& directory) const {
@@ -94,6 +98,15 @@ bool Core::MayFollow(const Message& message) {
     conflict_ = Conflict::kLeaderLacksPlaces;
   }
   return false;
+}
+
+bool Core::ShowsLostPlace(const Message& request) const {
+  const std::optional<Place> place = RecordedPlace(options_.id);
+  if (recovering_ || !place || !log_.conf_changes().empty() || request.to_directory == 0 ||
+      request.to_directory == options_.directory) {
+    return false;
+  }
+  return place->directory != options_.directory || request.directory.as_of > config_index_;
 }
 
 bool Core::MayVoteFor(const Message& request) const {
@@ -156,7 +169,10 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
   if (place ? place->directory == directory.id : HoldsPlace(id, directory)) {
     return Place{directory.id};
   }
-  return progress.match() >= *progress.catch_up_to ? Place{directory.id, true} : place;
+  // A former holder is about to learn of its loss. It then stops, and returns with a new ID.
+  const bool ready =
+      progress.match() >= *progress.catch_up_to && directory.standing != Standing::kPlaced;
+  return ready ? Place{directory.id, true} : place;
 }
 
 void Core::MaybeChangePlaces() {

@@ -45,9 +45,7 @@ Status LoadNonKeyState(BootResult& out,
   for (const std::string& key : alarms) {
     MS_RETURN_IF_ERROR(out.alarms->Load(key));
   }
-  return out.backend
-      ->Get(nullptr, backend::StateKey(kMetaBucket, kStorageVersionKey), &out.storage_version)
-      .status();
+  return absl::OkStatus();
 }
 
 // Completes a snapshot installation that a crash interrupted. An installation has two steps: the
@@ -187,8 +185,11 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
   // Treat the store as faulty if its applied index is lower than one that it reached earlier. The
   // store has then lost data, and replaying the WAL may not bring that data back. For example, data
-  // that was restored from a snapshot was never in the WAL.
-  if (const Index stored = std::max(log.stored, out.dir.installed.value_or(raft::EntryId()).index);
+  // that was restored from a snapshot was never in the WAL. A store from a peer may be older than
+  // the one that it replaced, as long as the WAL continues from it.
+  const Index installed = out.dir.installed.value_or(raft::EntryId()).index;
+  const bool log_continues = installed != Index(0) && log.compacted.index <= out.applied.index;
+  if (const Index stored = log_continues ? installed : std::max(log.stored, installed);
       out.applied.index < stored) {
     return RecordStoreFault(
         DataLoss(fmt::format("the store in {} is at index {}, but has been at {} before",
@@ -394,7 +395,9 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
     out.lineage.lineage.despite_quorum = true;
     MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, out.lineage));
   }
-  if (options.force_new_cluster && !out.dir.is_new) {
+  // A member that was just restored alone has nobody to remove, and must be judged as a restore.
+  const bool restored_alone = out.lineage.unused && out.cluster->view()->members.size() == 1;
+  if (options.force_new_cluster && !out.dir.is_new && !restored_alone) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), options, log));
@@ -442,7 +445,12 @@ Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
         boot.env.files.Exists(out.dir.member + kDirectoryIdFile)) {
       return DataLoss(out.dir.member + kDirectoryIdFile + " is damaged or unreadable");
     }
-    MS_ASSIGN_OR_RETURN(out.directory, stored);
+    // If the store is unreadable too, the cause may be a mistake that affects all members.
+    if (!stored.ok() && (!out.store_fault.ok() || !boot.acts_on_damage ||
+                         CauseOf(stored.status()) == Cause::kShortage)) {
+      return stored.status();
+    }
+    out.directory = stored.value_or(0);
   }
   if (out.directory != 0) {
     return absl::OkStatus();

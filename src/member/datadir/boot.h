@@ -39,8 +39,7 @@ struct BootResult {
   MemberId self;
   raft::DirectoryId directory = 0;
   StoredLineage lineage;
-  raft::EntryId applied;  // The last entry that the store has applied.
-  std::string storage_version;
+  raft::EntryId applied;         // The last entry that the store has applied.
   bool was_initialized = false;  // True if the member had a WAL before this startup.
   // Why the store on disk is unusable, or OK if the store is fine. With an unusable store,
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its

@@ -65,11 +65,9 @@ std::string OwnContext(MemberId self, bool is_learner, const Options& options) {
     context.is_promote = true;
     return membership::ChangeContextToJson(context);
   }
-  context.member.peer_urls = {kDefaultPeerUrl};
-  for (const InitialMember& initial : options.initial_cluster) {
-    if (initial.name == options.name) {
-      context.member.peer_urls = initial.peer_urls;
-    }
+  context.member.peer_urls = PeerUrlsInFlags(options);
+  if (context.member.peer_urls.empty()) {
+    context.member.peer_urls = {kDefaultPeerUrl};
   }
   return membership::MemberToJson(context.member);
 }
@@ -100,6 +98,13 @@ StatusOr<NewMember> NewMemberFrom(const Options& options) {
   }
   out.ids.cluster = membership::ComputeClusterId(ids);
   return out;
+}
+
+std::vector<std::string> PeerUrlsInFlags(const Options& options) {
+  const auto own = std::ranges::find(options.initial_cluster, options.name, &InitialMember::name);
+  const bool given = own != options.initial_cluster.end() &&
+                     own->peer_urls != std::vector<std::string>{kDefaultPeerUrl};
+  return given ? own->peer_urls : std::vector<std::string>();
 }
 
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_members) {

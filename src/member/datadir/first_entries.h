@@ -8,6 +8,7 @@
 // Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 
+#include <string>
 #include <vector>
 
 #include "base/common/status.h"
@@ -26,6 +27,9 @@ struct NewMember {
 };
 // Computes the member ID, the cluster ID and the initial members from `options`.
 StatusOr<NewMember> NewMemberFrom(const Options& options);
+
+// Returns this member's peer URLs in --initial-cluster, or none if they are missing or the default.
+std::vector<std::string> PeerUrlsInFlags(const Options& options);
 
 // Returns the entries that bootstrap a cluster. As in etcd, there is one configuration change in
 // term 1 for each initial member.

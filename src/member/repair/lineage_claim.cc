@@ -54,6 +54,7 @@ std::string EncodeClaim(const LineageClaim& claim) {
       .Add("receiver", kServiceNames[static_cast<size_t>(claim.receiver)])
       .Add("revision", claim.revision)
       .Add("recovering", claim.recovering)
+      .Add("outlived", claim.outlived)
       .Finish();
 }
 
@@ -67,7 +68,8 @@ std::optional<LineageClaim> DecodeClaim(std::string_view text) {
                    .awaits_id = json["awaits_id"].Bool(),
                    .served = json["served"].Bool(),
                    .revision = json["revision"].Signed(),
-                   .recovering = json["recovering"].Bool()};
+                   .recovering = json["recovering"].Bool(),
+                   .outlived = json["outlived"].Unsigned()};
   for (const Service service : {Service::kServed, Service::kNever}) {
     if (json["receiver"].String() == kServiceNames[static_cast<size_t>(service)]) {
       out.receiver = service;

@@ -49,6 +49,7 @@ struct LineageClaim {
   int64_t revision = 0;
   // True if the sender has lost its store or a part of its WAL, and needs a leader to get it back.
   bool recovering = false;
+  uint64_t outlived = 0;  // The sender's StoredLineage::outlived.
 };
 
 // Encodes `claim` as one line of JSON.

@@ -102,7 +102,10 @@ bool LineageGuard::IsUnused() const {
 
 bool LineageGuard::Outlives(uint64_t id, bool serving) {
   MutexLock lock(mu_);
-  stored_.outlived = serving ? id : stored_.outlived;
+  const bool peer_has = std::ranges::any_of(peers_, [id](const auto& entry) {
+    return entry.second.verdict.ok() && entry.second.claim && entry.second.claim->outlived == id;
+  });
+  stored_.outlived = serving || peer_has ? id : stored_.outlived;
   return stored_.outlived == id;
 }
 
@@ -412,7 +415,8 @@ LineageClaim LineageGuard::OwnClaim(MemberId peer) const {
           .served = self != nullptr && HasServed(*self),
           .receiver = ServiceOf(peer, *view, replaying),
           .revision = c_.shared.repair.store_ok() ? c_.shared.revision.load() : 0,
-          .recovering = IsRecovering()};
+          .recovering = IsRecovering(),
+          .outlived = stored_.outlived};
 }
 
 std::string LineageGuard::ClaimFor(MemberId peer) const {

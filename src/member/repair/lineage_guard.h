@@ -49,7 +49,7 @@ class LineageGuard {
   bool IsFounding() const;
   // Returns true if this member was restored and has never served clients.
   bool IsUnused() const;
-  // Returns true if this member has met the lineage `id` while serving, at this or an earlier start.
+  // Returns true if this member or one of its peers has ever met the lineage `id` while serving.
   // `serving` records such a meeting.
   bool Outlives(uint64_t id, bool serving);
 

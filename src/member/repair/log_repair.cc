@@ -20,6 +20,16 @@ namespace {
 constexpr std::chrono::seconds kMembersTimeout{2};
 constexpr char kEmptiedFault[] = "the member has served before, but its data directory was emptied";
 
+// A member that joins has matched its flags to a member list, which may spell the URLs differently.
+std::vector<std::string> OwnPeerUrls(const Options& options) {
+  if (!options.join) {
+    return PeerUrlsInFlags(options);
+  }
+  const std::vector<JoinedCluster::Peer>& members = options.join->members;
+  const auto self = std::ranges::find(members, options.join->self, &JoinedCluster::Peer::id);
+  return self != members.end() ? self->peer_urls : std::vector<std::string>();
+}
+
 }  // namespace
 
 LogRepair::LogRepair(const Context& context, const Status& fault, const raft::InitialState& log)
@@ -73,8 +83,9 @@ Round LogRepair::RemoveMarker() {
 bool LogRepair::Admit(const raft::Message& message) {
   using enum raft::MessageType;
   const bool campaigns = message.type == kVote || message.type == kPreVote;
-  // A member that joins has just seen a member list.
-  if (!looks_new() || c_.options.join ||
+  // A new member has just seen a member list. One that returns may have seen it before its move.
+  const bool is_new = c_.options.join && !c_.options.join->served_before;
+  if (!(looks_new() || c_.shared.repair.log() == LogPhase::kMissing) || is_new ||
       !(campaigns || message.type == kApp || message.type == kHeartbeat)) {
     return true;
   }
@@ -91,20 +102,6 @@ bool LogRepair::Admit(const raft::Message& message) {
   return false;
 }
 
-std::optional<SplitMark> LogRepair::MarkIfMoved(
-    const std::vector<membership::Member>& members) const {
-  // The flags count only if the member has its ID from them.
-  const NewMember flags = NewMemberFrom(c_.options).value_or(NewMember());
-  const membership::Member* const self = PlaceOf({.id = c_.self}, flags.initial_members);
-  const membership::Member* const place = PlaceOf({.id = c_.self}, members);
-  if (self == nullptr || place == nullptr || !HasMoved(*self, *place)) {
-    return std::nullopt;
-  }
-  const OwnSide own{Position::kEmpty, *self, {}};
-  const Rival rival{Contact::kListed, "", ClusterId(), members};
-  return SplitMark{ExplainRuling(Ruling::kRefuseMoved, own, rival), RejoinUrls(own, rival)};
-}
-
 // If the response is unusable, the peer's next message triggers another inquiry.
 Round LogRepair::Inquire(MemberId peer) {
   const absl::Cleanup end = [this] {
@@ -114,26 +111,28 @@ Round LogRepair::Inquire(MemberId peer) {
   Pending asked = c_.Ask({peer}, CallOf(transport::kMembersRoute), kMembersTimeout);
   const MemberResponses responses = co_await asked;
   const auto members = membership::MembersFromJson(responses.front().body());
-  if (!members.ok() || !looks_new()) {
+  if (!members.ok()) {
     co_return;
   }
   const membership::Member* const place = PlaceOf({.id = c_.self}, *members);
-  if (place != nullptr && !place->client_urls.empty()) {
-    const std::optional<SplitMark> moved = MarkIfMoved(*members);
-    Pending marked = c_.RunOnPool([this, moved] {
-      return moved ? WriteSplitMark(c_.files, c_.member_dir, *moved)
-                   : MarkLogIncomplete(c_.files, c_.member_dir, kEmptiedFault);
-    });
+  const bool served = place != nullptr && !place->client_urls.empty();
+  if (served && looks_new() && c_.shared.repair.log() == LogPhase::kComplete) {
+    Pending marked =
+        c_.RunOnPool([this] { return MarkLogIncomplete(c_.files, c_.member_dir, kEmptiedFault); });
     const Status status = co_await marked;
     if (absl::IsCancelled(status)) {
       co_return;
     }
-    if (!status.ok() || moved) {
-      co_return c_.shared.fatal.Raise(status.ok() ? FailedPrecondition(moved->reason) : status);
+    if (!status.ok()) {
+      co_return c_.shared.fatal.Raise(status);
     }
-    if (c_.shared.repair.log() == LogPhase::kComplete) {
-      Begin(kEmptiedFault);
-    }
+    Begin(kEmptiedFault);
+  }
+  // The marker keeps the old host from counting at its later starts.
+  const OwnSide own{Position::kEmpty, {.id = c_.self, .peer_urls = OwnPeerUrls(c_.options)}, {}};
+  if (served && !own.self.peer_urls.empty() && HasMoved(own.self, *place)) {
+    co_return c_.shared.fatal.Raise(FailedPrecondition(
+        ExplainRuling(Ruling::kRefuseMoved, own, {Contact::kListed, "", ClusterId(), *members})));
   }
   MutexLock lock(mu_);
   admitted_.insert(peer);

@@ -10,17 +10,14 @@
 // Limits      At most one request for a member list is in flight.
 #pragma once
 
-#include <optional>
 #include <set>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "base/common/log_limit.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
 #include "member/context/context.h"
-#include "member/datadir/split_marks.h"
 #include "raft/output.h"
 
 namespace mainstay::member {
@@ -41,9 +38,9 @@ class LogRepair {
   bool looks_new() const {
     return last_term_ <= kBootstrapTerm && Term(c_.shared.applied_term.load()) <= kBootstrapTerm;
   }
-  // Returns false if `message` must be dropped. A member that looks new may have started while no
-  // peer responded. It therefore fetches the member list of a leader or candidate before it
-  // responds. That list shows whether the member is new, has lost its data, or has moved.
+  // Returns false if `message` must be dropped. A member that looks new or has lost data may have
+  // started while no peer responded. It therefore fetches the member list of a leader or candidate
+  // before it responds. That list shows whether the member has served before, or has moved.
   bool Admit(const raft::Message& message);
   // Handles a loss of Raft entries that the Raft core has detected. Returns the fatal error to exit
   // with, which includes instructions for the operator.
@@ -55,8 +52,6 @@ class LogRepair {
   static constexpr Term kBootstrapTerm{1};
 
   Round Inquire(MemberId peer);
-  // Returns the mark with which this member must stop if `members` shows that it has moved.
-  std::optional<SplitMark> MarkIfMoved(const std::vector<membership::Member>& members) const;
   Round RemoveMarker();
   void Begin(const std::string& fault);
 

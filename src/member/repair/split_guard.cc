@@ -2,9 +2,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <iterator>
 
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
+#include "member/datadir/first_entries.h"
 
 namespace mainstay::member {
 namespace {
@@ -29,7 +31,7 @@ SplitGuard::SplitGuard(const Context& context,
       lineage_(lineage),
       log_(log),
       get_from_peer_(get_from_peer),
-      founding_(get_from_peer_ && BeginsAlone()),
+      founding_(get_from_peer_ && BeginsLineage()),
       holding_(founding_) {}
 
 bool SplitGuard::IsServing() const {
@@ -37,8 +39,8 @@ bool SplitGuard::IsServing() const {
   return host_.IsReady() && leadership.has_leader() && !leadership.WasStalled(c_.clock.Now());
 }
 
-bool SplitGuard::BeginsAlone() const {
-  return c_.cluster.view()->members.size() <= 1 && (lineage_.IsFounding() || lineage_.IsUnused());
+bool SplitGuard::BeginsLineage() const {
+  return (c_.cluster.view()->members.size() <= 1 && lineage_.IsFounding()) || lineage_.IsUnused();
 }
 
 void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cluster) {
@@ -108,10 +110,13 @@ OwnSide SplitGuard::DescribeSelf() const {
     own.self = *listed;
   }
   const bool is_empty = own.lineage.start == LineageStart::kBootstrapped && !host_.HoldsData();
-  if (is_current && own.cluster.IsOnlyVoter(c_.self)) {
+  if (lineage_.IsUnused()) {
+    own.position = Position::kRestored;
+    // A restore without flags lists the member under the default URL.
+    std::ranges::copy(PeerUrlsInFlags(c_.options), std::back_inserter(own.self.peer_urls));
+  } else if (is_current && own.cluster.IsOnlyVoter(c_.self)) {
     const bool had_peers = own.cluster.members.size() > 1 || !own.cluster.removed.empty();
-    const Position with_data = lineage_.IsUnused() ? Position::kRestored : Position::kAlone;
-    own.position = is_empty && !had_peers ? Position::kEmptyFounder : with_data;
+    own.position = is_empty && !had_peers ? Position::kEmptyFounder : Position::kAlone;
   } else if (is_empty && !founding_ && own.lineage.id == 0 && log_.looks_new()) {
     own.position = Position::kEmpty;
   }
@@ -163,8 +168,8 @@ bool SplitGuard::RunOnce() {
   // A member that cannot serve anyway need not stop. Its directory then stays usable, in case the
   // operator gives up the rival. A member without a lineage ID may just be catching up.
   const bool could_serve = host_.IsReady() || own.position == Position::kEmptyFounder ||
-                           own.position == Position::kRestored ||
-                           (c_.shared.leadership.has_leader() && own.lineage.id != 0);
+                           (c_.shared.leadership.has_leader() &&
+                            (own.lineage.id != 0 || own.position == Position::kRestored));
   if (decision.ruling == Ruling::kRejoin || (yields && could_serve)) {
     StopMember(own, decision);
     return true;
@@ -184,7 +189,7 @@ void SplitGuard::ContinueFounding(MonoTime round_began, Position position) {
   const auto margin = c_.options.election_timeout * (lineage_.IsUnused() ? 1 : 0);
   founding_until_ = std::min(founding_until_, round_began + c_.options.founder_wait + margin);
   MutexLock lock(mu_);
-  if (!BeginsAlone()) {
+  if (!BeginsLineage()) {
     founding_ = false;  // The WAL has shown that this is not the member's first start.
   } else if (position == Position::kMember) {
     next_round_ = std::min(next_round_, round_began + kFoundingPoll);

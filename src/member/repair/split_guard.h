@@ -4,8 +4,8 @@
 //
 // A founder cannot tell its first start from a start after the loss of its disk, and knows no peer
 // to ask. Former peers keep dialing it, however. So the guard keeps a founder from serving until
-// they have had the time to do so (Options::founder_wait). A member that was restored as the only
-// voter waits in the same way, because its former peers may still have a quorum.
+// they have had the time to do so (Options::founder_wait). A member that was restored waits
+// in the same way, because its former peers may still have a quorum.
 //
 // Threads     The guard runs on its own thread, which waits for peers and for the disk. The Notice
 //             methods and MayPublish() are thread-safe and do not block.
@@ -66,8 +66,8 @@ class SplitGuard : public Task {
   using Leads = std::map<Lead, Meeting>;
 
   bool IsServing() const;
-  // Returns true if this member is about to serve for the first time, as a cluster of one.
-  bool BeginsAlone() const;
+  // Returns true if this member is about to serve for the first time, as a founder or restored.
+  bool BeginsLineage() const;
   void Notice(Contact contact, const std::vector<std::string>& urls);
   // Returns the servers to survey, or nullopt if no survey is due.
   std::optional<Leads> BeginRound(MonoTime now);

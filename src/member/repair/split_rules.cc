@@ -56,7 +56,10 @@ Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Mem
     return Ruling::kRefuseAsNew;
   }
   if (!IsOwnCluster(own, rival, place)) {
-    return Ruling::kContinue;
+    // The survivor of a lost quorum has a new cluster ID, and no longer lists its former partners.
+    const bool is_survivor = has_partners && place == nullptr && rival.has_quorum &&
+                             rival.contact != Contact::kCalled && IsRecovery(rival.lineage);
+    return is_survivor ? Ruling::kRefuseAsNew : Ruling::kContinue;
   }
   if (place == nullptr) {
     return has_partners && rival.has_quorum ? Ruling::kRefuseAsNew : Ruling::kContinue;
@@ -156,7 +159,8 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival) {
     return Ruling::kContinue;
   }
   if (!MS_FAULT(kRestoreStopsQuorum)) {
-    if (own.position == Position::kRestored && !own.lineage.despite_quorum && place != nullptr) {
+    if (own.position == Position::kRestored && !own.lineage.despite_quorum && place != nullptr &&
+        !place->client_urls.empty()) {
       return Ruling::kStopRestored;
     }
     if (rival.outlived && IsRecovery(rival.lineage) && Succeeds(rival.lineage, own.lineage) &&
@@ -217,8 +221,9 @@ std::string ExplainRuling(Ruling ruling, const OwnSide& own, const Rival& rival)
       return fmt::format(
           "this member was restored, but the other members still have a quorum and may hold later "
           "writes. {}. To repair only this member, move the restored directory away and start it "
-          "empty. To replace their data with the restore, add --force-new-cluster-despite-quorum",
-          lineages);
+          "with {}. To replace their data with the restore, {}add "
+          "--force-new-cluster-despite-quorum",
+          lineages, join_flags, rival.cluster_id == own.cluster.cluster_id ? "" : "stop them and ");
     case Ruling::kStopAsStray:
       return fmt::format(
           "this member has run as a cluster of its own on an emptied or outdated data directory, "

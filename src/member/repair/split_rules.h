@@ -28,7 +28,7 @@ enum class Position : uint8_t {
   kEmpty,
   // The member holds no data, and its flags create a cluster of one. Such a member is a "founder".
   kEmptyFounder,
-  kRestored,  // The member was restored as the only voter, and has not served yet.
+  kRestored,  // The member was restored, and has not served yet.
   kAlone,     // The member is the only voter of its cluster in any other state.
   kMember,   // The member has other voters beside it, or does not know its cluster well enough yet.
   kForcing,  // The member is about to carry out --force-new-cluster.
@@ -64,7 +64,7 @@ struct Rival {
   // True if the server has completed a linearizable read, or if a majority of the rival's voters
   // respond and can vote. This member does not count.
   bool has_quorum = false;
-  bool outlived = false;  // True if this member was serving when it first met the rival.
+  bool outlived = false;  // True if this cluster was serving when it first met the rival.
 };
 
 // What a member does about a rival. If there are several rivals, the greatest value wins.

@@ -142,6 +142,23 @@ class SplitTest(SplitTestCase):
         m2.kill()
         self.assertIn('has lost its data or has moved', old.startup_error())
 
+    def test_a_remounted_volume_learns_without_a_leader_that_it_has_lost_its_place(self):
+        m1, m2, m3 = self.cluster(3).start()
+        written = m3.put({'old': 'v'})
+        m3.stop()
+        volume = m3.dir.rename(m3.cluster.work / 'volume')
+        m3.start()
+        m2.contents()
+        m1.kill()
+        m3.lose_disk()
+        volume.rename(m3.dir)
+        self.assertIn('older than what the member has acknowledged', m3.startup_error())
+        m3.launch()
+        m2.expect_log('not counting a vote')
+        m1.start()
+        self.assertTrue(m3.wait_ready())
+        self.assertEqual(m3.contents(), written)
+
     def test_a_second_process_does_not_take_the_place_of_a_running_member(self):
         m1, *_ = self.cluster(3).start()
         for member in m1.cluster.members:
@@ -226,11 +243,13 @@ class SplitTest(SplitTestCase):
         member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
         member.restart(FORCE, '--force-new-cluster-always')
 
-    def test_the_survivor_of_two_voters_can_be_forced_again_and_keeps_its_whole_log(self):
+    def test_the_survivor_of_two_voters_can_be_forced_again(self):
         m1, m2 = self.cluster(2).members
         m1.start(*initial_cluster(m1), FORCE)
         grow(m1, m2)
         written = m2.put({'old': 'v'})
+        copy = m1.dir / 'member/members.copy'
+        wait_until(lambda: copy.exists() and copy.read_bytes().count(b'clientURLs') == 2, m1.log)
         m2.kill()
         m1.kill()
         m1.start(FORCE)
@@ -243,7 +262,7 @@ class SplitTest(SplitTestCase):
         founder.put({'mistake': 'v'})
         founder.lose_disk()
         check_output('mainstayutl', 'snapshot', 'restore', snapshot, *founder.identity_flags(), *initial_cluster(founder))
-        founder.launch('--election-timeout=30000')  # It then waits long enough for peers on a loaded machine.
+        founder.launch(FORCE, '--election-timeout=30000')  # It then waits long enough for peers on a loaded machine.
         self.assertIn('the other members still have a quorum', exit_error(founder))
         self.assertIn('mistake', m2.contents())
         founder.start(OVERRIDE)
@@ -264,6 +283,8 @@ class SplitTest(SplitTestCase):
         for member in others:
             self.assertIn('restored or forced without this member', exit_error(member))
         self.assertEqual(survivor.contents(), written)
+        others[0].lose_disk()
+        self.assertIn('was removed from the running cluster', others[0].startup_error())
 
     def test_a_forged_lineage_does_not_separate_the_members(self):
         leader, *followers = self.cluster(3).start()
