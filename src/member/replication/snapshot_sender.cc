@@ -5,18 +5,10 @@
 
 #include "base/common/log.h"
 #include "member/replication/snapshot_file.h"
+#include "raft/conf_change.h"
 
 namespace mainstay::member {
 namespace {
-
-// Returns true if `peer` is part of the Raft configuration `conf`. As in etcd, a follower ignores a
-// snapshot whose configuration does not include that follower.
-bool ContainsMember(const raft::ConfState& conf, MemberId peer) {
-  const auto in = [peer](const std::vector<MemberId>& ids) {
-    return std::find(ids.begin(), ids.end(), peer) != ids.end();
-  };
-  return in(conf.voters) || in(conf.learners) || in(conf.voters_outgoing);
-}
 
 // Records the progress of a snapshot that is being sent. The destructor marks the transfer as
 // ended. The snapshot's byte streams own this object, so the destructor runs whether the transfer
@@ -125,7 +117,8 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
                        .meta = {state.conf_state, state.applied_index, state.applied_term},
                        .store_only = order.store_only,
                        .need = std::make_shared<FollowerProgress>()};
-  if (!order.store_only && !ContainsMember(out.meta.conf_state, order.peer)) {
+  // As in etcd, a follower ignores a snapshot whose configuration does not include that follower.
+  if (!order.store_only && !raft::IsMember(out.meta.conf_state, order.peer)) {
     return FailedPrecondition("the applied configuration does not include the follower yet");
   }
   out.need->log_from.store(out.meta.index.value());

@@ -79,8 +79,7 @@ bool WalTask::RunOnce() {
   }
   if (status.ok()) {
     // Even if no sync is needed, write the data to the file, so that the latest commit index
-    // survives a process crash. --force-new-cluster relies on this, because it drops all entries
-    // beyond the commit index.
+    // survives a process crash.
     status = must_sync ? log_.Sync() : log_.Write();
   }
   popped_.clear();

@@ -21,20 +21,15 @@ AutoCompactionMode EffectiveMode(const Options& o) {
   return AutoCompactionMode::kOff;  // A retention of 0 turns auto compaction off.
 }
 
-nanoseconds TickFor(AutoCompactionMode mode, nanoseconds interval) {
-  if (mode == AutoCompactionMode::kRevision) {
-    return kRevisionTick;
-  }
-  return std::max<nanoseconds>(interval / kTicksPerInterval, nanoseconds(1));
-}
-
 }  // namespace
 
 AutoCompactor::AutoCompactor(const Options& options, MonoTime now)
     : mode_(EffectiveMode(options)),
       period_(options.auto_compaction_retention),
       interval_(std::min(period_, kIntervalMax)),
-      tick_(TickFor(mode_, interval_)),
+      tick_(mode_ == AutoCompactionMode::kRevision
+                ? kRevisionTick
+                : std::max(interval_ / kTicksPerInterval, nanoseconds(1))),
       revisions_(options.auto_compaction_revisions),
       samples_max_(static_cast<size_t>(period_ / tick_) + 1),
       wait_(period_),
@@ -52,7 +47,7 @@ std::optional<int64_t> AutoCompactor::Tick(MonoTime now, int64_t current_revisio
   }
   next_tick_ = now + tick_;
   return mode_ == AutoCompactionMode::kPeriodic ? TickPeriodic(now, current_revision, leader)
-                                                : TickRevision(now, current_revision, leader);
+                                                : TickRevision(current_revision, leader);
 }
 
 std::optional<int64_t> AutoCompactor::TickPeriodic(MonoTime now,
@@ -75,9 +70,7 @@ std::optional<int64_t> AutoCompactor::TickPeriodic(MonoTime now,
   return due;
 }
 
-std::optional<int64_t> AutoCompactor::TickRevision(MonoTime,
-                                                   int64_t current_revision,
-                                                   bool leader) {
+std::optional<int64_t> AutoCompactor::TickRevision(int64_t current_revision, bool leader) {
   const int64_t target = current_revision - revisions_;
   if (!leader || outstanding_ || target <= 0 || target == last_revision_) {
     return std::nullopt;

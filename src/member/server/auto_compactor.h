@@ -32,7 +32,7 @@ class AutoCompactor {
 
  private:
   std::optional<int64_t> TickPeriodic(MonoTime now, int64_t current_revision, bool leader);
-  std::optional<int64_t> TickRevision(MonoTime now, int64_t current_revision, bool leader);
+  std::optional<int64_t> TickRevision(int64_t current_revision, bool leader);
 
   const AutoCompactionMode mode_;
   const std::chrono::nanoseconds period_;  // Periodic mode: the retention time.

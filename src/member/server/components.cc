@@ -273,7 +273,7 @@ bool Components::HoldsData() const {
          !auth->users.empty() || !auth->roles.empty();
 }
 
-// ---- Sizes and health
+// ---- Sizes and alarms
 
 uint64_t Components::DiskBytes() const {
   return CoarseFilesBytes(*stores.backend()) + kFilesBytesStep;
@@ -298,26 +298,6 @@ std::vector<AlarmMember> Components::ActiveAlarms() const {
     alarms.insert(std::ranges::upper_bound(alarms, own), own);
   }
   return alarms;
-}
-
-HealthInfo Components::Health() const {
-  HealthInfo health;
-  health.ready = IsReady();
-  health.has_leader = shared.leadership.has_leader();
-  health.is_leader = shared.leadership.leads();
-  health.is_learner = applier.is_learner();
-  health.defragmenting = jobs.defragmenting();
-  health.fatal = shared.fatal.raised();
-  health.stopping = shared.stopping.load();
-  health.disk_stalled = shared.health.Stalled(Stage::kWal);
-  health.disk_full = shared.disk.full.load();
-  health.store_faulty = !shared.repair.store_ok();
-  health.log_incomplete = shared.repair.log() != LogPhase::kComplete;
-  health.serving = health_monitor.serving();
-  health.stall = health_monitor.stall();
-  health.hung = health_monitor.hung();
-  health.alarms = ActiveAlarms();
-  return health;
 }
 
 }  // namespace mainstay::member

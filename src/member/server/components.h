@@ -72,8 +72,6 @@ class Components final : public watch::HeaderSource,
   uint64_t DiskBytes() const;
   // Returns the stored alarms, and NOSPACE for this member while its store is full, sorted.
   std::vector<AlarmMember> ActiveAlarms() const;
-  // Implements Server::GetHealth().
-  HealthInfo Health() const;
 
   // ---- watch::HeaderSource
   ResponseHeader Header() const override {

@@ -26,7 +26,7 @@ constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
 constexpr std::string_view kNotResponding = "is not responding";
 
-raft::ConfChange ToConfChange(const MemberChange& change) {
+raft::ConfChange ToConfChange(const MemberChange& change, const Options& options) {
   raft::ConfChange out;
   out.node_id = change.id;
   membership::ChangeContext context;
@@ -37,6 +37,9 @@ raft::ConfChange ToConfChange(const MemberChange& change) {
       out.type = change.is_learner ? raft::ConfChangeType::kAddLearnerNode
                                    : raft::ConfChangeType::kAddNode;
       context.member.is_learner = change.is_learner;
+      if (change.is_learner) {
+        context.learners_max = static_cast<uint64_t>(options.learners_max);
+      }
       break;
     case Kind::kRemove:
       out.type = raft::ConfChangeType::kRemoveNode;
@@ -120,17 +123,12 @@ MembershipChanges::MembershipChanges(const Context& context, Consensus& consensu
           "The total number of successful learner promotions through this member.")) {}
 
 void MembershipChanges::Change(MemberChange change, Responder responder) {
-  switch (change.kind) {
-    case MemberChange::Kind::kAdd:
-      Add(std::move(change), std::move(responder));
-      break;
-    case MemberChange::Kind::kUpdate:
-      Update(change, std::move(responder));
-      break;
-    case MemberChange::Kind::kRemove:
-    case MemberChange::Kind::kPromote:
-      CheckAndPropose(std::move(change), std::move(responder));
-      break;
+  if (change.kind == Kind::kAdd) {
+    Add(std::move(change), std::move(responder));
+  } else if (change.kind == Kind::kUpdate) {
+    Update(change, std::move(responder));
+  } else {
+    CheckAndPropose(std::move(change), std::move(responder));
   }
 }
 
@@ -148,13 +146,11 @@ void MembershipChanges::Add(MemberChange change, Responder responder) {
 // Updates a member's peer URLs, keeping their order as etcd does. Unlike etcd, Mainstay validates
 // the URLs first, because a malformed URL would make the member unreachable.
 void MembershipChanges::Update(const MemberChange& change, Responder responder) {
-  if (change.peer_urls.empty() ||
-      !std::all_of(change.peer_urls.begin(), change.peer_urls.end(), [](const std::string& url) {
-        return CheckUrl(url, UrlRules::kMembership).ok();
-      })) {
+  const auto valid = [](const auto& url) { return CheckUrl(url, UrlRules::kMembership).ok(); };
+  if (change.peer_urls.empty() || !std::ranges::all_of(change.peer_urls, valid)) {
     return responder.Send(Error::kMemberBadUrls);
   }
-  consensus_.ProposeConfChange(ToConfChange(change), Index(0), std::move(responder));
+  consensus_.ProposeConfChange(ToConfChange(change, c_.options), Index(0), std::move(responder));
 }
 
 // A promotion is always checked. etcd forwards it to the leader, because only the leader knows
@@ -199,7 +195,7 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
     if (removes && change.id == c_.self) {
       ProposeOwnRemoval(change, checked_at, step.responder());
     } else {
-      consensus_.ProposeConfChange(ToConfChange(change), checked_at,
+      consensus_.ProposeConfChange(ToConfChange(change, c_.options), checked_at,
                                    step.responder().PartOf(responder));
     }
     reply = co_await step;
@@ -225,7 +221,7 @@ void MembershipChanges::ProposeOwnRemoval(const MemberChange& change,
     number = next_removal_++;
     own_removals_.emplace(number, std::move(responder));
   }
-  consensus_.ProposeConfChange(ToConfChange(change), checked_at,
+  consensus_.ProposeConfChange(ToConfChange(change, c_.options), checked_at,
                                Responder::Calling([this, number](Reply&& reply) {
                                  Responder waiting;
                                  {
@@ -399,8 +395,7 @@ std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& p
   if (!probes) {
     return {};
   }
-  const auto probe = std::find_if(probes->begin(), probes->end(),
-                                  [id](const MemberResponse& one) { return one.member == id; });
+  const auto probe = std::ranges::find(*probes, id, &MemberResponse::member);
   if (probe == probes->end() || !probe->result.ok()) {
     return kNotResponding;
   }

@@ -46,19 +46,16 @@ void Server::Start() {
   parts_->hub.Start(parts_->env.executor);
   parts_->router->Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
                         parts_->PeerMembers());
-  parts_->shared.apply.Open(
-      *tasks_.emplace_back(parts_->env.executor.Start("apply", parts_->applier)));
-  parts_->shared.wal.Open(
-      *tasks_.emplace_back(parts_->env.executor.Start("wal", parts_->wal_task)));
-  parts_->shared.raft.Open(
-      *tasks_.emplace_back(parts_->env.executor.Start("raft", parts_->driver)));
-  parts_->shared.timer.Open(
-      *tasks_.emplace_back(parts_->env.executor.Start("timer", parts_->housekeeper)));
-  parts_->shared.disk_monitor.Open(
-      *tasks_.emplace_back(parts_->env.executor.Start("disk", parts_->disk_monitor)));
+  const auto start = [this](const char* name, auto& task, Waker& waker) {
+    waker.Open(*tasks_.emplace_back(parts_->env.executor.Start(name, task)));
+  };
+  start("apply", parts_->applier, parts_->shared.apply);
+  start("wal", parts_->wal_task, parts_->shared.wal);
+  start("raft", parts_->driver, parts_->shared.raft);
+  start("timer", parts_->housekeeper, parts_->shared.timer);
+  start("disk", parts_->disk_monitor, parts_->shared.disk_monitor);
   if (parts_->env.get_from_peer) {
-    parts_->split_guard.waker().Open(
-        *tasks_.emplace_back(parts_->env.executor.Start("split", parts_->split_guard)));
+    start("split", parts_->split_guard, parts_->split_guard.waker());
   }
   // Wake every task once, because Wake() calls made before the Open() calls above had no effect.
   parts_->shared.apply.Wake();
@@ -143,6 +140,25 @@ ResponseHeader Server::Header() const {
   return parts_->Header();
 }
 
+HealthInfo Server::GetHealth() const {
+  HealthInfo health;
+  health.ready = ready();
+  health.has_leader = has_leader();
+  health.is_leader = parts_->shared.leadership.leads();
+  health.is_learner = is_learner();
+  health.fatal = parts_->shared.fatal.raised();
+  health.stopping = parts_->shared.stopping.load();
+  health.disk_stalled = parts_->shared.health.Stalled(Stage::kWal);
+  health.disk_full = parts_->shared.disk.full.load();
+  health.store_faulty = !store_ok();
+  health.log_incomplete = parts_->shared.repair.log() != LogPhase::kComplete;
+  health.serving = parts_->health_monitor.serving();
+  health.stall = parts_->health_monitor.stall();
+  health.hung = parts_->health_monitor.hung();
+  health.alarms = parts_->ActiveAlarms();
+  return health;
+}
+
 MemberActivity Server::GetActivity() const {
   return {.syncs = parts_->boot.syncs->Summarize(),
           .leader_changes = parts_->driver.leader_log().changes(),
@@ -189,10 +205,6 @@ void Server::CheckInvariants() const {
 }
 
 // ---- Calls that one component serves
-
-HealthInfo Server::GetHealth() const {
-  return parts_->Health();
-}
 
 const Context& Server::context() const {
   return parts_->context;
@@ -289,10 +301,6 @@ void Server::LeaseTimeToLive(LeaseId id, bool keys, Responder responder) {
 
 std::vector<LeaseId> Server::Leases() const {
   return parts_->boot.lessor->Leases();
-}
-
-std::vector<std::string> Server::LeaseKeys(LeaseId id) const {
-  return parts_->boot.lessor->Keys(id);
 }
 
 const lease::Lessor& Server::lessor() const {

@@ -107,7 +107,6 @@ struct HealthInfo {
   bool has_leader = false;
   bool is_leader = false;
   bool is_learner = false;
-  bool defragmenting = false;
   bool fatal = false;
   bool stopping = false;      // True once Server::HandOver() has been called.
   bool disk_full = false;     // The member takes no entries for lack of disk space.
@@ -275,9 +274,6 @@ class Server {
   // Returns the IDs of all leases from local state, so the result is not linearizable. On the
   // leader they are sorted by remaining time.
   std::vector<LeaseId> Leases() const;
-  // Returns the keys that are attached to a lease, for permission checks. Returns no keys if the
-  // lease does not exist.
-  std::vector<std::string> LeaseKeys(LeaseId id) const;
   // Returns this member's copy of the leases, for commands that inspect them.
   const lease::Lessor& lessor() const;
 

@@ -241,12 +241,7 @@ void StoreJobs::Hash(Responder responder) {
     const MonoTime start = c_.clock.Now();
     StatusOr<uint32_t> hash = store_.View().HashAll(WorkControl(canceled));
     hash_seconds_.Observe(Seconds(c_.clock.Now() - start));
-    if (!hash.ok()) {
-      return HashFailed(hash.status());
-    }
-    Reply reply = CurrentReply(c_.shared);
-    reply.body = HashResult{*hash};
-    return reply;
+    return hash.ok() ? CurrentReply(c_.shared, HashResult{*hash}) : HashFailed(hash.status());
   });
 }
 
@@ -312,8 +307,7 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     if (!hash.ok()) {
       return HashFailed(hash.status());
     }
-    Reply reply = Reply{.error = hash->error()};
-    reply.revision = newest;
+    Reply reply{.error = hash->error(), .revision = newest};
     if (hash->ok()) {
       reply.body = HashKvResult{(*hash)->hash, (*hash)->compact_revision, (*hash)->hash_revision};
     }

@@ -49,7 +49,6 @@ class StoreJobs {
   // index is nearly current. Blocks the calling thread, and gives up after five seconds.
   void CheckpointIndexAtShutdown();
 
-  bool defragmenting() const { return defragmenting_.load() > 0; }
   CompactionHashes& compaction_hashes() { return compaction_hashes_; }
 
  private:

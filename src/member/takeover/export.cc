@@ -293,6 +293,7 @@ Status ExportInPlace(FileSystem& files,
 // Moves Mainstay's files into the subdirectory files.mainstay. If the data directory was once
 // converted from etcd, it also has the directories snap.etcd and wal.etcd with etcd's original
 // files. They are moved too, because converting to Mainstay again would fail while they exist.
+// directory.id stays, because the directory keeps its place under etcd.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {

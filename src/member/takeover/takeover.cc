@@ -242,11 +242,7 @@ class Takeover {
             backend, {.index_checkpoint = {&files_, new_store_ + member::kIndexCheckpointFile}}));
     MS_RETURN_IF_ERROR(member::LoadUsers(backend).status());
     MS_RETURN_IF_ERROR(member::LoadLessor(backend, *store, options_, unused).status());
-    MS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, member::LoadAlarmKeys(backend));
-    member::Alarms alarms(unused);
-    for (const std::string& key : keys) {
-      MS_RETURN_IF_ERROR(alarms.Load(key));
-    }
+    MS_RETURN_IF_ERROR(member::LoadAlarmKeys(backend).status());
     // Save the key index that was just built, so that the member's startup does not have to scan
     // the store again.
     return store->WriteIndexCheckpoint();

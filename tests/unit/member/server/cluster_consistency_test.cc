@@ -3,6 +3,7 @@
 #include <limits>
 #include <set>
 
+#include "store/lease/lessor.h"
 #include "tests/unit/member/cluster_harness.h"
 
 namespace mainstay::member {
@@ -95,7 +96,7 @@ TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart
   for (int member = 1; member <= 3; ++member) {
     EXPECT_EQ(At(member).Leases().size(), 2u);
     for (const int64_t id : ids) {
-      EXPECT_EQ(At(member).LeaseKeys(LeaseId(id)),
+      EXPECT_EQ(At(member).lessor().Keys(LeaseId(id)),
                 std::vector<std::string>{"of " + std::to_string(id)});
     }
   }

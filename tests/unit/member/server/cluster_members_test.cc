@@ -94,6 +94,18 @@ TEST_F(ClusterMembersTest, OneMemberMayAlwaysBecomeTwo) {
   EXPECT_EQ(Put(2, "k", "v").error, Error::kOk);
 }
 
+TEST_F(ClusterMembersTest, TheProposersLearnerLimitHoldsOnAllMembers) {
+  StartThreeHealthy();
+  learners_max_ = 2;
+  Join(4, ChangedBy(Add(1, 4, /*is_learner=*/false)));
+  Pass(seconds(10));
+  ASSERT_EQ(Add(1, 5, /*is_learner=*/true).error, Error::kOk);
+  EXPECT_EQ(Add(1, 6, /*is_learner=*/true).error, Error::kTooManyLearners);
+  EXPECT_EQ(Add(4, 7, /*is_learner=*/true).error, Error::kOk);
+  Pass(seconds(1));
+  EXPECT_EQ(At(1).Members()->Learners(), At(4).Members()->Learners());
+}
+
 TEST_F(ClusterMembersTest, LearnerStaysALearnerUntilItIsPromoted) {
   StartThreeHealthy();
   const Reply added = Add(1, 4, /*is_learner=*/true);
