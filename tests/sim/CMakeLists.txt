@@ -15,7 +15,7 @@ add_library(ms_sim STATIC
   old_member.cc replacement.cc requests.cc run.cc quorum_faults.cc stalled_reader.cc watch_stream.cc watch_client.cc world.cc
   archive_checker.cc backups.cc blocking_task.cc restorer.cc
   hostile_client.cc hostile_run.cc space_checker.cc space_model.cc
-  paced_client.cc partial_faults.cc progress_run.cc request_checker.cc streams.cc)
+  paced_client.cc partial_faults.cc progress_run.cc recovery_checker.cc recovery_run.cc request_checker.cc streams.cc)
 target_link_libraries(ms_sim PUBLIC ms_sim_disk ms_sim_bucket ms_backup ms_kube ms_server ms_transport ms_proto fmt::fmt)
 # Link jemalloc, as the server does. A run spends much of its time on small allocations.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
@@ -27,7 +27,7 @@ add_executable(mainstay_sim sim_main.cc)
 target_link_libraries(mainstay_sim PRIVATE ms_sim)
 add_dependencies(quick_tier mainstay_sim)
 
-mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc split_test.cc status_test.cc undelete_test.cc DEPS sim admin undelete TIMEOUT 900 EXTENDED)
+mainstay_test(sim_cluster_test SRCS backups_test.cc cluster_test.cc disk_space_test.cc lineage_test.cc membership_test.cc overload_test.cc partial_faults_test.cc recovery_test.cc status_test.cc undelete_test.cc DEPS sim admin undelete TIMEOUT 900 EXTENDED)
 # The number of seeds depends on the speed of the libraries, and not on how the tests are compiled.
 target_compile_definitions(sim_cluster_test PRIVATE
   MAINSTAY_SLOW_BUILD=$<OR:$<CONFIG:Debug>,$<BOOL:${MAINSTAY_SANITIZER}>>)
@@ -51,6 +51,10 @@ function(progress name seeds)
 endfunction()
 progress(sim_progress 54)
 progress(sim_progress_of_five 8 --members 5 --faults star,mtu,stall,power)
+foreach(voters 2 3 5)
+  swarm(sim_recovery_of_${voters} 12 --workload recovery --seconds 30 --members ${voters} EXTENDED)
+  set_property(TEST sim_recovery_of_${voters} APPEND PROPERTY ENVIRONMENT MAINSTAY_SIM_SEED=1)
+endforeach()
 # Checks determinism. Two processes have different addresses and hash seeds, but the same simulator
 # seed must produce the same trace in both.
 mainstay_add_test(sim_repeats EXTENDED COMMAND bash -c

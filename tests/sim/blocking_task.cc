@@ -157,8 +157,12 @@ std::unique_ptr<TaskHandle> StartBlockingTask(Process& process,
   return std::make_unique<BlockingTask>(process, clock, std::move(name), task);
 }
 
+bool InBlockingTask() {
+  return BlockingTask::current != nullptr;
+}
+
 void SleepInTask(Span span) {
-  if (BlockingTask::current != nullptr) {
+  if (InBlockingTask()) {
     BlockingTask::current->Sleep(span);
   }
 }

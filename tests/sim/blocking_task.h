@@ -18,6 +18,8 @@ std::unique_ptr<TaskHandle> StartBlockingTask(Process& process,
                                               const Clock& clock,
                                               std::string name,
                                               Task& task);
+// Returns true if the caller was started by StartBlockingTask().
+bool InBlockingTask();
 // Suspends the calling task for `span`. Returns at once if the task is being stopped, or if the
 // caller was not started by StartBlockingTask().
 void SleepInTask(Span span);

@@ -8,8 +8,6 @@
 #include "fmt/format.h"
 
 #include "base/common/keys.h"
-#include "member/datadir/restore.h"
-#include "member/replication/snapshot_file.h"
 #include "member/request/alarms.h"
 #include "member/space/prefix_quota.h"
 #include "tests/sim/hostile_client.h"
@@ -113,12 +111,7 @@ void HostileRun::Finish() {
 }
 
 Status HostileRun::CheckRestore(Node& source) {
-  MS_ASSIGN_OR_RETURN(const auto stream, member::OpenSnapshot(source.server().PinState()));
-  std::string snapshot;
-  for (std::string chunk; snapshot.size() < stream->size(); snapshot += chunk) {
-    chunk.clear();
-    MS_RETURN_IF_ERROR(stream->Read(1 << 20, &chunk));
-  }
+  MS_ASSIGN_OR_RETURN(const std::string snapshot, source.SaveSnapshot());
   ClusterOptions options = conditions_.cluster;
   options.members = 1;
   options.one_lineage = false;
@@ -126,14 +119,8 @@ Status HostileRun::CheckRestore(Node& source) {
   options.machines.front().volume_bytes = UINT64_MAX;  // The snapshot file is on another volume.
   Cluster restored(world_.random().Next64(), options);
   Node& node = *restored.nodes.front();
-  Disk& disk = node.disk();
-  MS_RETURN_IF_ERROR(disk.MakeDirs("/backup"));
-  MS_RETURN_IF_ERROR(WriteFileAtomically(disk, "/backup/db", snapshot));
-  MS_RETURN_IF_ERROR(member::RestoreMember(
-      disk, [&disk](const std::string& dir) { return testing::FileBackend::Open(disk, dir); },
-      {.snapshot = "/backup/db", .member = node.options(), .skip_hash_check = true}));
-  MS_RETURN_IF_ERROR(disk.RemoveTree("/backup"));
-  disk.SetVolumeBytes(source.disk().volume_bytes());
+  MS_RETURN_IF_ERROR(node.Restore(snapshot, {.snapshot = "", .member = node.options()}));
+  node.disk().SetVolumeBytes(source.disk().volume_bytes());
   MS_RETURN_IF_ERROR(node.Start());
   restored.world.RunFor(node.options().emergency_retention + std::chrono::seconds(5));
   if (restored.world.failed() || !node.ready()) {

@@ -7,11 +7,152 @@
 
 #include <set>
 
-#include "tests/sim/lineage_rig.h"
+#include "base/common/coding.h"
+#include "base/common/log.h"
+#include "member/datadir/lineage_file.h"
+#include "tests/sim/cluster.h"
 #include "tests/sim/seed_count.h"
 
 namespace mainstay::sim {
 namespace {
+
+// A cluster of three members that a test can snapshot, restore and restart.
+class LineageRig {
+ public:
+  explicit LineageRig(uint64_t seed) : cluster(seed, Settings()) {}
+
+  Node& node(int i) { return *cluster.nodes[static_cast<size_t>(i)]; }
+  bool Chance(double percent) { return cluster.world.Chance(percent); }
+  void Run(Span span) { cluster.world.RunFor(span); }
+  void RunUpTo(Span span) { Run(cluster.world.Between(Span(0), span)); }
+  uint64_t IdOf(int i) { return node(i).server().lineage().id; }
+  int64_t RevisionOf(int i) { return node(i).server().View().revision(); }
+
+  void Start(int i) { ASSERT_EQ(node(i).Start(), Status()); }
+  // Starts each of `members` that is not running, with a random delay in between. Returns true if
+  // all `members` become ready within 30 seconds.
+  bool Serve(const std::vector<int>& members) {
+    for (const int i : members) {
+      if (!node(i).running()) {
+        Start(i);
+        RunUpTo(std::chrono::milliseconds(Chance(50) ? 2 : 1500));
+      }
+    }
+    const auto ready = [this](int i) { return node(i).ready(); };
+    for (int round = 0; round < 300 && !std::ranges::all_of(members, ready); ++round) {
+      Run(std::chrono::milliseconds(100));
+    }
+    return std::ranges::all_of(members, ready);
+  }
+  void StopAll() {
+    for (const std::unique_ptr<Node>& one : cluster.nodes) {
+      if (one->running()) {
+        one->Stop();
+      }
+    }
+  }
+  // Writes through member `via`. Returns the revision of the last write, or 0 if any of them fails.
+  int64_t Write(int count, int via = 0) {
+    int64_t revision = 0;
+    for (int i = 0; i < count; ++i) {
+      std::string put;
+      AppendBytesField(&put, 1, "k" + std::to_string(i));
+      std::optional<Response> response;
+      cluster.client_network.Write(via, member::RequestKind::kPut, put, std::chrono::seconds(5),
+                                   [&](Response result) { response = std::move(result); });
+      while (!response && !cluster.world.failed()) {
+        Run(std::chrono::milliseconds(5));
+      }
+      if (!response || !response->ok()) {
+        return 0;
+      }
+      revision = response->revision;
+    }
+    return revision;
+  }
+  // Raises the cluster's Raft term and lengthens its log. A member with this data would win any
+  // election against members that were restored from an earlier snapshot.
+  void AdvanceTermAndLog() {
+    for (int term = 0; term < 3; ++term) {
+      ASSERT_TRUE(Serve({0, 1, 2}));
+      ASSERT_GT(Write(15), 0);
+      Run(std::chrono::seconds(1));
+      StopAll();
+    }
+  }
+  // Bootstraps a cluster, writes to it, saves a snapshot, and stops all members.
+  void BootstrapAndSave() {
+    ASSERT_TRUE(Serve({0, 1, 2}));
+    ASSERT_GT(Write(10), 0);
+    snapshot_ = node(0).SaveSnapshot().value();
+    StopAll();
+  }
+  void Restore(int i, uint64_t bump_revision) {
+    ASSERT_EQ(node(i).Restore(
+                  snapshot_,
+                  {.snapshot = "", .member = node(i).options(), .bump_revision = bump_revision}),
+              Status());
+  }
+  // Removes member i's lineage ID. The member's data directory then looks as if etcd or an older
+  // Mainstay had written it.
+  void RemoveLineageFile(int i) {
+    ASSERT_EQ(node(i).disk().Remove(node(i).member_dir() + member::kLineageFile), Status());
+  }
+  void EmptyAndJoin(int i) {
+    member::JoinedCluster joined{node(i).cluster_id(), node(i).id(), {}};
+    for (const std::unique_ptr<Node>& member : cluster.nodes) {
+      joined.members.push_back({member->id(), {}});
+    }
+    node(i).Replace(std::move(joined));
+  }
+
+  // Starts members 0 and 1 (restored from a snapshot) and member 2 (still on its old data) in
+  // random order. Checks that members 0 and 1 always refuse member 2, and that their new writes
+  // survive elections.
+  void ExpectOldMemberIsRefused() {
+    if (Chance(50)) {
+      Start(2);
+      RunUpTo(std::chrono::seconds(3));
+    }
+    ASSERT_TRUE(Serve({0, 1}));
+    const int64_t acknowledged = Write(20);
+    ASSERT_GT(acknowledged, 0);
+    if (!node(2).running()) {
+      Start(2);
+    }
+    ExpectRefusalLasts(acknowledged);
+  }
+  void ExpectRefusalLasts(int64_t acknowledged) {
+    for (int election = 0; election < 3; ++election) {
+      RunUpTo(std::chrono::seconds(5));
+      node(election % 2).Kill();
+      Run(std::chrono::seconds(5));
+      ASSERT_TRUE(Serve({0, 1}));
+      ASSERT_EQ(Write(1), ++acknowledged);
+    }
+    EXPECT_FALSE(node(2).ready());
+    EXPECT_EQ(node(2).server().GetStatus().leader, raft::kNoMember);
+    EXPECT_NE(IdOf(0), 0u);
+    EXPECT_EQ(IdOf(0), IdOf(1));
+    EXPECT_NE(IdOf(0), IdOf(2));
+    EXPECT_THAT(cluster.world.violations(), ::testing::IsEmpty());
+  }
+
+  Cluster cluster;
+
+ private:
+  static ClusterOptions Settings() {
+    SetLogLevel(LogLevel::kFatal);
+    ClusterOptions out;
+    out.one_lineage = false;
+    out.server.wal_segment_bytes = 16 << 10;
+    out.server.snapshot_count = 20;
+    out.server.snapshot_catchup_entries = 5;
+    return out;
+  }
+
+  std::string snapshot_;
+};
 
 void ForEachLineageSeed(const std::function<void(LineageRig&)>& scenario) {
   for (uint64_t seed = 1; seed <= SeedCount(20) && !::testing::Test::HasFailure(); ++seed) {
@@ -48,7 +189,8 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAndCanRejoinEmpty) {
   ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
     rig.ExpectOldMemberIsRefused();
-    rig.EmptyAndRejoin(2, /*served_before=*/false);
+    rig.node(2).Stop();
+    rig.EmptyAndJoin(2);
     ASSERT_TRUE(rig.Serve({2}));
     EXPECT_THAT(rig.node(2).server().lineage(),
                 ::testing::AnyOf(rig.node(0).server().lineage(), rig.node(1).server().lineage()));
@@ -304,18 +446,13 @@ TEST(LineageIdTest, ARollingUpgradeGivesAllMembersOneId) {
   });
 }
 
-TEST(LineageIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
+TEST(LineageIdTest, AMemberThatJoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaughtUp) {
   ForEachLineageSeed([](LineageRig& rig) {
     RestoreTwoOfThree(rig);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     rig.Start(2);
-    ASSERT_TRUE(rig.Serve({0, 1}));
-    const int64_t acknowledged = rig.Write(5);
-    // Set force_vote, because a member that has lost its data normally does not vote until it has
-    // caught up. Member 0 needs member 1's vote for a quorum: the only other voter is member 2,
-    // which is refused because its data predates the restore.
-    rig.node(1).options().force_vote = true;
-    rig.EmptyAndRejoin(1, /*served_before=*/false);
+    rig.Start(0);
+    rig.EmptyAndJoin(1);
     rig.Run(std::chrono::seconds(5));
     // Let member 2, which has data from before the restore, connect to member 1 while member 1 is
     // still empty. Block member 2's messages until member 1 has caught up. Member 1 must then
@@ -325,7 +462,7 @@ TEST(LineageIdTest, AMemberThatRejoinsEmptyRefusesTheOldEtcdMemberOnceItHasCaugh
     rig.cluster.network.Cut(2, 1);
     ASSERT_TRUE(rig.Serve({1}));
     rig.cluster.network.HealAll();
-    rig.ExpectRefusalLasts(acknowledged);
+    rig.ExpectRefusalLasts(rig.Write(5, /*via=*/1));
   });
 }
 
@@ -335,7 +472,7 @@ TEST(LineageIdTest, ForceNewClusterBeginsANewLineage) {
     const uint64_t old_id = rig.IdOf(0);
     rig.node(0).Kill();
     rig.node(1).Kill();
-    rig.node(2).may_exit = true;
+    rig.node(2).on_exit = [](const Status&) {};
     rig.node(0).options().force_new_cluster = true;
     ASSERT_TRUE(rig.Serve({0}));
     const mainstay::Lineage lineage = rig.node(0).server().lineage();

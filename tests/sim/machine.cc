@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/sim/blocking_task.h"
+
 namespace mainstay::sim {
 namespace {
 
@@ -50,6 +52,9 @@ Process::~Process() {
 }
 
 std::unique_ptr<TaskHandle> Process::Start(std::string name, Task& task) {
+  if (name == "split") {  // This task waits for responses in Network::Get().
+    return StartBlockingTask(*this, clock_, "blocking split", task);
+  }
   auto thread = std::make_shared<Thread>(Thread{this, &task, name == "wal", &stalled_until_[name]});
   Wake(thread);
   return std::make_unique<Handle>(*this, std::move(thread));

@@ -8,6 +8,7 @@
 #include "member/transport/envelope.h"
 #include "member/transport/router.h"
 #include "member/transport/routes.h"
+#include "tests/sim/blocking_task.h"
 
 namespace mainstay::sim {
 namespace {
@@ -22,6 +23,8 @@ constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
 // The copy of a proposal can be late enough to arrive several terms after the original.
 constexpr Span kEchoDelayMax = std::chrono::seconds(5);
+// Get() looks for its response this many times, a millisecond apart.
+constexpr int kGetPollsMax = 200;
 
 bool IsStamped(const raft::Message& message) {
   return message.type == raft::MessageType::kProp && message.term != Term(0);
@@ -75,6 +78,9 @@ class Network::Links : public transport::Peers {
   void SetMembers(transport::Members members) override { members_ = std::move(members); }
 
   const transport::Members& members() const { return members_; }
+  bool Lists(MemberId id) const {
+    return std::ranges::count(members_.members, id, &transport::PeerInfo::id) > 0;
+  }
   bool HasRemoved(MemberId id) const { return std::ranges::count(members_.removed, id) > 0; }
 
   void Send(std::vector<raft::Message> messages) override {
@@ -85,7 +91,7 @@ class Network::Links : public transport::Peers {
     for (raft::Message& message : messages) {
       network_.on_send_(node, message);
       network_.EchoProposal(node, message);
-      if (Links* to = network_.Find(message.to)) {
+      if (Links* to = network_.Find(*this, message.to)) {
         by_node[to->node].push_back(std::move(message));
       } else {
         Later(kNotifyDelayMax, [peer = message.to](Links& own) { own.host->OnUnreachable(peer); });
@@ -100,7 +106,7 @@ class Network::Links : public transport::Peers {
   void SendCall(MemberId to, transport::Call call, Span timeout, transport::CallDone done) override;
 
   MonoTime ActiveSince(MemberId peer) const override {
-    const Links* to = network_.Find(peer);
+    const Links* to = network_.Find(*this, peer);
     if (to == nullptr || to == this) {
       return kNever;
     }
@@ -159,6 +165,12 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   if (!network_.HaveStream(*this, *peer) || host->Refuses(peer->self)) {
     return Later(kNotifyDelayMax, [id = peer->self](Links& own) { own.host->OnUnreachable(id); });
   }
+  if (!network_.KnowsLineages(node) || !network_.KnowsLineages(to)) {
+    for (raft::Message& message : messages) {
+      message.directory = {};
+      message.to_directory = 0;
+    }
+  }
   network_.NotifyTap(node, to, messages, false);
   if (network_.IsCut(node, to) || world.Chance(quality.lost_percent)) {
     for (const raft::Message& message : messages) {
@@ -190,7 +202,8 @@ void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
       network_.on_send_(node, *message);
       network_.EchoProposal(node, *message);
     }
-    if (const Links* to = network_.Find(envelope.to); to && network_.KnowsLineages(to->node)) {
+    if (const Links* to = network_.Find(*this, envelope.to);
+        to && network_.KnowsLineages(to->node)) {
       by_node[to->node].push_back(std::move(envelope));
     }
   }
@@ -207,7 +220,8 @@ void Network::EchoProposal(int from, const raft::Message& message) {
   if (!IsStamped(message) || !world_.Chance(quality_.duplicated_percent)) {
     return;
   }
-  if (Links* const to = Find(message.to); to != nullptr && HaveStream(*links_.at(from), *to)) {
+  if (Links* const to = Find(*links_.at(from), message.to);
+      to != nullptr && HaveStream(*links_.at(from), *to)) {
     world_.After(world_.Between(Span(0), kEchoDelayMax),
                  [this, from, node = to->node, incarnation = to->incarnation, message] {
                    Arrive(from, node, incarnation, {message});
@@ -285,11 +299,11 @@ void Network::NotifyTap(int from,
   }
 }
 
-bool Network::Admits(Links& to, Links& from) {
+bool Network::Admits(Links& to, Links& from, std::optional<MemberId> dialed) {
   ReportIfUnknown(to, from);
   if (to.cluster != from.cluster) {
     if (KnowsLineages(from.node)) {
-      from.host->OnLineageRefused(to.self);
+      from.host->OnLineageRefused(dialed.value_or(to.self));
     }
     return false;
   }
@@ -299,16 +313,14 @@ bool Network::Admits(Links& to, Links& from) {
   }
   const Status verdict = to.host->AdmitLineage(from.self, from.host->LineageClaimFor(to.self));
   if (absl::IsFailedPrecondition(verdict)) {
-    from.host->OnLineageRefused(to.self);
+    from.host->OnLineageRefused(dialed.value_or(to.self));
   }
   return verdict.ok();
 }
 
 void Network::ReportIfUnknown(Links& to, const Links& from) {
   const bool same_cluster = to.cluster == from.cluster;
-  const bool known =
-      std::ranges::count(to.members().members, from.self, &transport::PeerInfo::id) > 0;
-  if (KnowsLineages(to.node) && !(same_cluster && known)) {
+  if (KnowsLineages(to.node) && !(same_cluster && to.Lists(from.self))) {
     to.host->OnUnknownCaller({PeerUrlOf(from.node)}, same_cluster);
   }
 }
@@ -334,9 +346,9 @@ void Network::DialAll() {
       if (to == nullptr || to == from) {
         continue;
       }
-      const bool compares = KnowsLineages(node) && KnowsLineages(to->node);
-      if ((Admits(*to, *from) || !compares) && to->cluster == from->cluster &&
-          to->HasRemoved(from->self)) {
+      const bool settled = to->self == peer.id && HaveStream(*from, *to) && to->Lists(from->self) &&
+                           !to->host->Refuses(from->self);
+      if (!settled && Admits(*to, *from, peer.id) && to->HasRemoved(from->self)) {
         from->host->OnRemoved(peer.id);
       }
     }
@@ -348,15 +360,20 @@ StatusOr<member::PeerDocument> Network::Get(int from, const std::string& url, co
   if (to == nullptr) {
     return Unavailable("no response");
   }
-  member::PeerDocument out{kHttpNotFound, to->cluster, ""};
-  if (KnowsLineages(to->node) || std::string_view(path) != transport::kLineageRoute.path) {
-    MS_CHECK(transport::IsServedToAnyLineage(path));  // These paths are served at once.
-    to->host->OnCall(raft::kNoMember, {.path = path}, [&out](transport::CallResponse response) {
-      out.status = response.status;
-      out.body = std::move(response.body);
-    });
+  if (!KnowsLineages(to->node) && transport::kLineageRoute.Matches(path)) {
+    return member::PeerDocument{kHttpNotFound, to->cluster, ""};
   }
-  return out;
+  const auto out = std::make_shared<StatusOr<member::PeerDocument>>(Unavailable("no response"));
+  to->host->OnCall(raft::kNoMember, {.path = path},
+                   [out, cluster = to->cluster](transport::CallResponse response) {
+                     *out =
+                         member::PeerDocument{response.status, cluster, std::move(response.body)};
+                   });
+  for (int poll = 0; poll < kGetPollsMax && !out->ok(); ++poll) {
+    constexpr Span kPause = std::chrono::milliseconds(1);
+    world_.in_event() || InBlockingTask() ? SleepInTask(kPause) : world_.RunFor(kPause);
+  }
+  return *out;
 }
 
 bool Network::HaveStream(Links& a, Links& b) {
@@ -404,7 +421,7 @@ void Network::Links::SendCall(MemberId to,
       own->Complete(number, absl::DeadlineExceededError("no answer in time"));
     }
   });
-  const Links* peer = network_.Find(to);
+  const Links* peer = network_.FindAtAddress(*this, to);
   const bool for_any_lineage = transport::IsServedToAnyLineage(call.path);
   if (peer == nullptr || host == nullptr || (host->Refuses(to) && !for_any_lineage)) {
     return Later(kNotifyDelayMax,
@@ -494,7 +511,7 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   transfer->from = node;
   transfer->from_incarnation = incarnation;
   transfer->message = std::move(message);
-  Links* peer = network_.Find(transfer->message.to);
+  Links* peer = network_.FindAtAddress(*this, transfer->message.to);
   if (peer == nullptr || host->Refuses(peer->self) || !network_.Admits(*peer, *this)) {
     return;
   }
@@ -574,13 +591,36 @@ Network::Links* Network::Find(int node, Incarnation incarnation) const {
                                                                             : nullptr;
 }
 
-Network::Links* Network::Find(MemberId id) const {
+// A member sends on the stream that its peer has dialed. Two processes with one member ID keep
+// taking that stream from each other.
+Network::Links* Network::Find(const Links& from, MemberId id) const {
+  const bool later_wins = world_.now() / (3 * kRedial) % 2 == 0;
+  Links* out = nullptr;
   for (const auto& [node, links] : links_) {
-    if (links->self == id) {
+    if (links->self == id && (out == nullptr || !IsStreamOpen(from, *out) ||
+                              (later_wins && IsStreamOpen(from, *links)))) {
+      out = links;
+    }
+  }
+  return out;
+}
+
+Network::Links* Network::FindAtAddress(const Links& from, MemberId id) const {
+  const auto listed = std::ranges::find(from.members().members, id, &transport::PeerInfo::id);
+  if (listed == from.members().members.end() || listed->peer_urls.empty()) {
+    return Find(from, id);  // The real transport learns the address from the peer's requests.
+  }
+  for (const auto& [node, links] : links_) {
+    if (links->self == id && listed->peer_urls.front() == PeerUrlOf(node)) {
       return links;
     }
   }
   return nullptr;
+}
+
+bool Network::IsStreamOpen(const Links& a, const Links& b) const {
+  const auto next = next_dial_.find(std::minmax(a.incarnation, b.incarnation));
+  return next != next_dial_.end() && next->second == kNever && !IsCut(a.node, b.node);
 }
 
 void Network::Attach(Links& links) {

@@ -64,7 +64,7 @@ class Network {
   bool IsCut(int from, int to) const { return cuts_.contains({from, to}); }
   Streams& streams() { return streams_; }
   // The server implementations that a node can imitate. kEtcd neither sends nor checks a lineage
-  // ID, and lacks Mainstay's additional peer endpoints.
+  // ID or a directory ID, and lacks Mainstay's additional peer endpoints.
   enum class Implementation : uint8_t { kCurrent, kEtcd };
   // Makes the peer transport of `node` behave like that of `implementation` from now on.
   void ActAs(int node, Implementation implementation) { implementations_[node] = implementation; }
@@ -74,7 +74,9 @@ class Network {
   // Lets each member dial the address of each of its peers, whoever runs there. The real transport
   // does this all the time, and so tells both sides if they disagree about the cluster.
   void DialAll();
-  // Implements member::PeerGetter for the member on the node `from`. It takes no simulated time.
+  // Implements member::PeerGetter for the member on the node `from`. Simulated time passes only if
+  // the peer does not respond at once, as for a linearizable read. A member that is started from
+  // within an event cannot wait, and gets no response then.
   StatusOr<member::PeerDocument> Get(int from, const std::string& url, const char* path);
   static std::string PeerUrlOf(int node);
   void SetQuality(NetworkQuality quality) { quality_ = quality; }
@@ -90,7 +92,11 @@ class Network {
   using Direction = std::pair<int, int>;
 
   Links* Find(int node, Incarnation incarnation) const;
-  Links* Find(MemberId id) const;
+  // Returns the process that gets the Raft messages of `from` for the member `id`, or null.
+  Links* Find(const Links& from, MemberId id) const;
+  // Like Find(), but for calls and snapshots, which go only to the address that `from` knows.
+  Links* FindAtAddress(const Links& from, MemberId id) const;
+  bool IsStreamOpen(const Links& a, const Links& b) const;
   // Returns the process at `url` if the node `from` can exchange packets with it, or else null.
   Links* Reach(int from, const std::string& url) const;
   // Tells `to` of a stream request if it does not know the member `from`.
@@ -99,7 +105,8 @@ class Network {
   bool KnowsLineages(int node) { return implementations_[node] == Implementation::kCurrent; }
   // Returns true if member `to` accepts requests from member `from`. Each restore gives the cluster
   // a new lineage ID, and a member refuses a peer whose lineage ID differs from its own.
-  bool Admits(Links& to, Links& from);
+  // `dialed` is the member that `from` expects at that address, if it may be another one.
+  bool Admits(Links& to, Links& from, std::optional<MemberId> dialed = std::nullopt);
   // Returns true if the peer stream between two processes is open. The stream opens only if
   // Admits() is true in both directions. After a refusal, the next attempt waits at least kRedial.
   bool HaveStream(Links& a, Links& b);

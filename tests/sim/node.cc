@@ -8,6 +8,7 @@
 
 #include "base/common/check.h"
 #include "member/datadir/data_dir.h"
+#include "member/replication/snapshot_file.h"
 #include "tests/support/block_counts.h"
 
 namespace mainstay::sim {
@@ -127,11 +128,15 @@ void Node::CountNewPath(const std::string& path, bool renamed) {
   }
 }
 
-Status Node::Start() {
-  MS_CHECK(!running());
+void Node::PowerOn() {
   if (!disk_.powered()) {
     disk_.PowerOn(survival_, p_.world.random());
   }
+}
+
+Status Node::Start() {
+  MS_CHECK(incarnation_ == nullptr);
+  PowerOn();
   ++incarnations_;
   refusals_ = disk_.refusals();
   incarnation_ = std::make_unique<Incarnation>(p_.world, clock_, p_.latencies);
@@ -181,7 +186,8 @@ void Node::OnFatal(const Status& status) {
     CheckVolume(status);
   }
   const bool disk_failed = disk_.refusals() > refusals_;
-  if (disk_.powered() && !disk_failed && !may_exit && !member::WasRemoved(status)) {
+  const bool repairs = (store_damaged_ || store_unreadable_) && IsRestartNeeded(status);
+  if (disk_.powered() && !disk_failed && !on_exit && !repairs && !member::WasRemoved(status)) {
     p_.world.Violation(fmt::format("member {} exited with a fatal error: {}", p_.number,
                                    std::string(Message(status))));
     return;
@@ -194,7 +200,10 @@ void Node::OnFatal(const Status& status) {
       // The error comes from a power loss during a disk operation, so unsynced data may be lost.
       return LosePower(Survival::kRandom);
     }
-    may_exit&& IsRestartNeeded(status) ? Stop() : Kill();
+    if (on_exit) {
+      on_exit(status);
+    }
+    on_exit != nullptr&& IsRestartNeeded(status) ? Stop() : Kill();
     if (!member::WasRemoved(status)) {
       RestartUntilRunning();
     }
@@ -270,6 +279,28 @@ void Node::PutDataDir(const std::map<std::string, std::string>& files) {
     MS_CHECK(disk_.MakeDirs(path.substr(0, path.rfind('/'))).ok());
     MS_CHECK(WriteFileAtomically(disk_, path, content).ok());
   }
+}
+
+StatusOr<std::string> Node::SaveSnapshot() {
+  MS_ASSIGN_OR_RETURN(const auto stream, member::OpenSnapshot(server().PinState()));
+  std::string out;
+  while (out.size() < stream->size()) {
+    std::string chunk;
+    MS_RETURN_IF_ERROR(stream->Read(1 << 20, &chunk));
+    out += chunk;
+  }
+  return out;
+}
+
+Status Node::Restore(const std::string& snapshot, member::RestoreOptions options) {
+  EraseDataDir();
+  options.snapshot = "/backup/db";
+  options.skip_hash_check = true;
+  disk_.SetContent(options.snapshot, snapshot);
+  MS_RETURN_IF_ERROR(member::RestoreMember(
+      disk_, [this](const std::string& dir) { return testing::FileBackend::Open(disk_, dir); },
+      options));
+  return disk_.Remove(options.snapshot);
 }
 
 void Node::End(bool crash, bool reset) {

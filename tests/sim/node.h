@@ -9,6 +9,7 @@
 
 #include "base/common/metrics.h"
 #include "base/env/disk_errors.h"
+#include "member/datadir/restore.h"
 #include "member/server/server.h"
 #include "tests/sim/checked_store.h"
 #include "tests/sim/disk.h"
@@ -36,7 +37,9 @@ class Node {
   explicit Node(Params params);
   ~Node();
 
-  // Powers the machine on if necessary and starts the member. Returns the error if the server
+  // Powers the machine on if it is off.
+  void PowerOn();
+  // Powers the machine on and starts the member. Returns the error if the server
   // cannot be opened. REQUIRES: !running().
   Status Start();
   // Tries Start() once a second until it succeeds, as main() or a process supervisor would.
@@ -68,14 +71,18 @@ class Node {
   std::map<std::string, std::string> CopyDataDir();
   // Replaces the data directory with a result of CopyDataDir(). REQUIRES: !running().
   void PutDataDir(const std::map<std::string, std::string>& files);
+  // Returns the content of a snapshot file of the member. REQUIRES: running().
+  StatusOr<std::string> SaveSnapshot();
+  // Replaces the data directory with one that is restored from `snapshot`. REQUIRES: !running().
+  Status Restore(const std::string& snapshot, member::RestoreOptions options);
   // Erases the data directory and makes the next startup join `cluster`. REQUIRES: !running().
   void Replace(member::JoinedCluster cluster);
   // While this is true, the simulator does not restart the member, because it is being replaced.
   bool absent = false;
-  // If true, a fatal error does not fail the run. The member exits and is restarted.
-  bool may_exit = false;
+  // If set, a fatal error does not fail the run. It is passed to this function, and the member exits.
+  std::function<void(const Status&)> on_exit;
 
-  bool running() const { return incarnation_ != nullptr; }
+  bool running() const { return incarnation_ != nullptr && incarnation_->server != nullptr; }
   // Returns the number of startups so far. Callbacks compare it to detect a restart.
   uint64_t incarnation() const { return incarnations_; }
   // server(), metrics() and process() may be called only while the member is running.

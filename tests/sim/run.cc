@@ -246,7 +246,7 @@ class Runner {
 }  // namespace
 
 RunResult Run(const RunOptions& options) {
-  return Runner(options).Run();
+  return options.workload == "recovery" ? RunRecovery(options) : Runner(options).Run();
 }
 
 std::string FlagsOf(const RunOptions& options) {

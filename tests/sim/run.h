@@ -13,8 +13,8 @@
 
 namespace mainstay::sim {
 
-inline constexpr std::string_view kWorkloads[] = {"mixed", "kv",      "objects", "watch",
-                                                  "lease", "hostile", "progress"};
+inline constexpr std::string_view kWorkloads[] = {"mixed", "kv",      "objects",  "watch",
+                                                  "lease", "hostile", "progress", "recovery"};
 
 struct RunOptions {
   uint64_t seed = 1;
@@ -37,13 +37,15 @@ struct RunResult {
   uint64_t reads = 0;
   uint64_t faults = 0;
   int64_t revision = 0;
-  StoreCounts store;
-  BackupCounts backups;
-  SpaceCounts space;
+  StoreCounts store{};
+  BackupCounts backups{};
+  SpaceCounts space{};
 };
 
 // Runs a simulation until it ends or a check fails.
 RunResult Run(const RunOptions& options);
+// Implements Run() for the workload "recovery", which chooses its own faults.
+RunResult RunRecovery(const RunOptions& options);
 // Returns the flags of mainstay_sim that reproduce a run.
 std::string FlagsOf(const RunOptions& options);
 

@@ -22,8 +22,8 @@ namespace {
 
 constexpr char kUsage[] =
     "mainstay_sim [--seed N] [--seeds COUNT] [--core-seconds MAX] [--seconds SIMULATED]\n"
-    "             [--members N] [--workload mixed|kv|objects|watch|lease|hostile|progress]\n"
-    "             [--faults all|none|NAME,...] [--backups PERCENT] [--log]\n";
+    "             [--workload mixed|kv|objects|watch|lease|hostile|progress|recovery]\n"
+    "             [--members N] [--faults all|none|NAME,...] [--backups PERCENT] [--log]\n";
 
 // Returns the CPU time that this process has used, in seconds.
 double CoreSeconds() {
@@ -147,6 +147,9 @@ bool Parse(int argc, char** argv, Command* out) {
     } else {
       return false;
     }
+  }
+  if (out->run.workload == "recovery") {
+    return out->run.members > 1 && out->run.faults.empty();
   }
   return out->run.members > 0 && std::ranges::count(kWorkloads, out->run.workload) > 0;
 }

@@ -38,7 +38,9 @@ void World::RunUntil(MonoTime end) {
     AddToTrace(static_cast<uint64_t>(now_.count()) ^ event.number);
     absl::AnyInvocable<void()> what = std::exchange(slots_[event.slot], nullptr);
     free_slots_.push_back(event.slot);
+    in_event_ = true;
     what();
+    in_event_ = false;
   }
   if (!failed()) {
     now_ = std::max(now_, end);

@@ -50,6 +50,8 @@ class World {
   void RunUntil(MonoTime end);
   // Runs events for the virtual duration `span`, or until a check fails.
   void RunFor(Span span) { RunUntil(now_ + span); }
+  // Returns true while an event runs. An event must not call RunUntil() or RunFor().
+  bool in_event() const { return in_event_; }
 
   // Returns the most recently created World that still exists, or null. The log sink takes its
   // timestamps from that World.
@@ -116,6 +118,7 @@ class World {
   SingleThreadedScope single_threaded_;
   SeededRandom random_;
   MonoTime now_{0};
+  bool in_event_ = false;
   uint64_t next_number_ = 0;
   // Most events are due almost immediately, while thousands of timeouts lie far in the future. For
   // speed, the events before `near_end_` are kept in a separate, small heap.

@@ -7,6 +7,7 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
+#include "store/lease/lessor.h"
 #include "tests/sim/requests.h"
 
 namespace mainstay::sim {
@@ -242,7 +243,7 @@ Status Model::CompareLeases(const State& state,
     return DataLoss("the leases or their TTLs differ");
   }
   for (const int64_t id : state.leases) {
-    std::vector<std::string> attached = member.LeaseKeys(LeaseId(id));
+    std::vector<std::string> attached = member.lessor().Keys(LeaseId(id));
     std::ranges::sort(attached);
     std::vector<std::string> expected;
     for (const auto& [key, change] : keys) {
