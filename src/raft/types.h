@@ -174,8 +174,8 @@ struct Message {
   Buffer context{};
   // The sender's directory. A kApp may lose it, because etcd's msgappv2 stream has no room for it.
   Directory directory{};
-  // In a kHeartbeat, the directory whose acknowledgments `commit` rests on. In a response to a vote
-  // request, the directory that asked.
+  // The receiver's directory as the sender knows it: the one that a heartbeat's `commit` rests on,
+  // the one that has asked for a vote, or, in a vote request, the one that holds the place.
   DirectoryId to_directory = 0;
   friend bool operator==(const Message&, const Message&) = default;
 };

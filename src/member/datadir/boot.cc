@@ -15,6 +15,8 @@
 #include "member/datadir/non_key_state.h"
 #include "member/request/request_kinds.h"
 #include "member/state/removal.h"
+#include "raft/codec.h"
+#include "raft/conf_change.h"
 #include "store/membership/member.h"
 
 namespace mainstay::member {
@@ -435,27 +437,36 @@ Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   return absl::OkStatus();
 }
 
+// Returns the directory ID that the store and the WAL last record for this member, or 0.
+raft::DirectoryId RecordedDirectoryId(const BootResult& out) {
+  raft::Places places = out.initial.conf_state.places;
+  for (const raft::Entry& entry : out.initial.entries) {
+    if (entry.is_conf_change() && entry.index > out.applied.index) {
+      // The applier reports a malformed entry.
+      const raft::ConfChange change = raft::DecodeChangeOf(entry).value_or(raft::ConfChange());
+      places = raft::PlacesOf(change).value_or(places);
+    }
+  }
+  return places[out.self].directory;
+}
+
 // Sets `out.directory`, unless ReplaceLog() has done so. A directory that has lost data gets a new
 // ID, so that nobody holds it to the promises that it has forgotten.
 Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
-  if (out.directory == 0 && !out.dir.log_incomplete) {
-    const auto stored = ReadDirectoryId(boot.env.files, out.dir.member);
-    // A transient misread must not cost the place, so Boot() first tries again.
-    if (stored.value_or(0) == 0 && !boot.acts_on_damage &&
-        boot.env.files.Exists(out.dir.member + kDirectoryIdFile)) {
-      return DataLoss(out.dir.member + kDirectoryIdFile + " is damaged or unreadable");
-    }
-    // If the store is unreadable too, the cause may be a mistake that affects all members.
-    if (!stored.ok() && (!out.store_fault.ok() || !boot.acts_on_damage ||
-                         CauseOf(stored.status()) == Cause::kShortage)) {
-      return stored.status();
-    }
-    out.directory = stored.value_or(0);
-  }
   if (out.directory != 0) {
     return absl::OkStatus();
   }
-  out.directory = NewDirectoryId(boot);
+  if (!out.dir.log_incomplete) {
+    const auto stored = ReadDirectoryId(boot.env.files, out.dir.member);
+    // If the store is unreadable too, the cause may be a mistake that affects all members.
+    if (stored.ok() ? *stored != 0 : !out.store_fault.ok()) {
+      MS_ASSIGN_OR_RETURN(out.directory, stored);
+      return absl::OkStatus();
+    }
+    // The loss of one small file must not cost the place.
+    out.directory = RecordedDirectoryId(out);
+  }
+  out.directory = out.directory != 0 ? out.directory : NewDirectoryId(boot);
   return WriteDirectoryId(boot.env.files, out.dir.member, out.directory);
 }
 

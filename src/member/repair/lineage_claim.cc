@@ -54,7 +54,7 @@ std::string EncodeClaim(const LineageClaim& claim) {
       .Add("receiver", kServiceNames[static_cast<size_t>(claim.receiver)])
       .Add("revision", claim.revision)
       .Add("recovering", claim.recovering)
-      .Add("outlived", claim.outlived)
+      .AddIfSet("outlived", claim.outlived)
       .Finish();
 }
 

@@ -30,6 +30,20 @@ std::vector<std::string> OwnPeerUrls(const Options& options) {
   return self != members.end() ? self->peer_urls : std::vector<std::string>();
 }
 
+// Returns a member list in which `self` has served. Any other list may just be outdated.
+StatusOr<std::vector<membership::Member>> ListThatShowsService(const MemberResponses& responses,
+                                                               MemberId self) {
+  for (const MemberResponse& response : responses) {
+    auto members = membership::MembersFromJson(response.body());
+    const membership::Member* const place =
+        members.ok() ? PlaceOf({.id = self}, *members) : nullptr;
+    if (place != nullptr && !place->client_urls.empty()) {
+      return members;
+    }
+  }
+  return Unavailable("no peer has seen this member serve");
+}
+
 }  // namespace
 
 LogRepair::LogRepair(const Context& context, const Status& fault, const raft::InitialState& log)
@@ -110,8 +124,22 @@ Round LogRepair::Inquire(MemberId peer) {
   };
   Pending asked = c_.Ask({peer}, CallOf(transport::kMembersRoute), kMembersTimeout);
   const MemberResponses responses = co_await asked;
-  const auto members = membership::MembersFromJson(responses.front().body());
+  auto members = membership::MembersFromJson(responses.front().body());
   if (!members.ok()) {
+    // The peer may have moved to an address that this member can learn only from the log.
+    Pending asked_all = c_.Ask(c_.cluster.view()->Others(c_.self), CallOf(transport::kMembersRoute),
+                               kMembersTimeout);
+    const MemberResponses all = co_await asked_all;
+    members = ListThatShowsService(all, c_.self);
+  }
+  if (!members.ok()) {
+    if (warnings_.Allow(c_.clock.Now())) {
+      MS_LOG(kWarn, "ignoring a peer until its member list can be fetched")
+          .Hex("remote-peer-id", peer.value())
+          .Str("advice",
+               "if the peer has moved, correct --initial-cluster and start with an empty "
+               "--data-dir");
+    }
     co_return;
   }
   const membership::Member* const place = PlaceOf({.id = c_.self}, *members);

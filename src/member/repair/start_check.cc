@@ -103,7 +103,7 @@ Status CheckEmptyStart(Options& options,
                       Join(mark->rejoin_urls, " or "), options.data_dir))
                 : absl::OkStatus();
   }
-  if (ruling == Ruling::kRefuseMoved) {
+  if (ruling == Ruling::kAwaitQuorum || ruling == Ruling::kRefuseMoved) {
     // A supervisor repeats the start, which must not succeed once the peers are silent.
     MS_RETURN_IF_ERROR(env.files.MakeDirs(dir.member));
     MS_RETURN_IF_ERROR(WriteSplitMark(env.files, dir.member,

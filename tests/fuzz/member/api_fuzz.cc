@@ -21,6 +21,7 @@
 #include "base/common/text.h"
 #include "member/server/components.h"
 #include "proto/etcdserverpb/rpc.pb.h"
+#include "store/lease/lessor.h"
 #include "tests/fuzz/member/api_client.h"
 #include "tests/fuzz/member/requests.h"
 
@@ -42,7 +43,7 @@ std::string DurableState(const member::Server& server, int64_t revision) {
   }
   const std::vector<LeaseId> leases = server.Leases();
   for (const LeaseId lease : std::set(leases.begin(), leases.end())) {
-    std::vector<std::string> keys = server.LeaseKeys(lease);
+    std::vector<std::string> keys = server.lessor().Keys(lease);
     std::ranges::sort(keys);
     out += "lease " + std::to_string(lease.value()) + " " + Hex(Join(keys, ",")) + "\n";
   }

@@ -159,6 +159,15 @@ class SplitTest(SplitTestCase):
         self.assertTrue(m3.wait_ready())
         self.assertEqual(m3.contents(), written)
 
+    def test_members_keep_their_places_if_only_the_files_with_their_ids_are_lost(self):
+        members = self.cluster(3).start()
+        for member in members:
+            member.contents()
+        for member in members:
+            member.kill()
+            (member.dir / 'member/directory.id').unlink()
+        start_together(members)
+
     def test_a_second_process_does_not_take_the_place_of_a_running_member(self):
         m1, *_ = self.cluster(3).start()
         for member in m1.cluster.members:

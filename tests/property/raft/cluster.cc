@@ -198,7 +198,11 @@ void RandomCluster::Pump(TestMember& member) {
     CheckDurableBeforeSend(member, message);
     network_.push_back(std::move(message));
   }
-  if (member.conflict) {
+  // A directory that is unaware of its loss may learn of it, unless it has been given the place.
+  const bool learns_of_loss =
+      member.conflict == Conflict::kLogIsOlder && member.id() == lost_ && !knows_of_loss_ &&
+      NewestStore().conf.places.at(lost_) != Place{member.options().directory};
+  if (member.conflict && !learns_of_loss) {
     Fail("a member reported a conflict");
   }
   while (network_.size() > 400) {

@@ -165,9 +165,14 @@ TEST_F(PlacesTest, TheStandingFollowsTheAppliedEntries) {
   EXPECT_TRUE(core().recovering());
   ReceivePlace({kNew});
   EXPECT_EQ(OwnStanding(), kPlaced);
-  member_->auto_apply = false;
-  ReceivePlace({1, true});
-  EXPECT_EQ(OwnStanding(), kUnrecorded);
+  Message request = CoreHarness::Reply(kPreVote, 2, Term(9));
+  request.context = Buffer::Static(kCampaignTransfer);
+  request.to_directory = 1;
+  for (const Index as_of : {Index(1), Index(99)}) {  // Only a newer configuration shows a loss.
+    request.directory = {2, kPlaced, as_of};
+    core().Step(request);
+    EXPECT_EQ(core().TakeOutput().conflict.has_value(), as_of == Index(99));
+  }
 }
 
 TEST_F(PlacesTest, TheCommitIndexForAnotherDirectoryIsIgnored) {
