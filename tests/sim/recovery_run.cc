@@ -253,7 +253,11 @@ class RecoveryRun {
     const auto view = kept->node->server().Members();
     const uint64_t lineage = kept->node->server().lineage().id;
     for (Host& host : hosts_) {
-      const bool strayed = host.served_at > host.changed_at && host.lineage.id != lineage;
+      // As in etcd, a host that joins can end up in a restored cluster that lists its address.
+      const bool joined_other = host.joins && host.node->running() &&
+                                host.node->server().Members()->cluster_id != view->cluster_id;
+      const bool strayed =
+          joined_other || (host.served_at > host.changed_at && host.lineage.id != lineage);
       const bool heals_itself = host.state == kSound || (host.state == kEmptied && !strayed);
       if (MemberAt(*view, *host.node) == nullptr) {
         SetState(host, kUnused);

@@ -105,6 +105,9 @@ bool LogRepair::Admit(const raft::Message& message) {
   }
   MutexLock lock(mu_);
   if (campaigns && message.log_term <= kBootstrapTerm) {
+    if (c_.shared.repair.log() == LogPhase::kMissing) {
+      return false;  // A member that has lost data must not help to begin the cluster again.
+    }
     first_term_ = {message.from, message.term};
   }
   if (admitted_.contains(message.from) || first_term_ == std::pair(message.from, message.term)) {

@@ -137,10 +137,10 @@ bool HasMoved(const membership::Member& self, const membership::Member& place) {
 }
 
 std::vector<std::string> RejoinUrls(const OwnSide& own, const Rival& rival) {
-  std::vector<std::string> out;
+  std::vector<std::string> out{rival.url};  // A server that is moving may list its old URL.
   for (const membership::Member& member : rival.members) {
     std::ranges::copy_if(member.peer_urls, std::back_inserter(out), [&](const std::string& url) {
-      return std::ranges::count(own.self.peer_urls, url) == 0;
+      return url != rival.url && std::ranges::count(own.self.peer_urls, url) == 0;
     });
   }
   return out;

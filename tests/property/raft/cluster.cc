@@ -202,7 +202,10 @@ void RandomCluster::Pump(TestMember& member) {
   const bool learns_of_loss =
       member.conflict == Conflict::kLogIsOlder && member.id() == lost_ && !knows_of_loss_ &&
       NewestStore().conf.places.at(lost_) != Place{member.options().directory};
-  if (member.conflict && !learns_of_loss) {
+  if (learns_of_loss) {
+    knows_of_loss_ = true;
+    member.core().BeginRecovery();
+  } else if (member.conflict) {
     Fail("a member reported a conflict");
   }
   while (network_.size() > 400) {
