@@ -43,7 +43,7 @@ struct BootResult {
   bool was_initialized = false;  // True if the member had a WAL before this startup.
   // Why the store on disk is unusable, or OK if the store is fine. With an unusable store,
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
-  // store. The placeholders use the WAL's commit index as their applied index.
+  // store. The placeholders count as applied up to the oldest usable entry of the WAL.
   Status store_fault;
   // Makes an empty store current for the next startup. It is set only if the store is faulty and
   // the WAL holds the cluster's whole history.

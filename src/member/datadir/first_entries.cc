@@ -128,7 +128,7 @@ Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
 }
 
 Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log) {
-  // An uncommitted removal of this member must not take effect. The new entries overwrite it.
+  // An uncommitted removal of this member must not take effect. The requests after it move up.
   const auto removes_self = [&log](const raft::Entry& entry) {
     if (!entry.is_conf_change() || entry.index <= log.hard_state.commit) {
       return false;
@@ -137,7 +137,10 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
     return change.type == raft::ConfChangeType::kRemoveNode &&
            change.node_id == log.identity.member;
   };
-  log.entries.erase(std::ranges::find_if(log.entries, removes_self), log.entries.end());
+  const auto removal = std::ranges::find_if(log.entries, removes_self);
+  std::vector<raft::Entry> entries(removal, log.entries.end());
+  std::erase_if(entries, [](const raft::Entry& entry) { return entry.is_conf_change(); });
+  log.entries.erase(removal, log.entries.end());
   const Index last = log.entries.empty() ? log.compacted.index : log.entries.back().index;
   MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
   const auto self = standings.find(log.identity.member);
@@ -151,7 +154,10 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
   // the same index and term to be identical.
   log.hard_state.term = log.hard_state.term.Next();
   log.hard_state.vote = log.identity.member;
-  std::vector<raft::Entry> entries;
+  for (size_t i = 0; i < entries.size(); ++i) {
+    entries[i].term = log.hard_state.term;
+    entries[i].index = last + i + 1;
+  }
   const auto next = [&] { return raft::EntryId{log.hard_state.term, last + entries.size() + 1}; };
   // Add or promote this member first, so that the cluster always has a voter.
   if (self == standings.end() || self->second == Standing::kLearner) {

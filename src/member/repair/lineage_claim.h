@@ -47,7 +47,7 @@ struct LineageClaim {
   Service receiver = Service::kUnknown;
   // The revision of the sender's store. 0 means unknown.
   int64_t revision = 0;
-  // True if the sender has lost its store or a part of its WAL, and needs a leader to get it back.
+  // True if the sender has lost its store or a part of its WAL, and needs its peers to get it back.
   bool recovering = false;
   uint64_t outlived = 0;  // The sender's StoredLineage::outlived.
 };

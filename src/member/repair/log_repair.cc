@@ -69,9 +69,8 @@ void LogRepair::Begin(const std::string& fault) {
 void LogRepair::Tick(MonoTime now) {
   if (c_.shared.repair.log() == LogPhase::kMissing && !c_.shared.leadership.has_leader() &&
       warnings_.Allow(now)) {
-    MS_LOG(kWarn, "waiting for the other members to elect a leader without this one")
-        .Str("if-they-cannot",
-             "run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md");
+    MS_LOG(kWarn, "waiting for another member to become the leader")
+        .Str("if-none-can", "run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md");
   }
   if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running()) {
     unmarking_ = RemoveMarker();

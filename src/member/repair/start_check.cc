@@ -123,14 +123,16 @@ Status CheckEmptyStart(Options& options,
 // two nodes force the survivor after each failure. It has every acknowledged write.
 bool HasLostOnlyPartner(const Environment& env, const DataDir& dir) {
   membership::Cluster copy(membership::Cluster::Options{});
-  if (!env.get_from_peer || !LoadMembersCopy(env.files, dir.member, &copy).ok()) {
+  if (!env.get_from_peer || dir.log_incomplete ||
+      !LoadMembersCopy(env.files, dir.member, &copy).ok()) {
     return false;
   }
   const auto responds = [&env](const std::string& url) {
     return env.get_from_peer(url, transport::kMembersRoute.path).ok();
   };
   const std::shared_ptr<const membership::View> view = copy.view();
-  return view->Voters().size() == 2 && std::ranges::none_of(view->members, [&](const auto& entry) {
+  return view->members.size() == 2 && view->Learners().empty() &&
+         std::ranges::none_of(view->members, [&](const auto& entry) {
            return entry.second.client_urls.empty() ||
                   std::ranges::any_of(entry.second.peer_urls, responds);
          });

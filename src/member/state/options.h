@@ -78,7 +78,7 @@ struct Options {
   bool force_despite_quorum = false;
   // If true, `force_new_cluster` takes effect even if the previous start had it too.
   bool force_always = false;
-  // How long the only member of a new or restored cluster waits for former peers before it serves
+  // How long a founder or a restored member waits for former peers before it serves
   // clients. It has no flag. See member/repair/split_guard.h.
   std::chrono::nanoseconds founder_wait{0};
   // If true, this member raises the cluster version when it is the leader and all members support a

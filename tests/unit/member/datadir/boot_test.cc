@@ -135,6 +135,7 @@ TEST_F(BootTest, ForceNewClusterLeavesExactlyOneMemberAndTheData) {
   AppendConf(raft::ConfChangeType::kAddNode, 3, MemberJson(3));
   AppendConf(raft::ConfChangeType::kAddLearnerNode, 4, MemberJson(4, true));
   CommitAll();
+  AppendConf(raft::ConfChangeType::kRemoveNode, self.value(), "");  // This must not take effect.
   // The lost members may have committed this entry without telling this member.
   Append(last_put);
   Start();
