@@ -84,7 +84,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: >-
-        The member replaced its faulty store with a copy from the leader. Check its disk and memory.
+        The member replaced its faulty store. Check its disk and memory.
         See docs/operations/damaged-store.md.
   - alert: MainstayMemoryBudgetNearlyUsed
     expr: mainstay_network_memory_bytes / mainstay_network_memory_limit_bytes > 0.8
