@@ -581,7 +581,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   }
   // A snapshot record may stand for restored data, which was never in the WAL.
   if (log.compacted.index == Index(0) && log.stored == Index(0)) {
-    out.reset_store = [env = boot.env, dir = out.dir.member] { return ResetStore(env, dir); };
+    out.reset_store = std::bind_front(ResetStore, boot.env, out.dir.member);
   }
   SkipToElectedTerm(log);
   out.applied = log.compacted;
