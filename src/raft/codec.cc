@@ -128,7 +128,7 @@ void WriteMessage(ChainWriter* out, const Message& message) {
   AppendVarintField(text, field::message::kStanding,
                     static_cast<uint64_t>(message.directory.standing));
   AppendVarintField(text, field::message::kToDirectory, message.to_directory);
-  if (message.snapshot && !message.snapshot->meta.conf_state.places.empty()) {
+  if (message.snapshot && message.snapshot->meta.conf_state.places != Places()) {
     AppendData(text, field::message::kPlaces,
                PlacesToJson(message.snapshot->meta.conf_state.places));
   }

@@ -34,11 +34,12 @@ StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& ch
     EraseMember(&out.voters, change.node_id);
     EraseMember(&out.learners, change.node_id);
     if (change.type == ConfChangeType::kRemoveNode) {
-      out.places.erase(change.node_id);
+      out.places.members.erase(change.node_id);
     } else {
       InsertMember(change.type == ConfChangeType::kAddNode ? &out.voters : &out.learners,
                    change.node_id);
     }
+    out.places.paired = out.places.paired && out.voters == state.voters;
   }
   if (out.voters.empty()) {
     return FailedPrecondition("removed all voters");
@@ -57,18 +58,18 @@ std::optional<Places> PlacesOf(const ConfChange& change) {
 
 std::optional<Places> PlacesFromJson(std::string_view text) {
   const Json json(text);
-  Places out;
+  Places out{.paired = json["paired"].Bool()};
   for (const Json& place : json["places"].Items()) {
-    out[MemberId(place["member"].Unsigned())] = {place["directory"].Unsigned(),
-                                                 place["reserved"].Bool()};
+    out.members[MemberId(place["member"].Unsigned())] = {place["directory"].Unsigned(),
+                                                         place["reserved"].Bool()};
   }
   return json["places"].exists() && json.ok() ? std::optional(out) : std::nullopt;
 }
 
 std::string PlacesToJson(const Places& places) {
   JsonWriter out = JsonObject(JsonEscapes::kMinimal);
-  out.Key("places").BeginArray();
-  for (const auto& [id, place] : places) {
+  out.Add("paired", places.paired).Key("places").BeginArray();
+  for (const auto& [id, place] : places.members) {
     out.BeginObject().Add("member", id.value()).Add("directory", place.directory);
     out.Add("reserved", place.reserved).End();
   }

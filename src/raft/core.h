@@ -308,7 +308,10 @@ class Core {
   std::optional<Place> RecordedPlace(MemberId id) const;
   Directory OwnDirectory() const;
   bool HoldsPlace(MemberId id, const Directory& directory) const;
-  bool KeepsVoters(const Entry& change) const;
+  // Returns the voters that result from applying the configuration entry `change`.
+  Voters VotersAfter(const Entry& change) const;
+  // Returns false if this leader knows that a change to `voters` would lose the quorum.
+  bool MayChangeVotersTo(const Voters& voters) const;
   bool IsOneOfTwoVoters() const;
   // Returns true if this leader may hand over to member `id`.
   bool MaySucceed(MemberId id) const;

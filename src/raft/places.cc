@@ -29,8 +29,8 @@ void Core::BeginRecovery() {
 }
 
 std::optional<Place> Core::RecordedPlace(MemberId id) const {
-  const auto at = config_.places.find(id);
-  return at == config_.places.end() ? std::nullopt : std::optional(at->second);
+  const auto at = config_.places.members.find(id);
+  return at == config_.places.members.end() ? std::nullopt : std::optional(at->second);
 }
 
 Directory Core::OwnDirectory() const {
@@ -57,20 +57,37 @@ bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
   return place->directory == directory.id && (!place->reserved || directory.as_of > config_index_);
 }
 
-bool Core::KeepsVoters(const Entry& change) const {
-  const StatusOr<ConfChange> decoded = DecodeChangeOf(change);
-  return decoded.ok() &&
-         ChangeConfState(config_, *decoded).value_or(config_).voters == config_.voters;
+Voters Core::VotersAfter(const Entry& change) const {
+  const ConfChange decoded = DecodeChangeOf(change).value_or(ConfChange());
+  return ChangeConfState(config_, decoded).value_or(config_).voters;
+}
+
+bool Core::MayChangeVotersTo(const Voters& voters) const {
+  const auto is_displaced = [this](MemberId id) {
+    return progress_.contains(id) && !HoldsPlace(id, progress_.at(id).directory);
+  };
+  const auto may_be_displaced = [&](MemberId id) {
+    const bool has_responded = id == options_.id || progress_.at(id).catch_up_to;
+    return has_responded ? is_displaced(id) : RecordedPlace(id).has_value();
+  };
+  // The change would end the exception for two voters, and then could never commit.
+  if (config_.voters.size() == 2 && std::ranges::any_of(config_.voters, may_be_displaced)) {
+    return false;
+  }
+  // Only a majority of holders can give the other voters their places.
+  return 2 * std::ranges::count_if(voters, is_displaced) < std::ssize(voters);
 }
 
 // Each of two voters has every committed entry and takes part in every election. Its own directory
-// therefore keeps all promises for both. That ends with a change of the voters, which the other
-// voter may have applied already.
+// therefore keeps all promises for both. That does not begin with the change to two voters, because
+// the leader goes on committing with the former majority until it has applied that change. It begins
+// with the next entry of places. It ends as soon as the log has another change of the voters, which
+// the other voter may have applied already.
 bool Core::IsOneOfTwoVoters() const {
   const auto keeps_voters = [this](Index index) {
-    return index >= log_.memory_begin() && KeepsVoters(log_.At(index));
+    return index >= log_.memory_begin() && VotersAfter(log_.At(index)) == config_.voters;
   };
-  return config_.voters.size() == 2 && IsVoter(options_.id) &&
+  return config_.places.paired && IsVoter(options_.id) &&
          std::ranges::all_of(log_.conf_changes(), keeps_voters);
 }
 
@@ -179,15 +196,19 @@ void Core::MaybeChangePlaces() {
   const auto is_current = [this](const auto& peer) {
     return NextPlace(peer.first, peer.second) == RecordedPlace(peer.first);
   };
-  if (role_ != Role::kLeader || options_.directory == 0 || pending_conf_index_ > log_.applied() ||
-      std::ranges::all_of(progress_, is_current) || !CommittedInOwnTerm()) {
+  if (role_ != Role::kLeader || options_.directory == 0 || pending_conf_index_ > log_.applied()) {
+    return;
+  }
+  Places places{.paired = config_.voters.size() == 2 &&
+                          NextPlace(options_.id, progress_.at(options_.id)).has_value()};
+  if ((places.paired == config_.places.paired && std::ranges::all_of(progress_, is_current)) ||
+      !CommittedInOwnTerm()) {
     return;
   }
   // The entry has all places, because a member that ran etcd has missed the earlier entries.
-  Places places;
   for (const auto& [id, progress] : progress_) {
     if (const std::optional<Place> place = NextPlace(id, progress)) {
-      places[id] = *place;
+      places.members[id] = *place;
     }
   }
   AppendProposals({{EntryType::kConfChange, EncodeConfChange(ChangeOfPlaces(places))}});

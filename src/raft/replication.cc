@@ -162,13 +162,8 @@ bool Core::ConfChangeFits(const Entry& entry) const {
   if (!DecodeChangeOf(entry).ok() || pending_conf_index_ > log_.applied()) {
     return false;
   }
-  // A change of the voters would end the exception for two voters, and then could never commit.
-  const auto is_in_place = [this](MemberId id) {
-    const bool is_known = id == options_.id || progress_.at(id).catch_up_to || !RecordedPlace(id);
-    return is_known && MaySucceed(id);
-  };
-  return config_.voters.size() != 2 || KeepsVoters(entry) ||
-         std::ranges::all_of(config_.voters, is_in_place);
+  const Voters voters = VotersAfter(entry);
+  return voters == config_.voters || MayChangeVotersTo(voters);
 }
 
 void Core::AppendOwn(std::vector<Entry>&& entries) {

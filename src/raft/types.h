@@ -64,7 +64,15 @@ struct Place {
   bool reserved = false;  // True between the two entries that give the place to `directory`.
   friend bool operator==(const Place&, const Place&) = default;
 };
-using Places = std::map<MemberId, Place>;
+
+// All recorded places. One log entry replaces them together.
+struct Places {
+  std::map<MemberId, Place> members{};
+  // True if there are two voters, and both have acknowledged an entry that was appended after that
+  // change had taken effect. Each of them then has every committed entry.
+  bool paired = false;
+  friend bool operator==(const Places&, const Places&) = default;
+};
 
 // What a data directory knows about its own place.
 enum class Standing : uint8_t {

@@ -31,9 +31,6 @@
 #ifndef CHANGES
 #define CHANGES 0           // With 1, one of these entries may promote or remove a member.
 #endif
-#ifndef FEWEST_VOTERS
-#define FEWEST_VOTERS 3     // No removal leaves fewer voters than this.
-#endif
 #ifndef LOSSES
 #define LOSSES 1            // The number of new directories, 1 or 2. The first belongs to member 0.
 #endif
@@ -95,7 +92,7 @@
 #define YIELD_TO_VOTER 1    // A voter does not yield to a removed member.
 #endif
 #ifndef PAIR_WAITS
-#define PAIR_WAITS 0        // With 1, the rules for two voters begin one configuration entry later.
+#define PAIR_WAITS 1        // The rules for two voters begin one configuration entry after the change.
 #endif
 
 // ---- Members and directories. A set has one bit for each element.
@@ -465,8 +462,14 @@ inline Step(me, last) {
      :: true
      fi
   :: d_step {
+       MayReconfigure && me == leader && Size(entry[newest].voters) == 2 &&
+           !IsPair(entry[newest].config) ->
+       AppendConfig();
+       printf("entry %d pairs the two voters\n", newest)
+     }
+  :: d_step {
        MayReconfigure && changes < CHANGES && me < MEMBERS &&
-           !(IsVoter(newest, me) && Size(entry[newest].voters) <= FEWEST_VOTERS) ->
+           !(IsVoter(newest, me) && Size(entry[newest].voters) <= 2) ->
        AppendConfig();
        changes++;
        entry[newest].voters = entry[newest].voters ^ Bit(me);

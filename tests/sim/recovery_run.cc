@@ -124,7 +124,7 @@ class RecoveryRun {
     if (!node.ready() || node.server().GetHealth().log_incomplete) {
       return false;
     }
-    const raft::Places places = node.server().PinState().conf_state.places;
+    const auto places = node.server().PinState().conf_state.places.members;
     return places.contains(id) && !places.at(id).reserved;
   }
 

@@ -353,7 +353,7 @@ Status ForceNewLineage(const BootContext& boot, BootResult& out) {
                   .parent = out.lineage.lineage.id,
                   .start = LineageStart::kForced,
                   .first_revision = out.store->revision(),
-                  .origin = fmt::format("the store of member {:x}", out.self.value()),
+                  .origin = ForcedOrigin(out.self),
                   .began_ms = boot.env.clock.WallNow() / std::chrono::milliseconds(1),
                   .despite_quorum = boot.options.force_despite_quorum}};
   return WriteLineage(boot.env.files, out.dir.member, out.lineage);
@@ -447,7 +447,7 @@ raft::DirectoryId RecordedDirectoryId(const BootResult& out) {
       places = raft::PlacesOf(change).value_or(places);
     }
   }
-  return places[out.self].directory;
+  return places.members[out.self].directory;
 }
 
 // Sets `out.directory`, unless ReplaceLog() has done so. A directory that has lost data gets a new

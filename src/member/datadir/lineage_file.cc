@@ -22,6 +22,10 @@ Lineage BootstrappedLineage() {
   return {.start = LineageStart::kBootstrapped, .first_revision = 1, .origin = "an empty store"};
 }
 
+std::string ForcedOrigin(MemberId member) {
+  return fmt::format("the store of member {:x}", member.value());
+}
+
 uint64_t LineageIdOfEntry(std::string_view entry) {
   return std::max<uint64_t>(LoadBE64(Sha256Of(entry).data()), 1);
 }

@@ -41,6 +41,8 @@ struct StoredLineage {
 // Returns the Lineage for an initial member of a new, empty cluster. Its `id` is still 0, and is
 // assigned later from LineageIdOfEntry().
 Lineage BootstrappedLineage();
+// Returns the Lineage::origin of a cluster that `member` has begun with --force-new-cluster.
+std::string ForcedOrigin(MemberId member);
 
 // Returns the nonzero ID that identifies the data of a new or restored cluster (Lineage::id). The
 // ID is a hash of `entry`, the payload of the first Raft entry in which any member publishes its

@@ -201,7 +201,7 @@ void RandomCluster::Pump(TestMember& member) {
   // A directory that is unaware of its loss may learn of it, unless it has been given the place.
   const bool learns_of_loss =
       member.conflict == Conflict::kLogIsOlder && member.id() == lost_ && !knows_of_loss_ &&
-      NewestStore().conf.places.at(lost_) != Place{member.options().directory};
+      NewestStore().conf.places.members.at(lost_) != Place{member.options().directory};
   if (learns_of_loss) {
     knows_of_loss_ = true;
     member.core().BeginRecovery();
@@ -321,8 +321,8 @@ bool RandomCluster::StrandedByRemoval() {
   });
 }
 
-// Recognizes another known limitation. One of two voters has lost its directory, and the other has a
-// membership change in its log that it does not know to be committed.
+// Recognizes another known limitation. One of two voters has lost its directory during a change of the
+// voters. The other is not paired yet, or has a change that it does not know to be committed.
 bool RandomCluster::StrandedByLoss() {
   return std::ranges::any_of(members_, [this](const auto& member) {
     const StoreState& store = member->store();
@@ -331,19 +331,20 @@ bool RandomCluster::StrandedByLoss() {
              !PlacesOf(*DecodeChangeOf(entry));
     };
     return store.conf.voters.size() == 2 && HasMember(store.conf.voters, lost_) &&
-           At(lost_).core().recovering() && std::ranges::any_of(member->view(), is_open_change);
+           At(lost_).core().recovering() &&
+           (!store.conf.places.paired || std::ranges::any_of(member->view(), is_open_change));
   });
 }
 
 bool RandomCluster::AllHoldTheirPlaces() {
   const ConfState& conf = NewestStore().conf;
-  Places expected;
+  Places expected{.paired = conf.voters.size() == 2};
   for (const auto& member : members_) {
     if (IsMember(conf, member->id())) {
-      expected[member->id()] = {member->options().directory};
+      expected.members[member->id()] = {member->options().directory};
     }
   }
-  return expected.size() == 1 || conf.places == expected;
+  return expected.members.size() == 1 || conf.places == expected;
 }
 
 const StoreState& RandomCluster::NewestStore() const {

@@ -58,7 +58,7 @@ TEST(ConfChangeTest, LastVoterCannotBeRemoved) {
 }
 
 TEST(ConfChangeTest, APlaceLastsUntilItsMemberIsRemoved) {
-  const Places places{{MemberId(2), {.directory = ~0ull, .reserved = true}}};
+  const Places places{{{MemberId(2), {.directory = ~0ull, .reserved = true}}}};
   const ConfState placed = After(Plain({1}, {2}), ChangeOfPlaces(places));
   EXPECT_EQ(After(placed, Change(kAddNode, 2)).places, places);
   EXPECT_EQ(After(placed, Change(kUpdateNode, 0)), placed);

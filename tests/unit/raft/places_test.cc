@@ -7,6 +7,7 @@ namespace {
 
 class PlacesTest : public testing::Test {
  protected:
+  using enum ConfChangeType;
   using enum MessageType;
   using enum Standing;
   static constexpr DirectoryId kNew = 99;
@@ -17,15 +18,16 @@ class PlacesTest : public testing::Test {
   static CoreSetup Placed(const std::vector<uint64_t>& voters = {1, 2, 3}, DirectoryId own = 1) {
     CoreSetup setup{.voters = voters, .options = {.directory = own}};
     for (const uint64_t id : voters) {
-      setup.places[MemberId(id)] = {id};
+      setup.places.members[MemberId(id)] = {id};
     }
+    setup.places.paired = voters.size() == 2;
     return setup;
   }
 
   CoreHarness& Start(const CoreSetup& setup) { return member_.emplace(setup); }
   Core& core() { return member_->core(); }
   Index last() { return core().GetStatus().last.index; }
-  Place PlaceOf(uint64_t id) { return core().GetStatus().conf_state.places[MemberId(id)]; }
+  Place PlaceOf(uint64_t id) { return core().GetStatus().conf_state.places.members[MemberId(id)]; }
 
   void Receive(Message message, Directory directory) {
     message.directory = directory;
@@ -54,15 +56,16 @@ class PlacesTest : public testing::Test {
   void ReceivePlace(Place place) {
     Message append = CoreHarness::Append(2, 1, core().GetStatus().last, {1}, last().value() + 1);
     append.entries[0].type = EntryType::kConfChange;
-    append.entries[0].data = EncodeConfChange(ChangeOfPlaces({{MemberId(1), place}}));
+    append.entries[0].data = EncodeConfChange(ChangeOfPlaces({{{MemberId(1), place}}}));
     Receive(append, kSecond);
   }
   Standing OwnStanding() {
     Receive(CoreHarness::Reply(kHeartbeat, 2, Term(1)), kSecond);
     return member_->Sent(kHeartbeatResp).at(0).directory.standing;
   }
-  void ProposeThirdVoter() {
-    core().Propose({{EntryType::kConfChange, EncodeConfChange({.node_id = MemberId(3)})}});
+  void ProposeForThird(ConfChangeType type) {
+    core().Propose(
+        {{EntryType::kConfChange, EncodeConfChange({.type = type, .node_id = MemberId(3)})}});
     member_->Settle();
   }
 
@@ -188,7 +191,8 @@ TEST_F(PlacesTest, TheCommitIndexForAnotherDirectoryIsIgnored) {
 
 TEST_F(PlacesTest, ADisplacedMemberLeadsOnlyIfItIsTheOnlyVoter) {
   Start(Placed()).Lead();
-  ASSERT_TRUE(core().ApplyConfChange(Index(1), ChangeOfPlaces({{MemberId(1), {kNew, true}}})).ok());
+  ASSERT_TRUE(
+      core().ApplyConfChange(Index(1), ChangeOfPlaces({{{MemberId(1), {kNew, true}}}})).ok());
   core().Campaign();
   EXPECT_EQ(core().role(), Role::kFollower);
   Start(Placed({1}, kNew)).Lead();
@@ -200,21 +204,44 @@ TEST_F(PlacesTest, OneOfTwoVotersCountsAnyDirectoryUntilAMembershipChange) {
   EXPECT_TRUE(WinsPreVoteWith(kEmptied));
   member_->Lead();
   Acknowledge(2, kSecond);
-  ProposeThirdVoter();
+  ProposeForThird(kAddNode);
   EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
+}
+
+TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnotherEntry) {
+  Start(Placed()).Lead();
+  ProposeForThird(kRemoveNode);
+  Acknowledge(2, kSecond);
+  ASSERT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
+  EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
+  EXPECT_TRUE(Acknowledge(2, kSecond));
+  EXPECT_TRUE(core().Counts(MemberId(2), kEmptied));
+}
+
+TEST_F(PlacesTest, AVoterIsNotRemovedIfTheRemainingHoldersAreNoMajority) {
+  Start(Placed()).Lead();
+  Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
+  ProposeForThird(kRemoveNode);
+  Acknowledge(3, kThird);
+  EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 3u);
 }
 
 TEST_F(PlacesTest, TwoVotersChangeMembersOnlyIfBothHoldTheirPlaces) {
   Start(Placed({1, 2})).Lead();
-  ProposeThirdVoter();
+  ProposeForThird(kAddNode);
   Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
-  ProposeThirdVoter();
+  ProposeForThird(kAddNode);
   EXPECT_TRUE(Acknowledge(2, kEmptied));
   EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
 }
 
 TEST_F(PlacesTest, ARecoveringOneOfTwoVotersInsistsOnlyOnCommittedEntries) {
-  Start({.voters = {1, 2}, .log = {1, 1}, .term = 1, .commit = 1, .options = {.directory = kNew}});
+  Start({.voters = {1, 2},
+         .places = {.paired = true},
+         .log = {1, 1},
+         .term = 1,
+         .commit = 1,
+         .options = {.directory = kNew}});
   EXPECT_FALSE(GrantsVoteTo(kSecond, Id(1, 1)));
   core().BeginRecovery();
   EXPECT_FALSE(GrantsVoteTo(kSecond, Id(0, 0)));
