@@ -119,8 +119,15 @@ Status CheckEmptyStart(Options& options,
   return mark ? PutMemberAside(env.files, dir, env.random.Next64()) : absl::OkStatus();
 }
 
-// Returns true if the cluster has two voters that have served, and no member responds. Managers of
-// two nodes force the survivor after each failure. It has every acknowledged write.
+// Returns true if this member has begun its lineage with --force-new-cluster. At most one member of a
+// cluster has done so.
+bool HasForcedLineage(FileSystem& files, const DataDir& dir) {
+  const auto self = ReadMemberId(files, dir.member).value_or(std::nullopt);
+  const auto stored = ReadLineage(files, dir.member).value_or(std::nullopt);
+  return self && stored && stored->lineage.origin == ForcedOrigin(self->member);
+}
+
+// Returns true if the cluster has two voters that have served, and no member responds.
 bool HasLostOnlyPartner(const Environment& env, const DataDir& dir) {
   membership::Cluster copy(membership::Cluster::Options{});
   if (!env.get_from_peer || dir.log_incomplete ||
@@ -153,7 +160,10 @@ StatusOr<Position> IgnoreLeftoverForce(Options& options,
   if (earlier.with_override && std::exchange(options.force_despite_quorum, false)) {
     MS_LOG(kWarn, "ignoring a leftover --force-new-cluster-despite-quorum").Str("advice", advice);
   }
-  if (earlier.used_here && !options.force_despite_quorum && !HasLostOnlyPartner(env, dir)) {
+  // A manager of two nodes forces the same survivor after each failure. The survivor has every
+  // acknowledged write. The other node ignores a leftover flag, so the two cannot both take effect.
+  if (earlier.used_here && !options.force_despite_quorum &&
+      !(HasForcedLineage(env.files, dir) && HasLostOnlyPartner(env, dir))) {
     MS_LOG(kWarn, "ignoring --force-new-cluster, because the previous start had the flag too")
         .Str("advice", advice);
     options.force_new_cluster = false;

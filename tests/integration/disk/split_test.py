@@ -252,15 +252,20 @@ class SplitTest(SplitTestCase):
         member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
         member.restart(FORCE, '--force-new-cluster-always')
 
-    def test_the_survivor_of_two_voters_can_be_forced_again(self):
+    def test_a_leftover_flag_on_both_of_two_voters_forces_only_the_last_survivor_again(self):
         m1, m2 = self.cluster(2).members
-        m1.start(*initial_cluster(m1), FORCE)
+        m1.start(*initial_cluster(m1))
+        m1.restart(FORCE)
+        m2.flags.append(FORCE)
         grow(m1, m2)
         written = m2.put({'old': 'v'})
-        copy = m1.dir / 'member/members.copy'
-        wait_until(lambda: copy.exists() and copy.read_bytes().count(b'clientURLs') == 2, m1.log)
-        m2.kill()
+        copies = [member.dir / 'member/members.copy' for member in (m1, m2)]
+        wait_until(lambda: all(copy.exists() and copy.read_bytes().count(b'clientURLs') == 2 for copy in copies), m1.log)
         m1.kill()
+        m2.kill()
+        m2.launch()
+        m2.expect_log('ignoring --force-new-cluster')
+        m2.kill()
         m1.start(FORCE)
         self.assertEqual(m1.contents(), written)
 
