@@ -304,11 +304,6 @@ class ServerCall final : public StreamSink, public GrpcCall, public InCachedBloc
   void AddTrailer(std::string_view key, std::string_view value) override {
     trailers_.emplace_back(key, value);
   }
-  void SendHeadNow() override {
-    if (!finished_) {
-      NeedHead();
-    }
-  }
   void Send(BufferChain message) override {
     if (finished_) {
       return;

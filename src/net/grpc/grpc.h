@@ -51,8 +51,6 @@ class GrpcCall {
   virtual std::optional<MonoTime> deadline() const = 0;
   // Adds a field to the response headers. Call it before sending the first message.
   virtual void AddInitialMetadata(std::string_view key, std::string_view value) = 0;
-  // Sends the response headers now instead of with the first message.
-  virtual void SendHeadNow() = 0;
   // Adds a field to the trailers. Call it before Finish().
   virtual void AddTrailer(std::string_view key, std::string_view value) = 0;
   // Queues one complete response message.

@@ -127,15 +127,13 @@ class EchoRouter : public GrpcRouter {
         return;
       }
       static const Buffer kLarge = Buffer::Copy(std::string(100 << 10, 's'));
-      switch (what % 5) {
+      switch (what % 4) {
         case 0:
           return Pause(true);
         case 1:
           return Pause(false);
         case 2:
           return call_->Send(BufferChain(kLarge));
-        case 3:
-          return call_->SendHeadNow();
         default:
           return Finish();
       }
