@@ -1,7 +1,6 @@
 #include "objstore/aws_config.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <map>
 #include <string>
 #include <string_view>
@@ -13,6 +12,7 @@
 
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "base/common/variables.h"
 #include "net/http/url.h"
 #include "objstore/s3_protocol.h"
 
@@ -72,11 +72,7 @@ Status CheckRegion(const std::string& region) {
 }  // namespace
 
 AwsEnvironment SystemAwsEnvironment() {
-  return {SystemClock(), PosixFileSystem(), [](const std::string& name) -> std::string {
-            // NOLINTNEXTLINE(concurrency-mt-unsafe): Mainstay never modifies the environment.
-            const char* const value = std::getenv(name.c_str());
-            return value == nullptr ? "" : value;
-          }};
+  return {SystemClock(), PosixFileSystem(), EnvironmentValue};
 }
 
 std::string AwsProfile::operator[](const std::string& key) const {

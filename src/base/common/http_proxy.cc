@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
-#include <cstdlib>
 
 #include "absl/strings/ascii.h"
 
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "base/common/variables.h"
 
 namespace mainstay {
 namespace {
@@ -103,14 +103,8 @@ std::optional<HttpProxy> ParseProxyUrl(std::string_view url) {
 }
 
 std::string FirstVariable(const char* upper, const char* lower) {
-  for (const char* name : {upper, lower}) {
-    // NOLINTNEXTLINE(concurrency-mt-unsafe): Mainstay never modifies the environment.
-    const char* const value = std::getenv(name);
-    if (value != nullptr && *value != '\0') {
-      return value;
-    }
-  }
-  return "";
+  const std::string value = EnvironmentValue(upper);
+  return value.empty() ? EnvironmentValue(lower) : value;
 }
 
 // Returns true if `host` is a loopback address or matches `no_proxy`.

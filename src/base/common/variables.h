@@ -1,14 +1,23 @@
-// Names the environment variables of the server's flags. The flags that etcd does not have use the
-// prefix MAINSTAY_, because provisioning scripts export many ETCD_* variables for their own use.
+// Reads environment variables, and names those of the server's flags. The flags that etcd does not
+// have use the prefix MAINSTAY_, because provisioning scripts export many ETCD_* variables for
+// their own use.
 #pragma once
 
 #include <algorithm>
 #include <array>
 #include <cctype>
+#include <cstdlib>
 #include <string>
 #include <string_view>
 
 namespace mainstay {
+
+// Returns the value of the environment variable `name`, or an empty string if it is not set.
+inline std::string EnvironmentValue(const std::string& name) {
+  // NOLINTNEXTLINE(concurrency-mt-unsafe): The environment changes only before any thread starts.
+  const char* const value = std::getenv(name.c_str());
+  return value == nullptr ? "" : value;
+}
 
 // Returns true if etcd does not have the server flag `flag`, which is given without "--".
 inline bool IsOwnFlag(std::string_view flag) {

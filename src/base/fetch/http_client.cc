@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include <array>
-#include <cstdlib>
 #include <thread>
 #include <utility>
 
@@ -21,6 +20,7 @@
 #include "base/common/check.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "base/common/variables.h"
 
 namespace mainstay::fetch {
 namespace {
@@ -40,15 +40,9 @@ struct TrustedCas {
   std::string file, directory;
 };
 
-std::string Variable(const char* name) {
-  // NOLINTNEXTLINE(concurrency-mt-unsafe): Mainstay never modifies the environment.
-  const char* const value = std::getenv(name);
-  return value == nullptr ? "" : value;
-}
-
 // Returns the CAs that the environment names, or else the system's CA bundle.
 TrustedCas SystemCas() {
-  TrustedCas cas{Variable("SSL_CERT_FILE"), Variable("SSL_CERT_DIR")};
+  TrustedCas cas{EnvironmentValue("SSL_CERT_FILE"), EnvironmentValue("SSL_CERT_DIR")};
   if (cas.file.empty()) {
     cas.file = SystemCaBundle();
   }

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 #include <cctype>
-#include <cstdlib>
 #include <string_view>
 
 #include "base/common/text.h"
+#include "base/common/variables.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -63,10 +63,8 @@ std::string Row(const std::vector<std::string>& cells,
 }  // namespace
 
 TableStyle TableStyleFromEnvironment() {
-  const char* style =
-      std::getenv("ETCDCTL_TABLE_STYLE");  // NOLINT(concurrency-mt-unsafe): main thread
-  return style != nullptr && std::string_view(style) == "ascii" ? TableStyle::kAscii
-                                                                : TableStyle::kUnicode;
+  return EnvironmentValue("ETCDCTL_TABLE_STYLE") == "ascii" ? TableStyle::kAscii
+                                                            : TableStyle::kUnicode;
 }
 
 std::string RenderTable(const std::vector<std::string>& head,

@@ -1,7 +1,6 @@
 #include "cmd/main/call_recorders.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <map>
 #include <utility>
 
@@ -13,6 +12,7 @@
 #include "api/observe/tracer.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "base/common/variables.h"
 #include "base/release/release.h"
 #include "cmd/main/component_options.h"
 #include "cmd/main/rotating_log.h"
@@ -39,9 +39,7 @@ StatusOr<net::Url> CollectorUrl(std::string_view address) {
 // OTEL_RESOURCE_ATTRIBUTES, which has the form "key=value,key=value" with percent escapes.
 std::map<std::string, std::string> TraceResource(const Config& config) {
   std::map<std::string, std::string> resource;
-  // NOLINTNEXTLINE(concurrency-mt-unsafe): No thread changes the environment.
-  const char* const variable = std::getenv("OTEL_RESOURCE_ATTRIBUTES");
-  for (const std::string_view pair : Split(variable != nullptr ? variable : "", ',')) {
+  for (const std::string_view pair : Split(EnvironmentValue("OTEL_RESOURCE_ATTRIBUTES"), ',')) {
     if (const size_t equals = pair.find('='); equals != pair.npos) {
       // Decode the value as that of a URL query, in which '+' and '&' would be special.
       const std::string value =

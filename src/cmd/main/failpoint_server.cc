@@ -1,7 +1,6 @@
 #include "cmd/main/failpoint_server.h"
 
 #include <chrono>
-#include <cstdlib>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -13,6 +12,7 @@
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
+#include "base/common/variables.h"
 #include "net/server/server.h"
 
 namespace mainstay::cmd::main {
@@ -116,18 +116,13 @@ class FailpointHandler : public net::Handler {
   }
 };
 
-std::string FailpointVariable(const char* name) {
-  const char* const value = std::getenv(name);  // NOLINT(concurrency-mt-unsafe)
-  return value == nullptr ? "" : value;
-}
-
 }  // namespace
 
 StatusOr<std::shared_ptr<net::Server>> StartFailpoints() {
   // Ignore unknown names, as gofail does. A test for etcd may name a failpoint that Mainstay lacks.
   MS_RETURN_IF_ERROR(
-      EnableFailpoints(FailpointVariable("GOFAIL_FAILPOINTS"), /*ignore_unknown=*/true));
-  const std::string address = FailpointVariable("GOFAIL_HTTP");
+      EnableFailpoints(EnvironmentValue("GOFAIL_FAILPOINTS"), /*ignore_unknown=*/true));
+  const std::string address = EnvironmentValue("GOFAIL_HTTP");
   if (address.empty()) {
     return std::shared_ptr<net::Server>();
   }

@@ -11,6 +11,7 @@
 #include <string>
 #include <utility>
 
+#include "base/common/variables.h"
 #include "base/env/file_system.h"
 #include "cmd/cli/command.h"
 
@@ -42,11 +43,9 @@ namespace {
 
 StatusOr<std::unique_ptr<ScratchDir>> ScratchDir::Make(std::string parent) {
   if (parent.empty()) {
-    const char* const chosen = std::getenv("TMPDIR");  // NOLINT(concurrency-mt-unsafe)
+    const std::string chosen = EnvironmentValue("TMPDIR");
     // Prefer /var/tmp, because /tmp is often in memory and snapshots can be large.
-    parent = chosen != nullptr && *chosen != '\0' ? chosen
-             : ::access("/var/tmp", W_OK) == 0    ? "/var/tmp"
-                                                  : "/tmp";
+    parent = !chosen.empty() ? chosen : ::access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp";
   }
   std::string path = parent + "/mainstay-scratch-XXXXXX";
   int ends[2] = {-1, -1};

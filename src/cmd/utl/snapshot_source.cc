@@ -120,9 +120,7 @@ std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name) {
   if (flags.Has(name) && flags.Changed(name)) {
     return flags.String(name);
   }
-  const std::string variable = VariableOfFlag(name);
-  const char* const value = std::getenv(variable.c_str());  // NOLINT(concurrency-mt-unsafe)
-  return value != nullptr ? value : "";
+  return EnvironmentValue(VariableOfFlag(name));
 }
 
 StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {

@@ -10,6 +10,7 @@
 #include "base/common/go_text.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
+#include "base/common/variables.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/kv/txn_language.h"
 #include "cmd/session/session.h"
@@ -37,11 +38,6 @@ const std::vector<FlagSpec>& WatchFlags() {
       {"progress-notify", 0, kBool, "false",
        "request periodic progress notifications from the server, and print them"}};
   return flags;
-}
-
-std::string Variable(const char* name) {
-  const char* value = std::getenv(name);  // NOLINT(concurrency-mt-unsafe): main thread
-  return value == nullptr ? "" : value;
 }
 
 // The positional arguments of `watch`, split at "--".
@@ -274,8 +270,8 @@ class Interactive {
 };
 
 int RunWatch(Invocation& in) {
-  const std::string env_key = Variable("ETCDCTL_WATCH_KEY");
-  const std::string env_end = Variable("ETCDCTL_WATCH_RANGE_END");
+  const std::string env_key = EnvironmentValue("ETCDCTL_WATCH_KEY");
+  const std::string env_end = EnvironmentValue("ETCDCTL_WATCH_RANGE_END");
   if (env_key.empty() && !env_end.empty()) {
     return Fail(kExitBadArguments,
                 fmt::format("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={}",
