@@ -49,8 +49,7 @@ void WriteCost(const ClientCost& entry, JsonWriter& out) {
       .Add("user", who.user.view())
       .Add("method", entry.method);
   if (who.has_keys) {
-    const std::string quoted = GoQuote(who.prefix.view());
-    out.Add("prefix", quoted.substr(1, quoted.size() - 2)).Add("ranges", who.ranges);
+    out.Add("prefix", EscapedText(who.prefix.view())).Add("ranges", who.ranges);
   }
   out.Add("requests", entry.usage.requests)
       .Add("received-bytes", entry.usage.received_bytes)

@@ -160,6 +160,11 @@ std::string GoQuote(std::string_view s) {
   return out;
 }
 
+std::string EscapedText(std::string_view s) {
+  const std::string quoted = GoQuote(s);
+  return quoted.substr(1, quoted.size() - 2);
+}
+
 std::optional<std::string> GoUnquote(std::string_view quoted) {
   if (quoted.size() < 2 || quoted.front() != quoted.back()) {
     return std::nullopt;

@@ -24,6 +24,8 @@ Rune DecodeRune(std::string_view s);
 
 // Returns `s` in double quotes with escapes, like Go's strconv.Quote and the %q format verb.
 std::string GoQuote(std::string_view s);
+// Like GoQuote(), but without the quotes. Control characters in `s` then cannot affect a terminal.
+std::string EscapedText(std::string_view s);
 // Decodes a string in double quotes or backquotes, like Go's strconv.Unquote. Returns nullopt if
 // the syntax is invalid.
 std::optional<std::string> GoUnquote(std::string_view quoted);

@@ -153,8 +153,7 @@ std::string PrintableText(std::string_view text) {
   const auto plain = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
   std::string out(shown);
   if (!std::ranges::all_of(shown, plain)) {
-    const std::string quoted = GoQuote(shown);
-    out = quoted.substr(1, quoted.size() - 2);
+    out = EscapedText(shown);
   }
   if (shown.size() < text.size()) {
     out += "\\...";

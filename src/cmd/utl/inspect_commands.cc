@@ -110,13 +110,6 @@ StatusOr<int64_t> ForEachChange(const std::string& path,
   return at != 0 ? at : newest;
 }
 
-// Returns `key` with Go's string escapes, so that control characters in it cannot affect the
-// terminal.
-std::string PrintableKey(std::string_view key) {
-  const std::string quoted = GoQuote(key);
-  return quoted.substr(1, quoted.size() - 2);
-}
-
 // ---- snapshot ls
 
 // Appends a row to `rows` for each backup of `lineage`. The row also shows the highest revision
@@ -213,7 +206,7 @@ Status RunLs(const Invocation& in) {
   TableRows rows;
   for (const auto& [bytes, name] : by_size) {
     const Space& space = groups[name];
-    rows.push_back({PrintableKey(name), std::to_string(space.live.size()),
+    rows.push_back({EscapedText(name), std::to_string(space.live.size()),
                     std::to_string(space.live_bytes), std::to_string(space.versions),
                     std::to_string(bytes)});
   }
@@ -314,7 +307,7 @@ Status RunDiff(const Invocation& in) {
                       : after.revision == 0           ? "deleted"
                       : before.digest != after.digest ? "changed"
                                                       : "rewritten",
-                      PrintableKey(key), std::to_string(before.revision),
+                      EscapedText(key), std::to_string(before.revision),
                       std::to_string(after.revision)});
     }
   }

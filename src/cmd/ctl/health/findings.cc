@@ -34,8 +34,7 @@ std::string DescribeValues(const MembersByValue& values) {
   std::vector<std::string> parts;
   for (const auto& [value, members] : values) {
     // The value may contain control characters.
-    const std::string quoted = GoQuote(value);
-    parts.push_back(quoted.substr(1, quoted.size() - 2) + " on " + Join(members, ", "));
+    parts.push_back(EscapedText(value) + " on " + Join(members, ", "));
   }
   return Join(parts, "; ");
 }

@@ -65,8 +65,7 @@ std::string TakePrintable(std::string_view& text) {
   if (character.front() >= ' ' && character.front() <= '~') {
     return std::string(character);
   }
-  const std::string quoted = GoQuote(character);
-  return quoted.substr(1, quoted.size() - 2);
+  return EscapedText(character);
 }
 
 // Appends `line` with its unprintable characters escaped, in as many rows as it needs.

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "base/common/go_text.h"
 #include "base/common/json_writer.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"

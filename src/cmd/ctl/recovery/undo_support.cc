@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "base/common/error_table.h"
-#include "base/common/go_text.h"
 #include "base/common/text.h"
 #include "cmd/ctl/admin_output.h"
 
@@ -26,11 +25,6 @@ void LiftSendLimit(FlagSet& flags) {
 }
 
 }  // namespace
-
-std::string EscapedText(std::string_view text) {
-  const std::string quoted = GoQuote(text);
-  return quoted.substr(1, quoted.size() - 2);
-}
 
 std::string LabeledParagraph(std::string_view label, std::string_view text) {
   std::string out, line(label);

@@ -11,8 +11,6 @@
 
 namespace mainstay::cmd {
 
-// Returns `text` with Go's string escapes, so that control characters cannot affect the terminal.
-std::string EscapedText(std::string_view text);
 // Returns a paragraph that begins with `label` and is wrapped at kOutputColumns.
 std::string LabeledParagraph(std::string_view label, std::string_view text);
 
