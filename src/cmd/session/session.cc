@@ -374,6 +374,10 @@ int Session::ExitCode(int code, bool missing) const {
   return code == kExitOk && missing && fail_if_missing_ ? kExitMissing : code;
 }
 
+int ExitAfterCall(const absl::Status& status) {
+  return status.ok() ? kExitOk : Fail(kExitError, ErrorText(status));
+}
+
 int Print(const Printed& printed) {
   Out(printed.out);
   Err(printed.err);

@@ -27,6 +27,9 @@ const std::vector<FlagSpec>& GlobalFlags();
 // "context deadline exceeded", and most other errors become "rpc error: code = ... desc = ...". The
 // error is also recorded for ExplainFailure().
 std::string ErrorText(const absl::Status& status);
+// Returns kExitOk if a call to the server has succeeded. Otherwise prints the ErrorText() of
+// `status` and returns kExitError.
+int ExitAfterCall(const absl::Status& status);
 
 // Writes the output of a Printer to stdout and stderr, and returns its exit code.
 int Print(const Printed& printed);

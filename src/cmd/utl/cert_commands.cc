@@ -17,6 +17,7 @@
 #include "base/x509/issue.h"
 #include "base/x509/names.h"
 #include "cmd/utl/commands.h"
+#include "cmd/utl/snapshot_source.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -347,10 +348,7 @@ Status RenewCertificates(const Invocation& in) {
 
 // Turns `run` into a Command::run, which prints the error and returns an exit code.
 std::function<int(Invocation&)> CertRunner(std::function<Status(const Invocation&)> run) {
-  return [run = std::move(run)](const Invocation& in) {
-    const Status status = run(in);
-    return status.ok() ? kExitOk : Fail(kExitError, Message(status));
-  };
+  return [run = std::move(run)](const Invocation& in) { return ExitWith(run(in)); };
 }
 
 }  // namespace

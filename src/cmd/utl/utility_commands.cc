@@ -92,9 +92,7 @@ int RunSnapshotStatus(Invocation& in) {
     return Fail(kExitBadArguments, "snapshot status requires exactly one argument");
   }
   const StatusOr<LocalSnapshot> file = OpenLocalSnapshot(in.flags, in.args[0]);
-  if (!file.ok()) {
-    return Fail(kExitError, Message(file.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitWith(file.status()));
   const auto status = snapshot::ReadSnapshotFileStatus(PosixFileSystem(), file->path);
   if (!status.ok()) {
     return Fail(kExitError, FileError(in.args[0], status.status()));
@@ -118,9 +116,7 @@ int RunOfflineHashKv(Invocation& in) {
     return kExitError;
   }
   const StatusOr<LocalSnapshot> file = OpenLocalSnapshot(in.flags, in.args[0]);
-  if (!file.ok()) {
-    return Fail(kExitError, Message(file.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitWith(file.status()));
   const auto hash =
       snapshot::ReadSnapshotFileHash(PosixFileSystem(), file->path, in.flags.Int("rev"));
   if (!hash.ok()) {

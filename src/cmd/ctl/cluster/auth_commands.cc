@@ -26,8 +26,8 @@ int CallAndPrint(Invocation& in,
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<Response> response = call(*to.client);
-  return response.ok() ? Print(print(to.session.printer(), *response))
-                       : Fail(kExitError, ErrorText(response.status()));
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
+  return Print(print(to.session.printer(), *response));
 }
 
 // Like CallAndPrint(), but for commands whose output is only a confirmation. `simple` is the
@@ -61,9 +61,7 @@ int RunEnable(Invocation& in) {
       status = to.client->AuthEnable(timed).status();
     }
   }
-  if (!status.ok()) {
-    return Fail(kExitError, ErrorText(status));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(status));
   Out("Authentication Enabled\n");
   return kExitOk;
 }
@@ -75,9 +73,7 @@ int RunDisable(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->AuthDisable(to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   Out("Authentication Disabled\n");
   return kExitOk;
 }
@@ -133,8 +129,8 @@ int RunUserAdd(Invocation& in) {
     if (user.empty()) {
       return Fail(kExitBadArguments, "empty user name is not allowed");
     }
-  } else if (const int code = ReadNewPassword(in, user, password); code != kExitOk) {
-    return code;
+  } else {
+    MS_RETURN_IF_FAILED(ReadNewPassword(in, user, password));
   }
   request.set_name(user);
   request.set_password(password);
@@ -161,9 +157,7 @@ int RunUserGet(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const std::string& name = in.args[0];
   const auto response = to.client->UserGet(name);
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   if (!in.flags.Bool("detail")) {
     std::string roles;
     for (const std::string& role : response->roles()) {
@@ -176,9 +170,7 @@ int RunUserGet(Invocation& in) {
   for (const std::string& role : response->roles()) {
     Out("\n");
     const auto permissions = to.client->RoleGet(role);
-    if (!permissions.ok()) {
-      return Fail(kExitError, ErrorText(permissions.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(permissions.status()));
     MS_RETURN_IF_FAILED(Print(to.session.printer().RoleGet(role, *permissions)));
   }
   return kExitOk;

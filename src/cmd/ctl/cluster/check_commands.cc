@@ -137,9 +137,7 @@ int CleanUp(const Invocation& in,
     pb::CompactionRequest compact;
     compact.set_revision(revision);
     compact.set_physical(true);
-    if (const auto done = client.Compact(compact, timed); !done.ok()) {
-      return Fail(kExitError, ErrorText(done.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(client.Compact(compact, timed).status()));
     Out(fmt::format("Compacted with revision {}\n", revision));
   }
   if (in.flags.Bool("auto-defrag")) {
@@ -147,9 +145,7 @@ int CleanUp(const Invocation& in,
       Out(fmt::format("Defragmenting {}\n", GoQuote(endpoint)));
       std::unique_ptr<client::Client> one;
       MS_RETURN_IF_FAILED(session.Connect(endpoint, one));
-      if (const auto done = one->Defragment(timed); !done.ok()) {
-        return Fail(kExitError, ErrorText(done.status()));
-      }
+      MS_RETURN_IF_FAILED(ExitAfterCall(one->Defragment(timed).status()));
       Out(fmt::format("Defragmented {}\n", GoQuote(endpoint)));
     }
   }
@@ -164,9 +160,7 @@ int RefuseExistingKeys(client::Client& client, const std::string& prefix) {
   request.set_range_end(client::PrefixEnd(prefix));
   request.set_limit(1);
   const auto response = client.Range(request);
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   if (!response->kvs().empty()) {
     return Fail(kExitInvalidInput,
                 fmt::format("prefix {} has keys. Delete with 'etcdctl del --prefix {}' first",

@@ -406,9 +406,7 @@ int RunAlarm(Invocation& in, bool disarm) {
   request.set_action(pb::AlarmRequest::GET);
   request.set_alarm(pb::NONE);
   auto response = to.client->Alarm(request, to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   if (!disarm) {
     return Print(to.session.printer().Alarm(*response));
   }
@@ -418,9 +416,7 @@ int RunAlarm(Invocation& in, bool disarm) {
     request.set_memberid(alarm.memberid());
     request.set_alarm(alarm.alarm());
     const auto one = to.client->Alarm(request, to.session.Timed());
-    if (!one.ok()) {
-      return Fail(kExitError, ErrorText(one.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(one.status()));
     cleared.mutable_alarms()->MergeFrom(one->alarms());
   }
   return Print(to.session.printer().Alarm(cleared));
@@ -437,9 +433,7 @@ int RunMoveLeader(Invocation& in) {
     std::unique_ptr<client::Client> client;
     MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
     const auto status = client->Status(session.Timed());
-    if (!status.ok()) {
-      return Fail(kExitError, ErrorText(status.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(status.status()));
     if (status->header().member_id() != status->leader()) {
       continue;
     }
@@ -447,9 +441,7 @@ int RunMoveLeader(Invocation& in) {
     MS_RETURN_IF_FAILED(
         ResolveMember(session, *client, in, GoParseUint(in.args[0], 16).error, target));
     const auto response = client->MoveLeader(target, session.Timed());
-    if (!response.ok()) {
-      return Fail(kExitError, ErrorText(response.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
     return Print(session.printer().Plain(
         *response,
         fmt::format("Leadership transferred from {:x} to {:x}\n", status->leader(), target)));
@@ -476,9 +468,7 @@ int RunDowngrade(Invocation& in,
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->Downgrade(request, to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   return Print(to.session.printer().Plain(
       *response,
       fmt::format("Downgrade {} success, cluster version {}\n", word, response->version())));

@@ -21,8 +21,8 @@ int RunMemberList(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->MemberList(!serializable, to.session.Timed());
-  return response.ok() ? Print(to.session.printer().MemberList(*response))
-                       : Fail(kExitError, ErrorText(response.status()));
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
+  return Print(to.session.printer().MemberList(*response));
 }
 
 // Returns the ETCD_* environment variables with which the added member must be started, as `member
@@ -63,9 +63,7 @@ int RunAdd(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response =
       to.client->MemberAdd(Split(urls, ','), in.flags.Bool("learner"), to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   const Printer& printer = to.session.printer();
   const int code = Print(printer.Member(
       *response, fmt::format("Member {:16x} added{}to cluster {:16x}\n", response->member().id(),
@@ -99,9 +97,7 @@ int PrintMemberChange(const Session& session,
                       uint64_t id,
                       std::string_view done,
                       const absl::StatusOr<Response>& response) {
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   return Print(session.printer().Member(
       *response,
       fmt::format("Member {:16x} {} cluster {:16x}\n", id, done, response->header().cluster_id())));
@@ -149,9 +145,7 @@ int ResolveMember(const Session& session,
   }
   // Read the list without a quorum, so that the change itself reports why it cannot be made.
   const auto list = client.MemberList(/*linearizable=*/false, session.Timed());
-  if (!list.ok()) {
-    return Fail(kExitError, ErrorText(list.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(list.status()));
   std::vector<std::string> matches, names;
   for (const pb::Member& member : list->members()) {
     names.push_back(member.name().empty() ? fmt::format("{:x}", member.id())

@@ -90,9 +90,7 @@ int ShowKey(client::Client& client, const Printer& printer, const std::string& k
   pb::RangeRequest request;
   request.set_key(key);
   const auto response = client.Range(request);
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   if (response->kvs().empty()) {
     return Fail(kExitError, "lock lost on init");
   }
@@ -108,13 +106,9 @@ int RunLock(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   DistributedLock lock(*to.client);
-  if (const absl::Status status = lock.StartSession(in.flags.Int("ttl")); !status.ok()) {
-    return Fail(kExitError, ErrorText(status));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(lock.StartSession(in.flags.Int("ttl"))));
   signals.Start([&] { lock.Interrupt(); });
-  if (const absl::Status status = lock.Acquire(in.args[0], ""); !status.ok()) {
-    return Fail(kExitError, ErrorText(status));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(lock.Acquire(in.args[0], "")));
   if (in.args.size() > 1) {
     int child_code = 0;
     const int error =
@@ -127,14 +121,13 @@ int RunLock(Invocation& in) {
     if (child_code != 0) {
       return Fail(child_code, fmt::format("exit status {}", child_code));
     }
-    return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
+    return ExitAfterCall(released);
   }
   MS_RETURN_IF_FAILED(ShowKey(*to.client, to.session.printer(), lock.key()));
   if (lock.WaitUntilLost()) {
     return Fail(kExitError, "session expired");
   }
-  const absl::Status released = lock.Release();
-  return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
+  return ExitAfterCall(lock.Release());
 }
 
 int Campaign(Invocation& in) {
@@ -142,19 +135,14 @@ int Campaign(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   DistributedLock leadership(*to.client);
-  if (const absl::Status status = leadership.StartSession(kElectionTtl); !status.ok()) {
-    return Fail(kExitError, ErrorText(status));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(leadership.StartSession(kElectionTtl)));
   signals.Start([&] { leadership.Interrupt(); });
-  if (const absl::Status status = leadership.Acquire(in.args[0], in.args[1]); !status.ok()) {
-    return Fail(kExitError, ErrorText(status));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(leadership.Acquire(in.args[0], in.args[1])));
   MS_RETURN_IF_FAILED(ShowKey(*to.client, to.session.printer(), leadership.key()));
   if (leadership.WaitUntilLost()) {
     return Fail(kExitError, "elect: session expired");
   }
-  const absl::Status released = leadership.Release();
-  return released.ok() ? kExitOk : Fail(kExitError, ErrorText(released));
+  return ExitAfterCall(leadership.Release());
 }
 
 // Implements `elect --listen`. It prints the election's leader at the start, and again whenever the
@@ -173,9 +161,7 @@ int Observe(Invocation& in) {
     request.set_sort_order(pb::RangeRequest::ASCEND);
     request.set_limit(1);
     const auto response = to.client->Range(request);
-    if (!response.ok()) {
-      return Fail(kExitError, ErrorText(response.status()));
-    }
+    MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
     revision = response->header().revision();
     const std::string now = response->kvs().empty() ? "" : response->kvs(0).SerializeAsString();
     const bool changed = !now.empty() && now != last;

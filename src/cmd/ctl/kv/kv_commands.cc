@@ -38,9 +38,7 @@ int RunGet(Invocation& in) {
     MS_RETURN_IF_FAILED(to.Open(in));
     response = read(request);
   }
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   if (in.flags.Bool("decode")) {
     for (mvccpb::KeyValue& kv : *response->mutable_kvs()) {
       const std::string text = ShowValue(kv.value(), ValueViewOf(in.flags, kv.key()));
@@ -68,8 +66,8 @@ int RunPut(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const absl::StatusOr<pb::PutResponse> response = to.client->Put(request, to.session.Timed());
-  return response.ok() ? Print(to.session.printer().Put(*response))
-                       : Fail(kExitError, ErrorText(response.status()));
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
+  return Print(to.session.printer().Put(*response));
 }
 
 int RunDelete(Invocation& in) {
@@ -78,9 +76,9 @@ int RunDelete(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   const auto response = to.client->DeleteRange(request, to.session.Timed());
-  return response.ok() ? to.session.ExitCode(Print(to.session.printer().Delete(*response)),
-                                             response->deleted() == 0)
-                       : Fail(kExitError, ErrorText(response.status()));
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
+  return to.session.ExitCode(Print(to.session.printer().Delete(*response)),
+                             response->deleted() == 0);
 }
 
 int RunCompaction(Invocation& in) {
@@ -97,9 +95,7 @@ int RunCompaction(Invocation& in) {
   request.set_revision(revision.value);
   request.set_physical(in.flags.Bool("physical"));
   const auto response = to.client->Compact(request, to.session.Timed());
-  if (!response.ok()) {
-    return Fail(kExitError, ErrorText(response.status()));
-  }
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
   Out(fmt::format("compacted revision {}\n", revision.value));
   return kExitOk;
 }
@@ -197,9 +193,8 @@ int RunTxn(Invocation& in) {
   prompt("failure requests (get, put, del):\n");
   MS_RETURN_IF_FAILED(ReadOperations(*request.mutable_failure()));
   const auto response = to.client->Txn(request);
-  return response.ok() ? to.session.ExitCode(Print(to.session.printer().Txn(*response)),
-                                             !response->succeeded())
-                       : Fail(kExitError, ErrorText(response.status()));
+  MS_RETURN_IF_FAILED(ExitAfterCall(response.status()));
+  return to.session.ExitCode(Print(to.session.printer().Txn(*response)), !response->succeeded());
 }
 
 }  // namespace
