@@ -143,4 +143,13 @@ int FailAdminCall(const absl::Status& status) {
   return Fail(kExitError, Message(status).starts_with("mainstay: ") ? Message(status) : text);
 }
 
+int CallAdmin(const ConnectedSession& to,
+              const google::protobuf::Message& request,
+              google::protobuf::Message& response,
+              client::AdminClient::Retry retry) {
+  const Status status =
+      client::AdminClient(*to.client).Call(request, &response, to.session.Timed(), retry);
+  return status.ok() ? kExitOk : FailAdminCall(status);
+}
+
 }  // namespace mainstay::cmd

@@ -1,4 +1,4 @@
-// Output helpers for the commands that use the service mainstay.Admin.
+// Helpers for the commands that call the service mainstay.Admin and print its responses.
 #pragma once
 
 #include <cstdint>
@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/admin_client.h"
 #include "cmd/session/session.h"
 #include "proto/mainstay/common.pb.h"
 
@@ -59,5 +60,11 @@ int PrintAdminResponse(const Session& session,
                        std::string text);
 // Prints the error of a call to the Admin service, and returns the exit code.
 int FailAdminCall(const absl::Status& status);
+// Calls the Admin service within --command-timeout, and fills `response`. Returns kExitOk, or the
+// result of FailAdminCall().
+int CallAdmin(const ConnectedSession& to,
+              const google::protobuf::Message& request,
+              google::protobuf::Message& response,
+              client::AdminClient::Retry retry = client::AdminClient::Retry::kYes);
 
 }  // namespace mainstay::cmd

@@ -70,13 +70,10 @@ int RunQuotaSet(Invocation& in) {
   request.mutable_quota()->set_warn_only(in.flags.Bool("warn-only"));
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response =
-      client::AdminClient(*to.client).Call<QuotaSetResponse>(request, to.session.Timed());
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
-  return PrintQuotaResponse(to.session, *response, fmt::format("Quota {} set\n", in.args[0]),
-                            response->unsupported_members());
+  QuotaSetResponse response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, response));
+  return PrintQuotaResponse(to.session, response, fmt::format("Quota {} set\n", in.args[0]),
+                            response.unsupported_members());
 }
 
 int RunQuotaDelete(Invocation& in) {
@@ -87,13 +84,9 @@ int RunQuotaDelete(Invocation& in) {
   request.set_pattern(in.args[0]);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response =
-      client::AdminClient(*to.client)
-          .Call<QuotaDeleteResponse>(request, to.session.Timed(), client::AdminClient::Retry::kNo);
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
-  return PrintQuotaResponse(to.session, *response, fmt::format("Quota {} deleted\n", in.args[0]));
+  QuotaDeleteResponse response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, response, client::AdminClient::Retry::kNo));
+  return PrintQuotaResponse(to.session, response, fmt::format("Quota {} deleted\n", in.args[0]));
 }
 
 void AddQuotaRows(const QuotaListResponse::Entry& entry, TableRows* rows) {
@@ -126,19 +119,16 @@ int RunQuotaList(Invocation& in) {
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client)
-                            .Call<QuotaListResponse>(QuotaListRequest(), to.session.Timed());
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
+  QuotaListResponse response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, QuotaListRequest(), response));
   TableRows rows;
-  for (const QuotaListResponse::Entry& entry : response->quotas()) {
+  for (const QuotaListResponse::Entry& entry : response.quotas()) {
     AddQuotaRows(entry, &rows);
   }
   return PrintQuotaResponse(
-      to.session, *response,
+      to.session, response,
       RenderRows(to.session, {"quota", "prefix", "keys", "live size", "action"}, rows),
-      response->unsupported_members());
+      response.unsupported_members());
 }
 
 std::string SpaceSummary(const SpaceStatusResponse& status) {
@@ -175,20 +165,17 @@ int RunQuotaStatus(Invocation& in) {
   request.mutable_prefixes()->Add(in.args.begin(), in.args.end());
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response =
-      client::AdminClient(*to.client).Call<SpaceStatusResponse>(request, to.session.Timed());
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
+  SpaceStatusResponse response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, response));
   TableRows rows;
-  for (const PrefixSpace& used : response->prefixes()) {
+  for (const PrefixSpace& used : response.prefixes()) {
     rows.push_back({WithResource(used.prefix(), used.resource()), std::to_string(used.keys()),
                     SizeText(used.live_bytes()), SizeText(used.history_bytes())});
   }
   const std::string table =
       RenderRows(to.session, {"prefix", "keys", "live size", "history"}, rows);
-  return PrintQuotaResponse(to.session, *response,
-                            SpaceSummary(*response) + (rows.empty() ? "" : "\n" + table));
+  return PrintQuotaResponse(to.session, response,
+                            SpaceSummary(response) + (rows.empty() ? "" : "\n" + table));
 }
 
 }  // namespace

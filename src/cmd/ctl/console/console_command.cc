@@ -8,7 +8,6 @@
 #include <iostream>
 #include <limits>
 
-#include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/console/access.h"
@@ -59,11 +58,8 @@ int RunConsole(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   // Report a wrong endpoint or wrong credentials in the terminal, where the operator can fix them.
-  const auto status = client::AdminClient(*to.client)
-                          .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
-  if (!status.ok()) {
-    return FailAdminCall(status.status());
-  }
+  ClusterStatusResponse status;
+  MS_RETURN_IF_FAILED(CallAdmin(to, ClusterStatusRequest(), status));
 
   ConsoleAccess access(SystemRandom());
   ConsoleHandler handler(to, access,

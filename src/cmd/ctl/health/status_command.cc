@@ -5,7 +5,6 @@
 
 #include "base/common/coding.h"
 #include "base/common/text.h"
-#include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/health/collector.h"
@@ -138,11 +137,9 @@ int RunClusterStatus(Invocation& in) {
   if (in.flags.Changed("can-stop")) {
     MS_RETURN_IF_FAILED(FailIfSplit(CheckOneCluster(to.session)));
     MS_RETURN_IF_FAILED(to.session.Connect(to.client));
-    const auto status =
-        client::AdminClient(*to.client)
-            .Call<ClusterStatusResponse>(ClusterStatusRequest(), to.session.Timed());
-    return status.ok() ? PrintCanStop(to.session, *status, in.flags.String("can-stop"))
-                       : FailAdminCall(status.status());
+    ClusterStatusResponse status;
+    MS_RETURN_IF_FAILED(CallAdmin(to, ClusterStatusRequest(), status));
+    return PrintCanStop(to.session, status, in.flags.String("can-stop"));
   }
   const int connected = to.session.Connect(to.client);
   const StatusOr<ClusterFacts> facts =

@@ -77,11 +77,9 @@ int RunListCommand(Invocation& in, Render render, Request request = {}) {
   request.set_limit(static_cast<int32_t>(limit));
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = client::AdminClient(*to.client).Call<Response>(request, to.session.Timed());
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
-  return PrintAdminResponse(to.session, *response, render(to.session, *response));
+  Response response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, response));
+  return PrintAdminResponse(to.session, response, render(to.session, response));
 }
 
 // Returns the fingerprint in a ClientConnection.certificate_issuer.
@@ -191,18 +189,14 @@ int RunKillClient(Invocation& in) {
         kExitBadArguments,
         "a client ID has eight hexadecimal digits; see `mainstayctl clients --connections`");
   }
-  const auto response =
-      client::AdminClient(*to.client)
-          .Call<KillClientResponse>(request, to.session.Timed(), client::AdminClient::Retry::kNo);
-  if (!response.ok()) {
-    return FailAdminCall(response.status());
-  }
+  KillClientResponse response;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, response, client::AdminClient::Retry::kNo));
   std::string text;
-  for (const ClientName& killed : response->killed()) {
+  for (const ClientName& killed : response.killed()) {
     text += fmt::format("Closed the connection from {} to {}. The client may reconnect.\n",
                         killed.address(), killed.member());
   }
-  return PrintAdminResponse(to.session, *response, text);
+  return PrintAdminResponse(to.session, response, text);
 }
 
 std::string WatcherState(const WatcherReport& watcher) {

@@ -172,12 +172,9 @@ int RunDu(Invocation& in) {
   request.set_limit(static_cast<int32_t>(in.flags.Int("limit")));
   request.set_growth_seconds(in.flags.Duration("since") / std::chrono::seconds(1));
   request.set_largest_values(static_cast<int32_t>(in.flags.Int("values")));
-  const auto usage =
-      client::AdminClient(*to.client).Call<UsageResponse>(request, to.session.Timed());
-  if (!usage.ok()) {
-    return FailAdminCall(usage.status());
-  }
-  return PrintAdminResponse(to.session, *usage, DuText(to.session, request, *usage));
+  UsageResponse usage;
+  MS_RETURN_IF_FAILED(CallAdmin(to, request, usage));
+  return PrintAdminResponse(to.session, usage, DuText(to.session, request, usage));
 }
 
 // ---- top
