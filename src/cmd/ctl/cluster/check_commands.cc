@@ -11,6 +11,7 @@
 #include <random>
 #include <thread>
 
+#include "base/common/coding.h"
 #include "base/common/go_text.h"
 #include "base/common/mutex.h"
 #include "base/common/status.h"
@@ -98,10 +99,7 @@ void Write(client::Client& client,
   request.set_value(std::string(value_bytes, '\0'));
   while (schedule.Next()) {
     std::string key(key_bytes, '\0');
-    const uint64_t number = random();
-    for (size_t i = 0; i < sizeof number; ++i) {
-      key[i] = static_cast<char>(number >> (8 * i));
-    }
+    StoreLE<uint64_t>(key.data(), random());
     request.set_key(prefix + key);
     const auto start = SteadyClock::now();
     const auto response = client.Put(request);
@@ -224,31 +222,37 @@ bool EvaluateResults(const Results& results,
   return ok;
 }
 
-int OpenWriters(const Session& session,
-                int count,
-                std::vector<std::unique_ptr<client::Client>>& into) {
-  into.resize(static_cast<size_t>(count));
-  for (auto& client : into) {
-    MS_RETURN_IF_FAILED(session.Connect(client));
+// What both checks need before they begin to write.
+struct CheckSetup {
+  Load load{};
+  Session session;
+  std::string prefix;
+  std::vector<std::unique_ptr<client::Client>> clients;
+
+  // Reads the flags, connects the clients, and checks that the prefix is empty. Returns an exit code.
+  int Open(Invocation& in) {
+    const std::optional<Load> found = FindLoad(in.flags.String("load"));
+    if (!found.has_value()) {
+      return Fail(kExitBadFeature, fmt::format("unknown load option {}", in.flags.String("load")));
+    }
+    load = *found;
+    prefix = in.flags.String("prefix");
+    MS_RETURN_IF_FAILED(session.Open(in));
+    clients.resize(static_cast<size_t>(load.clients));
+    for (auto& client : clients) {
+      MS_RETURN_IF_FAILED(session.Connect(client));
+    }
+    return RefuseExistingKeys(*clients[0], prefix);
   }
-  return kExitOk;
-}
+};
 
 int RunPerf(Invocation& in) {
   constexpr std::chrono::seconds kDuration(60);
-  const std::optional<Load> load = FindLoad(in.flags.String("load"));
-  if (!load.has_value()) {
-    return Fail(kExitBadFeature, fmt::format("unknown load option {}", in.flags.String("load")));
-  }
-  Session session;
-  std::vector<std::unique_ptr<client::Client>> clients;
-  MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(OpenWriters(session, load->clients, clients));
-  const std::string& prefix = in.flags.String("prefix");
-  MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
+  CheckSetup check;
+  MS_RETURN_IF_FAILED(check.Open(in));
   Results results;
   const auto start = SteadyClock::now();
-  WriteSchedule schedule(load->writes_per_s, start + kDuration,
+  WriteSchedule schedule(check.load.writes_per_s, start + kDuration,
                          std::numeric_limits<int64_t>::max());
   std::chrono::duration<double> seconds{};
   {
@@ -256,14 +260,14 @@ int RunPerf(Invocation& in) {
       return std::chrono::round<std::chrono::seconds>(SteadyClock::now() - start).count();
     });
     std::vector<std::jthread> writers;
-    for (auto& client : clients) {
-      writers.emplace_back([&] { Write(*client, prefix, 256, 1024, schedule, results); });
+    for (auto& client : check.clients) {
+      writers.emplace_back([&] { Write(*client, check.prefix, 256, 1024, schedule, results); });
     }
     writers.clear();
     seconds = SteadyClock::now() - start;
   }
-  MS_RETURN_IF_FAILED(CleanUp(in, session, *clients[0], prefix));
-  const bool ok = EvaluateResults(results, *load, seconds.count());
+  MS_RETURN_IF_FAILED(CleanUp(in, check.session, *check.clients[0], check.prefix));
+  const bool ok = EvaluateResults(results, check.load, seconds.count());
   Out(ok ? "PASS\n" : "FAIL\n");
   return ok ? kExitOk : kExitError;
 }
@@ -302,18 +306,10 @@ double ResidentBytes(std::string_view endpoint) {
 }
 
 int RunDatascale(Invocation& in) {
-  const std::optional<Load> load = FindLoad(in.flags.String("load"));
-  if (!load.has_value()) {
-    return Fail(kExitBadFeature, fmt::format("unknown load option {}", in.flags.String("load")));
-  }
-  Session session;
-  std::vector<std::unique_ptr<client::Client>> clients;
-  MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(OpenWriters(session, load->clients, clients));
-  const std::string& prefix = in.flags.String("prefix");
-  MS_RETURN_IF_FAILED(RefuseExistingKeys(*clients[0], prefix));
+  CheckSetup check;
+  MS_RETURN_IF_FAILED(check.Open(in));
   const auto measure = [&](std::string_view when) {
-    const double bytes = ResidentBytes(session.endpoints()[0]);
+    const double bytes = ResidentBytes(check.session.endpoints()[0]);
     if (bytes == 0) {
       Out(fmt::format("FAIL: Could not read process_resident_memory_bytes {} the put operations.\n",
                       when));
@@ -327,21 +323,21 @@ int RunDatascale(Invocation& in) {
   Out(fmt::format(
       "Start data scale check for work load [{} key-value pairs, 1024 bytes per key-value, {} "
       "concurrent clients].\n",
-      load->keys, load->clients));
+      check.load.keys, check.load.clients));
   Results results;
-  WriteSchedule schedule(0, SteadyClock::time_point::max(), load->keys);
+  WriteSchedule schedule(0, SteadyClock::time_point::max(), check.load.keys);
   {
-    const ProgressBar bar(load->keys, [&schedule] { return schedule.writes_started(); });
+    const ProgressBar bar(check.load.keys, [&schedule] { return schedule.writes_started(); });
     std::vector<std::jthread> writers;
-    for (auto& client : clients) {
-      writers.emplace_back([&] { Write(*client, prefix, 512, 512, schedule, results); });
+    for (auto& client : check.clients) {
+      writers.emplace_back([&] { Write(*client, check.prefix, 512, 512, schedule, results); });
     }
   }
   const double after = measure("after");
   if (after == 0) {
     return kExitError;
   }
-  MS_RETURN_IF_FAILED(CleanUp(in, session, *clients[0], prefix));
+  MS_RETURN_IF_FAILED(CleanUp(in, check.session, *check.clients[0], check.prefix));
   if (!PrintErrors(results)) {
     return kExitError;
   }
@@ -353,6 +349,10 @@ int RunDatascale(Invocation& in) {
 }  // namespace
 
 Command CheckCommand() {
+  const FlagSpec compact{"auto-compact", 0, FlagType::kBool, "false",
+                         "compact all history up to the current revision after the check"};
+  const FlagSpec defrag{"auto-defrag", 0, FlagType::kBool, "false",
+                        "defragment the endpoints after the check"};
   Command perf{
       .name = "perf",
       .arguments = "[options]",
@@ -361,10 +361,8 @@ Command CheckCommand() {
                  "workload: s (150 writes/s), m (1,000), l (8,000) or xl (15,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-perf/",
                  "prefix for the test keys, which are deleted afterward; it must contain no keys"},
-                {"auto-compact", 0, FlagType::kBool, "false",
-                 "compact all history up to the current revision after the check"},
-                {"auto-defrag", 0, FlagType::kBool, "false",
-                 "defragment the endpoints after the check"}},
+                compact,
+                defrag},
       .run = RunPerf};
   Command datascale{
       .name = "datascale",
@@ -374,10 +372,8 @@ Command CheckCommand() {
                  "workload: s (10,000 keys), m (100,000), l (1,000,000) or xl (3,000,000)"},
                 {"prefix", 0, FlagType::kString, "/etcdctl-check-datascale/",
                  "prefix for the test keys, which are deleted afterward; it must contain no keys"},
-                {"auto-compact", 0, FlagType::kBool, "false",
-                 "compact all history up to the current revision after the check"},
-                {"auto-defrag", 0, FlagType::kBool, "false",
-                 "defragment the endpoints after the check"}},
+                compact,
+                defrag},
       .run = RunDatascale};
   return {.name = "check",
           .summary = "Commands that test the cluster's performance and memory use",

@@ -162,42 +162,26 @@ int RunHealth(Invocation& in) {
   return unhealthy ? Fail(kExitError, "unhealthy cluster") : kExitOk;
 }
 
-// Opens `session`, fills `targets`, and calls `visit` for each target in turn, with a client for
-// it.
-int ForEachEndpoint(Invocation& in,
-                    Session& session,
-                    EndpointTargets& targets,
-                    const std::function<void(EndpointTarget&, client::Client&)>& visit) {
-  MS_RETURN_IF_FAILED(session.Open(in));
-  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
-  for (EndpointTarget& target : targets) {
-    std::unique_ptr<client::Client> client;
-    MS_RETURN_IF_FAILED(session.Connect(target.endpoint, client));
-    visit(target, *client);
-  }
-  return kExitOk;
-}
-
 int RunEndpointStatus(Invocation& in) {
   Session session;
   std::vector<EndpointStatus> all;
   bool failed = false;
   EndpointTargets targets;
-  const int code =
-      ForEachEndpoint(in, session, targets, [&](EndpointTarget& target, client::Client& client) {
-        const std::string& endpoint = target.endpoint;
-        auto status = client.Status(session.Timed());
-        if (!status.ok()) {
-          failed = true;
-          Err(fmt::format("Failed to get the status of endpoint {} ({})\n", endpoint,
-                          ErrorText(status.status())));
-          return;
-        }
-        target.responder = status->header().member_id();
-        all.push_back({endpoint, std::move(*status)});
-      });
-  if (code != kExitOk) {
-    return code;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
+  for (EndpointTarget& target : targets) {
+    const std::string& endpoint = target.endpoint;
+    std::unique_ptr<client::Client> client;
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
+    auto status = client->Status(session.Timed());
+    if (!status.ok()) {
+      failed = true;
+      Err(fmt::format("Failed to get the status of endpoint {} ({})\n", endpoint,
+                      ErrorText(status.status())));
+      continue;
+    }
+    target.responder = status->header().member_id();
+    all.push_back({endpoint, std::move(*status)});
   }
   MS_RETURN_IF_FAILED(Print(session.printer().Statuses(all)));
   MS_RETURN_IF_FAILED(CheckResponders(session, targets));
@@ -366,30 +350,30 @@ int RunDefrag(Invocation& in) {
   Session session;
   bool failed = false;
   EndpointTargets targets;
-  const int code =
-      ForEachEndpoint(in, session, targets, [&](EndpointTarget& target, client::Client& client) {
-        const std::string& endpoint = target.endpoint;
-        if (target.advertiser.id() != 0) {
-          // The response of Defragment has no header. If this call fails, Defragment reports why.
-          const auto status = client.Status(session.Timed());
-          target.responder = status.ok() ? status->header().member_id() : 0;
-        }
-        if (target.misdirected()) {
-          return;
-        }
-        const auto start = std::chrono::steady_clock::now();
-        const auto response = client.Defragment(session.Timed());
-        const std::string took = GoDuration(std::chrono::steady_clock::now() - start);
-        if (response.ok()) {
-          Out(fmt::format("Finished defragmenting etcd member[{}]. took {}\n", endpoint, took));
-          return;
-        }
-        failed = true;
-        Err(fmt::format("Failed to defragment etcd member[{}]. took {}. ({})\n", endpoint, took,
-                        ErrorText(response.status())));
-      });
-  if (code != kExitOk) {
-    return code;
+  MS_RETURN_IF_FAILED(session.Open(in));
+  MS_RETURN_IF_FAILED(TargetEndpoints(in, session, targets));
+  for (EndpointTarget& target : targets) {
+    const std::string& endpoint = target.endpoint;
+    std::unique_ptr<client::Client> client;
+    MS_RETURN_IF_FAILED(session.Connect(endpoint, client));
+    if (target.advertiser.id() != 0) {
+      // The response of Defragment has no header. If this call fails, Defragment reports why.
+      const auto status = client->Status(session.Timed());
+      target.responder = status.ok() ? status->header().member_id() : 0;
+    }
+    if (target.misdirected()) {
+      continue;
+    }
+    const auto start = std::chrono::steady_clock::now();
+    const auto response = client->Defragment(session.Timed());
+    const std::string took = GoDuration(std::chrono::steady_clock::now() - start);
+    if (response.ok()) {
+      Out(fmt::format("Finished defragmenting etcd member[{}]. took {}\n", endpoint, took));
+      continue;
+    }
+    failed = true;
+    Err(fmt::format("Failed to defragment etcd member[{}]. took {}. ({})\n", endpoint, took,
+                    ErrorText(response.status())));
   }
   MS_RETURN_IF_FAILED(in.flags.Bool("cluster") ? CheckResponders(session, targets) : kExitOk);
   return failed ? kExitError : kExitOk;

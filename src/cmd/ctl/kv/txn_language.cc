@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <optional>
 
 #include "base/common/go_text.h"
@@ -114,13 +115,9 @@ bool SetTarget(std::string_view target, const std::string& value, etcdserverpb::
 }
 
 bool IsTarget(std::string_view target) {
-  for (const std::string_view known :
-       {"ver", "version", "c", "create", "m", "mod", "val", "value", "lease"}) {
-    if (target == known) {
-      return true;
-    }
-  }
-  return false;
+  constexpr std::string_view kTargets[] = {"ver", "version", "c",     "create", "m",
+                                           "mod", "val",     "value", "lease"};
+  return std::ranges::count(kTargets, target) > 0;
 }
 
 }  // namespace
@@ -152,12 +149,8 @@ absl::StatusOr<std::vector<std::string>> SplitWords(std::string_view line) {
       words.push_back(std::move(*text));
       continue;
     }
-    size_t length = 0;
-    while (length < line.size() && !IsSpace(line[length])) {
-      ++length;
-    }
-    words.emplace_back(line.substr(0, length));
-    line.remove_prefix(length);
+    words.emplace_back(line.begin(), std::ranges::find_if(line, IsSpace));
+    line.remove_prefix(words.back().size());
   }
   return words;
 }
