@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <csignal>
+#include <numeric>
 
 #include "base/common/go_text.h"
 
@@ -71,9 +72,7 @@ std::optional<size_t> FirstPositional(const FlagSet& flags, const std::vector<st
 // Returns the Levenshtein distance between `a` and `b`.
 size_t EditDistance(std::string_view a, std::string_view b) {
   std::vector<size_t> row(b.size() + 1);
-  for (size_t j = 0; j <= b.size(); ++j) {
-    row[j] = j;
-  }
+  std::iota(row.begin(), row.end(), size_t{0});
   for (size_t i = 1; i <= a.size(); ++i) {
     size_t diagonal = row[0];
     row[0] = i;
@@ -103,11 +102,9 @@ std::string Suggestions(const Command& root, std::string_view typed) {
 
 std::string CommandList(const Command& command) {
   size_t width = 11;
-  for (const Command& sub : command.subcommands) {
-    width = std::max(width, sub.name.size());
-  }
   std::vector<std::string> groups;
   for (const Command& sub : command.subcommands) {
+    width = std::max(width, sub.name.size());
     if (std::find(groups.begin(), groups.end(), sub.group) == groups.end()) {
       groups.push_back(sub.group);
     }
@@ -121,8 +118,7 @@ std::string CommandList(const Command& command) {
         sorted.push_back(&sub);
       }
     }
-    std::sort(sorted.begin(), sorted.end(),
-              [](const Command* a, const Command* b) { return a->name < b->name; });
+    std::ranges::sort(sorted, {}, &Command::name);
     for (const Command* sub : sorted) {
       out += fmt::format("  {:<{}} {}\n", sub->name, width, sub->summary);
     }
@@ -170,13 +166,9 @@ CommandMatch FindCommand(const Command& root, const std::vector<std::string>& ar
   FlagSet flags;
   while (true) {
     const Command& at = *found.path.back();
-    for (const FlagSpec& flag : at.inherited_flags) {
-      flags.Add(flag);
-    }
+    flags.Add(at.inherited_flags);
     FlagSet here = flags;
-    for (const FlagSpec& flag : at.flags) {
-      here.Add(flag);
-    }
+    here.Add(at.flags);
     const std::optional<size_t> first = FirstPositional(here, found.rest);
     const Command* next = first.has_value() ? Match(at, found.rest[*first]) : nullptr;
     if (next == nullptr) {
@@ -279,12 +271,8 @@ int RunCommandLine(const std::string& program,
   invocation.path = PathText(program, found.path);
   invocation.inherited = InheritedFlags(found.path);
   const std::vector<FlagSpec> own = OwnFlags(found.path);
-  for (const FlagSpec& flag : invocation.inherited) {
-    invocation.flags.Add(flag);
-  }
-  for (const FlagSpec& flag : own) {
-    invocation.flags.Add(flag);
-  }
+  invocation.flags.Add(invocation.inherited);
+  invocation.flags.Add(own);
   const std::optional<std::string> error =
       invocation.flags.Parse(found.rest, invocation.args, invocation.dash);
   if (invocation.flags.help_wanted() && !error) {

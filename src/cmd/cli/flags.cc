@@ -63,8 +63,10 @@ std::string CheckValue(FlagType type, std::string_view value) {
 
 }  // namespace
 
-void FlagSet::Add(const FlagSpec& spec) {
-  values_[std::string(spec.name)] = Value{&spec, std::string(spec.default_value)};
+void FlagSet::Add(std::span<const FlagSpec> specs) {
+  for (const FlagSpec& spec : specs) {
+    values_[std::string(spec.name)] = Value{&spec, std::string(spec.default_value)};
+  }
 }
 
 const FlagSet::Value* FlagSet::Short(char shorthand) const {
@@ -225,14 +227,10 @@ std::vector<std::string> FlagSet::Strings(std::string_view name) const {
 }
 
 std::string FlagUsages(const std::vector<FlagSpec>& flags, bool with_hidden) {
-  std::vector<FlagSpec> sorted;
-  for (const FlagSpec& flag : flags) {
-    if (with_hidden || !flag.hidden) {
-      sorted.push_back(flag);
-    }
-  }
-  std::sort(sorted.begin(), sorted.end(),
-            [](const FlagSpec& a, const FlagSpec& b) { return a.name < b.name; });
+  std::vector<FlagSpec> sorted = flags;
+  std::erase_if(sorted,
+                [with_hidden](const FlagSpec& flag) { return flag.hidden && !with_hidden; });
+  std::ranges::sort(sorted, {}, &FlagSpec::name);
   std::vector<std::string> heads;
   size_t width = 0;
   for (const FlagSpec& flag : sorted) {

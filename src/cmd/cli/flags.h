@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -30,9 +31,9 @@ struct FlagSpec {
 // The flags that a command accepts, with their current values.
 class FlagSet {
  public:
-  // Adds a flag with its default value, replacing any flag of the same name. `spec` must outlive
-  // the set.
-  void Add(const FlagSpec& spec);
+  // Adds flags with their default values, replacing any flags of the same names. The elements of
+  // `specs` must outlive the set.
+  void Add(std::span<const FlagSpec> specs);
   bool Has(std::string_view name) const { return values_.contains(name); }
 
   // Sets the flags found in `args` and appends the other arguments to `positional`. If `args`

@@ -60,6 +60,17 @@ std::string Row(const std::vector<std::string>& cells,
   return out + "\n";
 }
 
+// Returns the width of the widest cell in each column. `lines` begins with the headings.
+std::vector<size_t> ColumnWidths(const std::vector<std::vector<std::string>>& lines) {
+  std::vector<size_t> widths(lines.front().size());
+  for (const std::vector<std::string>& line : lines) {
+    for (size_t i = 0; i < widths.size(); ++i) {
+      widths[i] = std::max(widths[i], Width(line[i]));
+    }
+  }
+  return widths;
+}
+
 }  // namespace
 
 TableStyle TableStyleFromEnvironment() {
@@ -82,12 +93,7 @@ std::string RenderTable(const std::vector<std::string>& head,
     }
     table.push_back(std::move(cells));
   }
-  std::vector<size_t> widths(head.size());
-  for (const std::vector<std::string>& row : table) {
-    for (size_t i = 0; i < widths.size(); ++i) {
-      widths[i] = std::max(widths[i], Width(row[i]));
-    }
-  }
+  const std::vector<size_t> widths = ColumnWidths(table);
   std::string out = Line(widths, border, border.top) + Row(table[0], widths, border, true);
   if (table.size() > 1) {
     out += Line(widths, border, border.middle);
@@ -105,12 +111,7 @@ std::string RenderColumns(const std::vector<std::string>& head,
     heading = Title(heading);
   }
   lines.insert(lines.end(), rows.begin(), rows.end());
-  std::vector<size_t> widths(head.size());
-  for (const std::vector<std::string>& line : lines) {
-    for (size_t i = 0; i < widths.size(); ++i) {
-      widths[i] = std::max(widths[i], Width(line[i]));
-    }
-  }
+  const std::vector<size_t> widths = ColumnWidths(lines);
   std::string out;
   for (const std::vector<std::string>& line : lines) {
     for (size_t i = 0; i < widths.size(); ++i) {

@@ -21,7 +21,7 @@ TableStyle TableStyleFromEnvironment();
 // each heading.
 std::string RenderTable(const std::vector<std::string>& head,
                         const std::vector<std::vector<std::string>>& rows,
-                        TableStyle style);
+                        TableStyle style = TableStyleFromEnvironment());
 
 // The number of spaces between two columns of RenderColumns().
 inline constexpr size_t kColumnGap = 2;

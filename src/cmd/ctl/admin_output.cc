@@ -121,7 +121,7 @@ std::string RenderRows(const Session& session,
     return "";
   }
   return session.printer().format() == Format::kTable
-             ? RenderTable(head, rows, TableStyleFromEnvironment())
+             ? RenderTable(head, rows)
              : RenderFittedColumns(head, rows, kOutputColumns);
 }
 

@@ -304,7 +304,7 @@ Printed Printer::HeaderOnly(const google::protobuf::Message& response,
 
 Printed Printer::Tabular(const std::vector<std::string>& head,
                          const std::vector<std::vector<std::string>>& rows) const {
-  return {.out = RenderTable(head, rows, TableStyleFromEnvironment())};
+  return {.out = RenderTable(head, rows)};
 }
 
 Printed Printer::Render(const EndpointResponses& responses) const {

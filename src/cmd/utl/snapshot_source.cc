@@ -322,7 +322,7 @@ Status PrintRows(const FlagSet& flags,
                  const std::vector<std::vector<std::string>>& rows) {
   const std::string& format = flags.String("write-out");
   if (format == "simple" || format == "table") {
-    Out(RenderTable(head, rows, TableStyleFromEnvironment()));
+    Out(RenderTable(head, rows));
     return absl::OkStatus();
   }
   if (format != "json") {

@@ -69,7 +69,7 @@ int Print(Invocation& in, const std::vector<Column>& columns) {
       Out(json.Finish() + "\n");
       break;
     case Format::kTable:
-      Out(RenderTable(heads, {values}, TableStyleFromEnvironment()));
+      Out(RenderTable(heads, {values}));
       break;
     default:
       Out(fmt::format("{}\n", fmt::join(values, ", ")));

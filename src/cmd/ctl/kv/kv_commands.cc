@@ -131,9 +131,7 @@ int ParseOperation(const std::string& line, pb::RequestOp& op) {
                        {.name = "del", .flags = DeleteFlags()}};
   const CommandMatch found = FindCommand(verbs, *words);
   FlagSet flags;
-  for (const FlagSpec& flag : found.path.back()->flags) {
-    flags.Add(flag);
-  }
+  flags.Add(found.path.back()->flags);
   std::vector<std::string> args;
   std::optional<size_t> dash;
   if (found.path.size() == 1 || flags.Parse(found.rest, args, dash).has_value() ||

@@ -231,9 +231,7 @@ class Interactive {
 
   int StartWatch(const std::string& line, const std::vector<std::string>& words) {
     FlagSet flags;
-    for (const FlagSpec& flag : WatchFlags()) {
-      flags.Add(flag);
-    }
+    flags.Add(WatchFlags());
     std::vector<std::string> args;
     std::optional<size_t> dash;
     WatchPlan plan;

@@ -27,9 +27,7 @@ struct Result {
 
 Result Parse(const std::vector<std::string>& args) {
   Result result;
-  for (const FlagSpec& spec : Specs()) {
-    result.flags.Add(spec);
-  }
+  result.flags.Add(Specs());
   result.error = result.flags.Parse(args, result.args, result.dash).value_or("");
   return result;
 }

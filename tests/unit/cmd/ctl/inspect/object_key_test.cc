@@ -53,9 +53,7 @@ class ObjectKeyTest : public ::testing::Test, public undelete::Cluster {
   std::string Resolve(const std::vector<std::string>& line) const {
     const Command command = WithObjectFlags({});
     FlagSet flags;
-    for (const FlagSpec& flag : command.flags) {
-      flags.Add(flag);
-    }
+    flags.Add(command.flags);
     std::vector<std::string> arguments;
     std::optional<size_t> dash;
     EXPECT_FALSE(flags.Parse(line, arguments, dash));
