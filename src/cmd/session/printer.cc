@@ -154,26 +154,28 @@ std::string Printer::DeleteText(const pb::DeleteRangeResponse& response) const {
   return out;
 }
 
+std::string Printer::OperationText(const pb::ResponseOp& op) const {
+  const bool fields = format_ == Format::kFields;
+  switch (op.response_case()) {
+    case pb::ResponseOp::kResponseRange:
+      return fields ? GetFields(op.response_range()) : GetText(op.response_range());
+    case pb::ResponseOp::kResponsePut:
+      return fields ? PutFields(op.response_put()) : PutText(op.response_put());
+    case pb::ResponseOp::kResponseDeleteRange:
+      return fields ? DeleteFields(op.response_delete_range())
+                    : DeleteText(op.response_delete_range());
+    case pb::ResponseOp::kResponseTxn:
+      return fields ? TxnFields(op.response_txn()) : TxnText(op.response_txn());
+    case pb::ResponseOp::RESPONSE_NOT_SET:
+      break;
+  }
+  return "";
+}
+
 std::string Printer::TxnText(const pb::TxnResponse& response) const {
   std::string out = response.succeeded() ? "SUCCESS\n" : "FAILURE\n";
   for (const pb::ResponseOp& op : response.responses()) {
-    out += "\n";
-    switch (op.response_case()) {
-      case pb::ResponseOp::kResponseRange:
-        out += GetText(op.response_range());
-        break;
-      case pb::ResponseOp::kResponsePut:
-        out += PutText(op.response_put());
-        break;
-      case pb::ResponseOp::kResponseDeleteRange:
-        out += DeleteText(op.response_delete_range());
-        break;
-      case pb::ResponseOp::kResponseTxn:
-        out += TxnText(op.response_txn());
-        break;
-      case pb::ResponseOp::RESPONSE_NOT_SET:
-        break;
-    }
+    out += "\n" + OperationText(op);
   }
   return out;
 }
@@ -204,22 +206,7 @@ std::string Printer::TxnFields(const pb::TxnResponse& response) const {
   std::string out =
       Header(response.header()) + fmt::format("\"Succeeded\" : {}\n", response.succeeded());
   for (const pb::ResponseOp& op : response.responses()) {
-    switch (op.response_case()) {
-      case pb::ResponseOp::kResponseRange:
-        out += GetFields(op.response_range());
-        break;
-      case pb::ResponseOp::kResponsePut:
-        out += PutFields(op.response_put());
-        break;
-      case pb::ResponseOp::kResponseDeleteRange:
-        out += DeleteFields(op.response_delete_range());
-        break;
-      case pb::ResponseOp::kResponseTxn:
-        out += TxnFields(op.response_txn());
-        break;
-      case pb::ResponseOp::RESPONSE_NOT_SET:
-        break;
-    }
+    out += OperationText(op);
   }
   return out;
 }
@@ -302,17 +289,12 @@ Printed Printer::HeaderOnly(const google::protobuf::Message& response,
   return Render(response, [&] { return simple; }, [&] { return Header(header); });
 }
 
-Printed Printer::Tabular(const std::vector<std::string>& head,
-                         const std::vector<std::vector<std::string>>& rows) const {
-  return {.out = RenderTable(head, rows)};
-}
-
 Printed Printer::Render(const EndpointResponses& responses) const {
   switch (format_) {
     case Format::kSimple:
       return {.out = Rows(responses.rows)};
     case Format::kTable:
-      return Tabular(responses.head, responses.rows);
+      return {.out = RenderTable(responses.head, responses.rows)};
     case Format::kJson:
       return {.out = JsonWriter(responses.json).EndOrNull().Finish() + "\n"};
     case Format::kFields:
@@ -331,7 +313,8 @@ Printed Printer::MemberList(const pb::MemberListResponse& response) const {
                     member.islearner() ? "true" : "false"});
   }
   if (format_ == Format::kTable) {
-    return Tabular({"ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"}, rows);
+    return {.out = RenderTable({"ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"},
+                               rows)};
   }
   if (format_ == Format::kJson && hex_) {
     return Member(response, "");

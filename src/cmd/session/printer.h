@@ -110,6 +110,8 @@ class Printer {
   std::string DeleteFields(const pb::DeleteRangeResponse& response) const;
   std::string GetFields(const pb::RangeResponse& response) const;
   std::string TxnFields(const pb::TxnResponse& response) const;
+  // Returns the result of one operation of a transaction, in the simple or the fields format.
+  std::string OperationText(const pb::ResponseOp& op) const;
   std::string StatusFields(const EndpointStatus& endpoint) const;
   // The responses of several endpoints, prepared for every supported output format.
   struct EndpointResponses {
@@ -119,8 +121,6 @@ class Printer {
     std::string fields{};
   };
   Printed Render(const EndpointResponses& responses) const;
-  Printed Tabular(const std::vector<std::string>& head,
-                  const std::vector<std::vector<std::string>>& rows) const;
 
   Format format_;
   bool hex_;
