@@ -41,6 +41,21 @@ Status ListenOn(const std::vector<std::string>& urls,
 
 }  // namespace
 
+net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
+  net::TlsOptions out;
+  out.cert_file = tls.cert_file;
+  out.key_file = tls.key_file;
+  out.ca_file = tls.trusted_ca_file;
+  out.crl_file = tls.crl_file;
+  out.client_auth = tls.client_cert_auth;
+  out.allowed_names = tls.allowed_hostname;
+  out.allowed_common_names = tls.allowed_cn;
+  out.cipher_suites = config.cipher_suites;
+  out.min_version = config.tls_min_version;
+  out.max_version = config.tls_max_version;
+  return out;
+}
+
 StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
                                                      net::TlsMonitor& monitor) {
   // Like etcd, validate --cipher-suites even if no URL uses TLS.
@@ -60,17 +75,7 @@ StatusOr<std::unique_ptr<net::TlsContext>> ClientTls(const Config& config,
     }
     return std::unique_ptr<net::TlsContext>();
   }
-  net::TlsOptions options;
-  options.cert_file = config.client_tls.cert_file;
-  options.key_file = config.client_tls.key_file;
-  options.ca_file = config.client_tls.trusted_ca_file;
-  options.crl_file = config.client_tls.crl_file;
-  options.client_auth = config.client_tls.client_cert_auth;
-  options.allowed_names = config.client_tls.allowed_hostname;
-  options.allowed_common_names = config.client_tls.allowed_cn;
-  options.cipher_suites = config.cipher_suites;
-  options.min_version = config.tls_min_version;
-  options.max_version = config.tls_max_version;
+  net::TlsOptions options = ServerTls(config, config.client_tls);
   options.watch = {.monitor = &monitor, .role = kClientRole};
   if (options.cert_file.empty() && config.client_tls.auto_tls) {
     options.watch.check_own_certificate = false;

@@ -17,6 +17,9 @@ inline constexpr char kClientRole[] = "client";  // Also used by the metrics por
 inline constexpr char kPeerRole[] = "peer";
 inline constexpr char kPeerDialRole[] = "peer-dial";
 
+// Returns the options of a listener with the TLS flags `tls`, which are those of the client port or
+// of the peer port. As in etcd, setting a CA file makes client certificates mandatory.
+net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls);
 // Returns the TLS context of the client port, or null if no URL uses TLS. `monitor` watches the
 // certificate and key files for changes. With --auto-tls, this function first creates a self-signed
 // certificate.

@@ -12,23 +12,6 @@
 namespace mainstay::cmd::main {
 namespace {
 
-// Returns the TLS options of the peer listeners. As in etcd, setting a CA file makes client
-// certificates mandatory.
-net::TlsOptions ServerTls(const Config& config, const TlsConfig& tls) {
-  net::TlsOptions out;
-  out.cert_file = tls.cert_file;
-  out.key_file = tls.key_file;
-  out.ca_file = tls.trusted_ca_file;
-  out.crl_file = tls.crl_file;
-  out.client_auth = tls.client_cert_auth;
-  out.allowed_names = tls.allowed_hostname;
-  out.allowed_common_names = tls.allowed_cn;
-  out.cipher_suites = config.cipher_suites;
-  out.min_version = config.tls_min_version;
-  out.max_version = config.tls_max_version;
-  return out;
-}
-
 // Returns the TLS options for connecting to other members.
 net::ClientTlsOptions DialTls(const Config& config, const TlsConfig& tls, bool self_signed) {
   net::ClientTlsOptions out;
