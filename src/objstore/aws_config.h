@@ -32,7 +32,10 @@ struct AwsEnvironment {
 };
 // Returns the environment of this process.
 AwsEnvironment SystemAwsEnvironment();
-// Like OpenS3Target() of target.h, but takes the variables and the credentials from `env`.
+// Creates a Target for an S3 bucket, without contacting the server or any credential service. Each
+// request takes its credentials from `credentials_file`, or else from the standard sources (see
+// aws_credentials.h). Fails if the region or endpoint is invalid, or if the CA file or a shared AWS
+// file cannot be loaded. All variables and credentials are read through `env`.
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
                                                WorkControl control,

@@ -368,13 +368,6 @@ class S3Target : public Target {
 
 StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
                                                std::string credentials_file,
-                                               WorkControl control) {
-  return OpenS3Target(std::move(url), std::move(credentials_file), std::move(control),
-                      SystemAwsEnvironment());
-}
-
-StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
-                                               std::string credentials_file,
                                                WorkControl control,
                                                const AwsEnvironment& env) {
   MS_ASSIGN_OR_RETURN(AwsConfig config, AwsConfig::Load(env));

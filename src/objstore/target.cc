@@ -120,7 +120,8 @@ StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
   if (!parsed.directory.empty()) {
     return OpenDirectoryTarget(parsed.directory, std::move(control), std::move(spared_dirs));
   }
-  return OpenS3Target(std::move(parsed), credentials_file, std::move(control));
+  return OpenS3Target(std::move(parsed), credentials_file, std::move(control),
+                      SystemAwsEnvironment());
 }
 
 }  // namespace mainstay::objstore

@@ -111,7 +111,8 @@ class Target {
 };
 
 // Creates the Target for a file:// or s3:// URL, without contacting the storage. `control` can
-// cancel the Target's calls. Fails with the errors of ParseTargetUrl() and OpenS3Target().
+// cancel the Target's calls. Fails with the errors of ParseTargetUrl(), and those of OpenS3Target()
+// in aws_config.h.
 StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
                                              const std::string& credentials_file,
                                              WorkControl control,
@@ -122,12 +123,5 @@ StatusOr<std::unique_ptr<Target>> OpenTarget(std::string_view url,
 std::unique_ptr<Target> OpenDirectoryTarget(std::string directory,
                                             WorkControl control,
                                             std::vector<std::string> spared_dirs = {});
-// Creates a Target for an S3 bucket, without contacting the server or any credential service. Each
-// request takes its credentials from `credentials_file`, or else from the standard sources (see
-// aws_credentials.h). Fails if the region or endpoint is invalid, or if the CA file or a shared AWS
-// file cannot be loaded.
-StatusOr<std::unique_ptr<Target>> OpenS3Target(TargetUrl url,
-                                               std::string credentials_file,
-                                               WorkControl control);
 
 }  // namespace mainstay::objstore

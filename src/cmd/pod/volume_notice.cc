@@ -10,11 +10,6 @@
 namespace mainstay::cmd {
 namespace {
 
-struct IgnoredBody : net::StreamSink {
-  void OnBody(Buffer) override {}
-  void OnEnd() override {}
-};
-
 // The text names the pod, because outdated DNS can lead two names to the same pod.
 std::string NoticeText(const std::string& peer_url, bool is_empty) {
   return peer_url + (is_empty ? " waits with an empty volume" : " waits with data");
@@ -49,7 +44,7 @@ StatusOr<bool> VolumeNotice::SaysEmpty(const std::string& peer_url,
 std::unique_ptr<net::StreamSink> VolumeNotice::OnRequest(net::Stream& stream) {
   // Members dial this port too, and must not take the response for a success.
   stream.Respond(kHttpUnavailable, {}, Buffer::Copy(text_));
-  return std::make_unique<IgnoredBody>();
+  return std::make_unique<net::DiscardingSink>();
 }
 
 }  // namespace mainstay::cmd

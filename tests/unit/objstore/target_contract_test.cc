@@ -10,6 +10,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 
+#include "objstore/aws_config.h"
 #include "objstore/target.h"
 #include "tests/support/bucket.h"
 #include "tests/support/test_dir.h"
@@ -35,7 +36,7 @@ class TargetContractTest : public ::testing::TestWithParam<std::string> {
     }
     TargetUrl url = ParseTargetUrl(std::getenv(kS3UrlVariable)).value();
     url.prefix += dir_.path().substr(dir_.path().rfind('/') + 1) + "/";
-    return OpenS3Target(url, "", {}).value();
+    return OpenS3Target(url, "", {}, SystemAwsEnvironment()).value();
   }
   // Returns an unfinished upload, of which the storage has received at least one part.
   std::unique_ptr<Upload> StartUpload(const std::string& name) {
