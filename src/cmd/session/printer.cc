@@ -98,6 +98,12 @@ Printed Printer::Render(const google::protobuf::Message& message,
   }
 }
 
+Printed Printer::RenderTexts(const google::protobuf::Message& message,
+                             const std::string& simple,
+                             const std::string& fields) const {
+  return Render(message, [&] { return simple; }, [&] { return fields; });
+}
+
 std::string Printer::MemberId(uint64_t id) const {
   return hex_ ? fmt::format("{:x}", id) : fmt::format("{}", id);
 }
@@ -286,7 +292,7 @@ Printed Printer::Plain(const google::protobuf::Message& response, std::string si
 Printed Printer::HeaderOnly(const google::protobuf::Message& response,
                             const pb::ResponseHeader& header,
                             std::string simple) const {
-  return Render(response, [&] { return simple; }, [&] { return Header(header); });
+  return RenderTexts(response, simple, Header(header));
 }
 
 Printed Printer::Render(const EndpointResponses& responses) const {
@@ -319,76 +325,54 @@ Printed Printer::MemberList(const pb::MemberListResponse& response) const {
   if (format_ == Format::kJson && hex_) {
     return Member(response, "");
   }
-  const auto fields = [&] {
-    std::string out = Header(response.header());
-    for (const pb::Member& member : response.members()) {
-      out += fmt::format("\"ID\" : {}\n\"Name\" : {}\n", MemberId(member.id()),
-                         GoQuote(member.name()));
-      for (const std::string& url : member.peerurls()) {
-        out += fmt::format("\"PeerURL\" : {}\n", GoQuote(url));
-      }
-      for (const std::string& url : member.clienturls()) {
-        out += fmt::format("\"ClientURL\" : {}\n", GoQuote(url));
-      }
-      out += fmt::format("\"IsLearner\" : {}\n\n", member.islearner());
+  std::string fields = Header(response.header());
+  for (const pb::Member& member : response.members()) {
+    fields +=
+        fmt::format("\"ID\" : {}\n\"Name\" : {}\n", MemberId(member.id()), GoQuote(member.name()));
+    for (const std::string& url : member.peerurls()) {
+      fields += fmt::format("\"PeerURL\" : {}\n", GoQuote(url));
     }
-    return out;
-  };
-  return Render(response, [&] { return Rows(rows); }, fields);
+    for (const std::string& url : member.clienturls()) {
+      fields += fmt::format("\"ClientURL\" : {}\n", GoQuote(url));
+    }
+    fields += fmt::format("\"IsLearner\" : {}\n\n", member.islearner());
+  }
+  return RenderTexts(response, Rows(rows), fields);
 }
 
 Printed Printer::Alarm(const pb::AlarmResponse& response) const {
-  const auto simple = [&] {
-    std::string out;
-    for (const pb::AlarmMember& alarm : response.alarms()) {
-      // Imitate protobuf's text format, which omits fields that have their default value.
-      out += alarm.memberid() != 0 ? fmt::format("memberID:{} ", alarm.memberid()) : "";
-      out += alarm.alarm() != pb::NONE ? fmt::format("alarm:{}", pb::AlarmType_Name(alarm.alarm()))
-                                       : "";
-      out += "\n";
-    }
-    return out;
-  };
-  const auto fields = [&] {
-    std::string out = Header(response.header());
-    for (const pb::AlarmMember& alarm : response.alarms()) {
-      out += fmt::format("\"MemberID\" : {}\n\"AlarmType\" : {}\n\n", MemberId(alarm.memberid()),
-                         pb::AlarmType_Name(alarm.alarm()));
-    }
-    return out;
-  };
-  return Render(response, simple, fields);
+  std::string simple;
+  std::string fields = Header(response.header());
+  for (const pb::AlarmMember& alarm : response.alarms()) {
+    const std::string type = pb::AlarmType_Name(alarm.alarm());
+    // Imitate protobuf's text format, which omits fields that have their default value.
+    simple += alarm.memberid() != 0 ? fmt::format("memberID:{} ", alarm.memberid()) : "";
+    simple += alarm.alarm() != pb::NONE ? "alarm:" + type : "";
+    simple += "\n";
+    fields +=
+        fmt::format("\"MemberID\" : {}\n\"AlarmType\" : {}\n\n", MemberId(alarm.memberid()), type);
+  }
+  return RenderTexts(response, simple, fields);
 }
 
 Printed Printer::RoleGet(const std::string& role, const pb::AuthRoleGetResponse& response) const {
-  const auto fields = [&] {
-    std::string out = Header(response.header());
-    for (const authpb::Permission& perm : response.perm()) {
-      out += fmt::format("\"PermType\" :  {}\n\"Key\" : {}\n\"RangeEnd\" : {}\n",
-                         authpb::Permission::Type_Name(perm.permtype()), GoQuote(perm.key()),
-                         GoQuote(perm.range_end()));
-    }
-    return out;
-  };
-  return Render(response, [&] { return RoleText(role, response); }, fields);
+  std::string fields = Header(response.header());
+  for (const authpb::Permission& perm : response.perm()) {
+    fields += fmt::format("\"PermType\" :  {}\n\"Key\" : {}\n\"RangeEnd\" : {}\n",
+                          authpb::Permission::Type_Name(perm.permtype()), GoQuote(perm.key()),
+                          GoQuote(perm.range_end()));
+  }
+  return RenderTexts(response, RoleText(role, response), fields);
 }
 
 Printed Printer::RoleList(const pb::AuthRoleListResponse& response) const {
-  const auto simple = [&] {
-    std::string out;
-    for (const std::string& role : response.roles()) {
-      out += role + "\n";
-    }
-    return out;
-  };
-  const auto fields = [&] {
-    std::string out = Header(response.header()) + "\"Roles\" :";
-    for (const std::string& role : response.roles()) {
-      out += " " + GoQuote(role);
-    }
-    return out + "\n";
-  };
-  return Render(response, simple, fields);
+  std::string simple;
+  std::string fields = Header(response.header()) + "\"Roles\" :";
+  for (const std::string& role : response.roles()) {
+    simple += role + "\n";
+    fields += " " + GoQuote(role);
+  }
+  return RenderTexts(response, simple, fields + "\n");
 }
 
 }  // namespace mainstay::cmd

@@ -96,6 +96,10 @@ class Printer {
   Printed Render(const google::protobuf::Message& message,
                  const Text& simple,
                  const Text& fields) const;
+  // Like Render(), for a response whose texts are cheap enough to produce in any case.
+  Printed RenderTexts(const google::protobuf::Message& message,
+                      const std::string& simple,
+                      const std::string& fields) const;
   Printed Unsupported() const;
   std::string Header(const pb::ResponseHeader& header) const;
   std::string KeyValueFields(std::string_view prefix, const mvccpb::KeyValue& kv) const;

@@ -31,15 +31,12 @@ Printed Printer::LeaseGrant(const pb::LeaseGrantResponse& response) const {
     json.Add("ID", response.id()).Add("TTL", response.ttl()).Add("Error", response.error());
     return {.out = json.Finish() + "\n"};
   }
-  const auto simple = [&] {
-    return fmt::format("lease {:016x} granted with TTL({}s)\n", AsUnsigned(response.id()),
-                       response.ttl());
-  };
-  const auto fields = [&] {
-    return Header(response.header()) +
-           fmt::format("\"ID\" : {}\n\"TTL\" : {}\n", LeaseId(response.id()), response.ttl());
-  };
-  return Render(response.header(), simple, fields);
+  const std::string simple = fmt::format("lease {:016x} granted with TTL({}s)\n",
+                                         AsUnsigned(response.id()), response.ttl());
+  const std::string fields =
+      Header(response.header()) +
+      fmt::format("\"ID\" : {}\n\"TTL\" : {}\n", LeaseId(response.id()), response.ttl());
+  return RenderTexts(response.header(), simple, fields);
 }
 
 Printed Printer::LeaseRevoke(int64_t id, const pb::LeaseRevokeResponse& response) const {
@@ -57,15 +54,12 @@ Printed Printer::LeaseKeepAlive(const pb::LeaseKeepAliveResponse& response) cons
     json.Add("ID", response.id()).Add("TTL", response.ttl());
     return {.out = json.Finish() + "\n"};
   }
-  const auto simple = [&] {
-    return fmt::format("lease {:016x} keepalived with TTL({})\n", AsUnsigned(response.id()),
-                       response.ttl());
-  };
-  const auto fields = [&] {
-    return Header(response.header()) +
-           fmt::format("\"ID\" : {}\n\"TTL\" : {}\n", LeaseId(response.id()), response.ttl());
-  };
-  return Render(response.header(), simple, fields);
+  const std::string simple = fmt::format("lease {:016x} keepalived with TTL({})\n",
+                                         AsUnsigned(response.id()), response.ttl());
+  const std::string fields =
+      Header(response.header()) +
+      fmt::format("\"ID\" : {}\n\"TTL\" : {}\n", LeaseId(response.id()), response.ttl());
+  return RenderTexts(response.header(), simple, fields);
 }
 
 Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bool keys) const {
@@ -113,21 +107,13 @@ Printed Printer::LeaseList(const pb::LeaseLeasesResponse& response) const {
     }
     return {.out = json.Finish() + "\n"};
   }
-  const auto simple = [&] {
-    std::string out = fmt::format("found {} leases\n", response.leases_size());
-    for (const pb::LeaseStatus& lease : response.leases()) {
-      out += fmt::format("{:016x}\n", AsUnsigned(lease.id()));
-    }
-    return out;
-  };
-  const auto fields = [&] {
-    std::string out = Header(response.header());
-    for (const pb::LeaseStatus& lease : response.leases()) {
-      out += fmt::format("\"ID\" : {}\n", LeaseId(lease.id()));
-    }
-    return out;
-  };
-  return Render(response.header(), simple, fields);
+  std::string simple = fmt::format("found {} leases\n", response.leases_size());
+  std::string fields = Header(response.header());
+  for (const pb::LeaseStatus& lease : response.leases()) {
+    simple += fmt::format("{:016x}\n", AsUnsigned(lease.id()));
+    fields += fmt::format("\"ID\" : {}\n", LeaseId(lease.id()));
+  }
+  return RenderTexts(response.header(), simple, fields);
 }
 
 }  // namespace mainstay::cmd
