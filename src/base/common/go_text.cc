@@ -18,6 +18,10 @@
 namespace mainstay {
 namespace {
 
+// The letters of Go's named escapes, such as \n, and the characters for which they stand.
+constexpr std::string_view kEscapeNames = "abfnrtv\\\"";
+constexpr std::string_view kEscapeValues = "\a\b\f\n\r\t\v\\\"";
+
 bool IsPrintable(char32_t c) {
   if (c < 0x80) {
     return c >= 0x20 && c < 0x7f;
@@ -75,10 +79,8 @@ std::errc ParseMagnitude(std::string_view text, int base, uint64_t& value) {
 // `i`. Returns false if Go would reject the sequence.
 bool UnquoteEscape(std::string_view s, size_t& i, std::string& out) {
   const char c = s[i++];
-  static constexpr std::string_view kNames = "abfnrtv\\\"";
-  static constexpr std::string_view kValues = "\a\b\f\n\r\t\v\\\"";
-  if (const size_t at = kNames.find(c); at != std::string_view::npos) {
-    out.push_back(kValues[at]);
+  if (const size_t at = kEscapeNames.find(c); at != std::string_view::npos) {
+    out.push_back(kEscapeValues[at]);
     return true;
   }
   size_t digits = 0;
@@ -137,14 +139,12 @@ std::string GoQuote(std::string_view s) {
   std::string out = "\"";
   while (!s.empty()) {
     const Rune rune = DecodeRune(s);
-    static constexpr std::string_view kNames = "abfnrtv\\\"";
-    static constexpr std::string_view kValues = "\a\b\f\n\r\t\v\\\"";
-    const size_t named = rune.size == 1 ? kValues.find(s[0]) : std::string_view::npos;
+    const size_t named = rune.size == 1 ? kEscapeValues.find(s[0]) : std::string_view::npos;
     if (!rune.valid) {
       out += fmt::format("\\x{:02x}", static_cast<unsigned char>(s[0]));
     } else if (named != std::string_view::npos) {
       out.push_back('\\');
-      out.push_back(kNames[named]);
+      out.push_back(kEscapeNames[named]);
     } else if (IsPrintable(rune.code)) {
       out += s.substr(0, rune.size);
     } else if (rune.code < 0x80) {

@@ -5,6 +5,7 @@
 #include <cmath>
 #include <limits>
 
+#include "absl/strings/str_replace.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
@@ -18,18 +19,9 @@ std::string RenderLabels(const MetricLabels& labels) {
     if (!out.empty()) {
       out.push_back(',');
     }
-    out += key + "=\"";
-    for (const char c : value) {
-      if (c == '\\' || c == '"') {
-        out.push_back('\\');
-      }
-      if (c == '\n') {
-        out += "\\n";
-      } else {
-        out.push_back(c);
-      }
-    }
-    out.push_back('"');
+    const std::string escaped =
+        absl::StrReplaceAll(value, {{"\\", "\\\\"}, {"\"", "\\\""}, {"\n", "\\n"}});
+    out += fmt::format("{}=\"{}\"", key, escaped);
   }
   return out;
 }

@@ -31,14 +31,11 @@ std::launch HelperThreadPolicy() {
 }
 
 void RunOnThreads(size_t count, const std::function<void()>& work) {
-  std::vector<std::thread> others;
+  std::vector<std::jthread> others;  // Their destructors wait for them.
   for (size_t i = 1; i < count; ++i) {
     others.emplace_back(work);
   }
   work();
-  for (std::thread& thread : others) {
-    thread.join();
-  }
 }
 
 }  // namespace mainstay

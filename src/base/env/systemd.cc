@@ -7,10 +7,10 @@
 
 #include <cerrno>
 #include <cstddef>
-#include <cstdlib>
 #include <string>
 
 #include "base/common/log.h"
+#include "base/common/variables.h"
 
 namespace mainstay {
 namespace {
@@ -44,17 +44,10 @@ Status SendDatagram(std::string_view path, std::string_view bytes) {
   return status;
 }
 
-// Returns $NOTIFY_SOCKET, or an empty string.
-std::string_view NotifySocket() {
-  // NOLINTNEXTLINE(concurrency-mt-unsafe): Only main() changes the environment, at startup.
-  const char* const path = std::getenv("NOTIFY_SOCKET");
-  return path != nullptr ? path : "";
-}
-
 }  // namespace
 
 void SetSystemdStatus(std::string_view text) {
-  const std::string_view path = NotifySocket();
+  const std::string path = EnvironmentValue("NOTIFY_SOCKET");
   if (path.empty()) {
     return;
   }
@@ -64,7 +57,7 @@ void SetSystemdStatus(std::string_view text) {
 }
 
 void NotifySystemd() {
-  const std::string_view path = NotifySocket();
+  const std::string path = EnvironmentValue("NOTIFY_SOCKET");
   if (path.empty()) {
     return;
   }
