@@ -27,6 +27,9 @@ struct CoreSetup {
   CoreOptions options = {};
 };
 
+// The options of a core that starts an election without a pre-vote.
+inline const CoreOptions kNoPreVote{.pre_vote = false};
+
 class CoreHarness {
  public:
   explicit CoreHarness(const CoreSetup& setup) : core_(MakeOptions(setup), MakeState(setup)) {}
@@ -70,10 +73,18 @@ class CoreHarness {
     return result;
   }
 
-  // Makes the core the leader of the next term, with the vote of member 2.
-  void Lead() {
+  void Campaign() {
     core_.Campaign();
     Settle();
+  }
+  void ReadIndex(uint64_t token) {
+    core_.ReadIndex(token);
+    Settle();
+  }
+
+  // Makes the core the leader of the next term, with the vote of member 2.
+  void Lead() {
+    Campaign();
     if (core_.role() == Role::kPreCandidate) {
       Step(Reply(MessageType::kPreVoteResp, 2, core_.term().Next()));
     }
@@ -123,6 +134,12 @@ class CoreHarness {
         Reply(pre_vote ? MessageType::kPreVote : MessageType::kVote, from, Term(term));
     message.index = last.index;
     message.log_term = last.term;
+    return message;
+  }
+  // Returns a snapshot that ends at `last`, from member 2 as the leader of that entry's term.
+  static Message SnapshotUpTo(EntryId last, std::vector<MemberId> voters) {
+    Message message = Reply(MessageType::kSnap, 2, last.term);
+    message.snapshot = Snapshot{.meta = {{.voters = std::move(voters)}, last.index, last.term}};
     return message;
   }
 

@@ -9,29 +9,19 @@ namespace {
 
 using Harness = CoreHarness;
 
-CoreSetup Leading() {
-  CoreSetup setup;
-  setup.options.pre_vote = false;
-  return setup;
-}
-
 TEST(CorePersistTest, VoteRequestsWaitUntilTheOwnVoteIsOnDisk) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   member.auto_persist = false;
-  member.core().Campaign();
-  member.Settle();
+  member.Campaign();
   EXPECT_TRUE(member.Sent(MessageType::kVote).empty());
   member.PersistOne();
   EXPECT_EQ(member.Sent(MessageType::kVote).size(), 2u);
 }
 
 TEST(CorePersistTest, ASoleVoterLeadsOnlyWhenItsVoteIsOnDisk) {
-  CoreSetup setup = Leading();
-  setup.voters = {1};
-  Harness member(setup);
+  Harness member({.voters = {1}, .options = kNoPreVote});
   member.auto_persist = false;
-  member.core().Campaign();
-  member.Settle();
+  member.Campaign();
   EXPECT_EQ(member.core().role(), Role::kCandidate);
   member.PersistOne();
   EXPECT_EQ(member.core().role(), Role::kLeader);
@@ -41,7 +31,7 @@ TEST(CorePersistTest, ASoleVoterLeadsOnlyWhenItsVoteIsOnDisk) {
 }
 
 TEST(CorePersistTest, VotesAndAcknowledgmentsWaitForTheDiskButRejectionsDoNot) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   member.auto_persist = false;
   member.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).empty());
@@ -61,15 +51,14 @@ TEST(CorePersistTest, PreVoteRequestsWaitUntilTheOwnTermIsOnDisk) {
   Harness member({.term = 1});
   member.auto_persist = false;
   member.Step(Harness::Reply(MessageType::kPreVoteResp, 2, Term(4), /*reject=*/true));
-  member.core().Campaign();
-  member.Settle();
+  member.Campaign();
   EXPECT_TRUE(member.messages.empty());
   member.PersistOne();
   EXPECT_EQ(member.Sent(MessageType::kPreVote).at(0).term, Term(5));
 }
 
 TEST(CorePersistTest, ARepeatedAppendIsNotAcknowledgedBeforeTheFirstIsOnDisk) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   member.auto_persist = false;
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
@@ -79,10 +68,7 @@ TEST(CorePersistTest, ARepeatedAppendIsNotAcknowledgedBeforeTheFirstIsOnDisk) {
 }
 
 TEST(CorePersistTest, ACommitIndexAloneNeedsNoSync) {
-  CoreSetup setup = Leading();
-  setup.log = {1, 1};
-  setup.term = 1;
-  Harness member(setup);
+  Harness member({.log = {1, 1}, .term = 1, .options = kNoPreVote});
   member.core().Step(Harness::Append(2, 1, Id(1, 2), {}, 2));
   const Output out = member.core().TakeOutput();
   EXPECT_FALSE(out.must_sync);
@@ -95,7 +81,7 @@ TEST(CorePersistTest, ACommitIndexAloneNeedsNoSync) {
 }
 
 TEST(CorePersistTest, ACommitIndexAloneIsNotAcknowledgedButARepeatedAppendIs) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u);
   member.Step(Harness::Append(2, 1, Id(1, 1), {}, 1));
@@ -108,7 +94,7 @@ TEST(CorePersistTest, ACommitIndexAloneIsNotAcknowledgedButARepeatedAppendIs) {
 
 TEST(CorePersistTest, AProbeAfterAHeartbeatOrABrokenConnectionIsAcknowledged) {
   for (const bool disconnected : {false, true}) {
-    Harness member(Leading());
+    Harness member({.options = kNoPreVote});
     member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
     EXPECT_EQ(member.Sent(MessageType::kAppResp).size(), 1u);
     if (disconnected) {
@@ -132,7 +118,7 @@ TEST(CorePersistTest, TheFirstAppendOfALeaderIsAcknowledgedEvenIfItOnlyCommits) 
 }
 
 TEST(CorePersistTest, ManyProposalsShareOneAppendPerPeer) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
@@ -150,7 +136,7 @@ TEST(CorePersistTest, ManyProposalsShareOneAppendPerPeer) {
 }
 
 TEST(CorePersistDeathTest, AcknowledgingAWriteThatWasNeverHandedOutAborts) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   EXPECT_DEATH(member.core().Persisted(1), "seq");
 }
 
@@ -196,10 +182,7 @@ TEST(CoreRecoveryTest, EntriesAlreadyAppliedMayBeLeftOut) {
 }
 
 TEST(CoreEtcdPeerTest, VoteRejectionCarriesTheVotersTerm) {
-  CoreSetup setup = Leading();
-  setup.term = 4;
-  setup.vote = 3;
-  Harness member(setup);
+  Harness member({.term = 4, .vote = 3, .options = kNoPreVote});
   member.Step(Harness::VoteRequest(2, 4, Id(9, 9)));
   const Message response = member.Sent(MessageType::kVoteResp).at(0);
   EXPECT_TRUE(response.reject);
@@ -207,7 +190,7 @@ TEST(CoreEtcdPeerTest, VoteRejectionCarriesTheVotersTerm) {
 }
 
 TEST(CoreEtcdPeerTest, AHeartbeatsContextIsEchoed) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   Message heartbeat = Harness::Reply(MessageType::kHeartbeat, 2, Term(1));
   heartbeat.context = Buffer::Static("etcd's");
   member.Step(heartbeat);
@@ -215,7 +198,7 @@ TEST(CoreEtcdPeerTest, AHeartbeatsContextIsEchoed) {
 }
 
 TEST(CoreEtcdPeerTest, ForwardedReadResponseEchoesItsContext) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
@@ -233,20 +216,19 @@ TEST(CoreEtcdPeerTest, ForwardedReadResponseEchoesItsContext) {
 }
 
 TEST(CoreEtcdPeerTest, ForwardedProposalsAndReadsCarryNoTerm) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_EQ(member.Propose("x").outcome, ProposeOutcome::kForwarded);
   const Message forward = member.Sent(MessageType::kProp).at(0);
   EXPECT_EQ(forward.to, MemberId(2));
   EXPECT_EQ(forward.term, Term(0));
   EXPECT_EQ(forward.entries.at(0).data.view(), "x");
-  member.core().ReadIndex(1);
-  member.Settle();
+  member.ReadIndex(1);
   EXPECT_EQ(member.Sent(MessageType::kReadIndex).at(0).term, Term(0));
 }
 
 TEST(CoreEtcdPeerTest, LocalMessageTypesFromOutsideDoNothing) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   for (const MessageType type :
        {MessageType::kHup, MessageType::kBeat, MessageType::kUnreachable, MessageType::kSnapStatus,
@@ -258,7 +240,7 @@ TEST(CoreEtcdPeerTest, LocalMessageTypesFromOutsideDoNothing) {
 
 // A leader that hands over chooses among the active followers, and may do so at any moment.
 TEST(CoreStatusTest, AFollowerStaysActiveForAWhileAfterAQuorumCheck) {
-  const CoreSetup setup = Leading();
+  const CoreSetup setup{.options = kNoPreVote};
   Harness leader(setup);
   leader.Lead();
   leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1)));
@@ -270,23 +252,19 @@ TEST(CoreStatusTest, AFollowerStaysActiveForAWhileAfterAQuorumCheck) {
 
 TEST(CoreReadTest, RoundIdsAreNeverReusedNotEvenOverARestart) {
   const auto first_id = [](uint64_t seed) {
-    CoreSetup setup = Leading();
+    CoreSetup setup{.options = kNoPreVote};
     setup.options.seed = seed;
     Harness member(setup);
     member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
-    member.core().ReadIndex(1);
-    member.Settle();
+    member.ReadIndex(1);
     return std::string(member.Sent(MessageType::kReadIndex).at(0).entries.at(0).data.view());
   };
   EXPECT_NE(first_id(1), first_id(2));
 }
 
 TEST(CoreReadTest, ReadNeedsAMajorityOfDistinctVoters) {
-  CoreSetup setup = Leading();
-  setup.voters = {1, 2, 3, 4, 5};
-  Harness leader(setup);
-  leader.core().Campaign();
-  leader.Settle();
+  Harness leader({.voters = {1, 2, 3, 4, 5}, .options = kNoPreVote});
+  leader.Campaign();
   for (const uint64_t voter : {2u, 3u}) {
     leader.Step(Harness::Reply(MessageType::kVoteResp, voter, Term(1)));
     leader.Step(Harness::Acknowledge(voter, Term(1), 1));
@@ -294,8 +272,7 @@ TEST(CoreReadTest, ReadNeedsAMajorityOfDistinctVoters) {
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   ASSERT_EQ(leader.core().commit_index(), Index(1));
   leader.messages.clear();
-  leader.core().ReadIndex(9);
-  leader.Settle();
+  leader.ReadIndex(9);
   Message echo = Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1));
   echo.context = leader.Sent(MessageType::kHeartbeat).at(0).context;
   leader.Step(echo);
@@ -307,7 +284,7 @@ TEST(CoreReadTest, ReadNeedsAMajorityOfDistinctVoters) {
 }
 
 TEST(CoreReadTest, PeersCannotFillTheMemoryWithReads) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();  // The leader has committed nothing in its term yet, so reads must wait.
   Message request = Harness::Reply(MessageType::kReadIndex, 3, Term(0));
   request.entries.resize(1);
@@ -318,13 +295,11 @@ TEST(CoreReadTest, PeersCannotFillTheMemoryWithReads) {
 }
 
 TEST(CoreReadTest, EveryReadFailsWhenLeadershipIsLost) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
-  leader.core().ReadIndex(1);
-  leader.Settle();
+  leader.ReadIndex(1);
   leader.core().StepDown();
-  leader.core().ReadIndex(2);
-  leader.Settle();
+  leader.ReadIndex(2);
   ASSERT_EQ(leader.reads.size(), 2u);
   EXPECT_EQ(leader.reads[0].outcome, ReadOutcome::kLeaderChanged);
   EXPECT_EQ(leader.reads[1].outcome, ReadOutcome::kNoLeader);
@@ -369,7 +344,7 @@ TEST(CoreNetworkTest, DisconnectedLeaderLosesItsLeaseProtection) {
 }
 
 TEST(CoreDiskTest, StalledDiskPreventsCampaigning) {
-  CoreSetup setup = Leading();
+  CoreSetup setup{.options = kNoPreVote};
   setup.options.check_quorum = false;
   setup.options.disk_stall_ticks = 10;
   Harness leader(setup);
@@ -390,12 +365,7 @@ TEST(CoreDiskTest, StalledDiskPreventsCampaigning) {
 }
 
 TEST(CoreSnapshotTest, IsRequestedOnceUntilItIsSentOrFails) {
-  CoreSetup setup = Leading();
-  setup.log = {1, 1, 1};
-  setup.term = 1;
-  setup.commit = 3;
-  setup.applied = 3;
-  Harness leader(setup);
+  Harness leader({.log = {1, 1, 1}, .term = 1, .commit = 3, .applied = 3, .options = kNoPreVote});
   leader.core().CompactLog(Index(3));
   leader.Lead();
   Message rejection = Harness::Reply(MessageType::kAppResp, 3, Term(2), /*reject=*/true);
@@ -433,11 +403,8 @@ TEST(CoreSnapshotTest, IsNotRequestedAfterTheResponseToAMessageOfAnEarlierTerm) 
 }
 
 TEST(CoreSnapshotTest, SnapshotThatDoesNotListThisMemberIsIgnored) {
-  Harness member(Leading());
-  Message message = Harness::Reply(MessageType::kSnap, 2, Term(1));
-  message.snapshot = Snapshot{
-      .meta = {.conf_state = {.voters = {MemberId(2)}}, .index = Index(9), .term = Term(1)}};
-  member.Step(message);
+  Harness member({.options = kNoPreVote});
+  member.Step(Harness::SnapshotUpTo(Id(1, 9), {MemberId(2)}));
   EXPECT_TRUE(member.snapshots.empty());
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
 }
@@ -501,12 +468,8 @@ TEST(CoreStoreTest, ApplyContinuesAfterAnAdoptedStore) {
 }
 
 TEST(CoreConfChangeTest, ChangesBelowASnapshotAreSkipped) {
-  Harness member(Leading());
-  Message message = Harness::Reply(MessageType::kSnap, 2, Term(1));
-  message.snapshot = Snapshot{.meta = {.conf_state = {.voters = {MemberId(1), MemberId(2)}},
-                                       .index = Index(9),
-                                       .term = Term(1)}};
-  member.Step(message);
+  Harness member({.options = kNoPreVote});
+  member.Step(Harness::SnapshotUpTo(Id(1, 9), {MemberId(1), MemberId(2)}));
   const ConfChange change{.type = ConfChangeType::kRemoveNode, .node_id = MemberId(2)};
   const StatusOr<ConfState> old = member.core().ApplyConfChange(Index(5), change);
   ASSERT_TRUE(old.ok());
@@ -517,8 +480,7 @@ TEST(CoreConfChangeTest, ChangesBelowASnapshotAreSkipped) {
 }
 
 TEST(CoreConfChangeTest, NobodyCampaignsWithACommittedChangeUnapplied) {
-  CoreSetup setup = Leading();
-  Harness member(setup);
+  Harness member({.options = kNoPreVote});
   member.auto_apply = false;
   Message append = Harness::Append(2, 1, Id(0, 0), {1}, 1);
   append.entries[0].type = EntryType::kConfChange;
@@ -531,7 +493,7 @@ TEST(CoreConfChangeTest, NobodyCampaignsWithACommittedChangeUnapplied) {
 }
 
 TEST(CoreConfChangeTest, ANewLeaderCountsAnUncommittedChangeInItsLogAsPending) {
-  Harness member(Leading());
+  Harness member({.options = kNoPreVote});
   Message append = Harness::Append(2, 1, Id(0, 0), {1}, 0);
   append.entries[0] = {Term(1), Index(1), EntryType::kConfChange};
   member.Step(append);
@@ -556,12 +518,11 @@ TEST(CoreConfChangeTest, AStartCommitsAllChangesButTheLast) {
 }
 
 TEST(CoreConfChangeTest, SmallerQuorumCompletesPendingWritesAndReads) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.Propose("x");
-  leader.core().ReadIndex(5);
-  leader.Settle();
+  leader.ReadIndex(5);
   EXPECT_EQ(leader.core().commit_index(), Index(1));
   for (const uint64_t id : {2u, 3u}) {
     const ConfChange removal{.type = ConfChangeType::kRemoveNode, .node_id = MemberId(id)};
@@ -574,7 +535,7 @@ TEST(CoreConfChangeTest, SmallerQuorumCompletesPendingWritesAndReads) {
 }
 
 TEST(CoreConflictTest, TwoLeadersInOneTermAreReported) {
-  Harness leader(Leading());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.core().Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_EQ(leader.core().TakeOutput().conflict, Conflict::kTwoLeaders);
@@ -599,9 +560,7 @@ TEST(CoreConflictTest, ALeaderWithoutCommittedEntriesIsReported) {
 }
 
 TEST(CoreLimitTest, ALeaderWithASlowDiskLimitsWhatItHasNotPersisted) {
-  CoreSetup setup;
-  setup.options.uncommitted_bytes_max = 100;
-  CoreHarness leader(setup);
+  CoreHarness leader({.options = {.uncommitted_bytes_max = 100}});
   leader.Lead();
   leader.auto_persist = false;
   const ProposeResult first = leader.Propose(std::string(80, 'x'));

@@ -9,16 +9,10 @@ namespace {
 
 using Harness = CoreHarness;
 
-CoreSetup NoPreVote() {
-  CoreSetup setup;
-  setup.options.pre_vote = false;
-  return setup;
-}
-
 // ---- Raft paper, section 5.1: terms
 
 TEST(RaftPaper51Test, AMemberThatSeesALaterTermFollowsIt) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Reply(MessageType::kHeartbeatResp, 2, Term(7)));
   EXPECT_EQ(leader.core().role(), Role::kFollower);
@@ -26,9 +20,7 @@ TEST(RaftPaper51Test, AMemberThatSeesALaterTermFollowsIt) {
 }
 
 TEST(RaftPaper51Test, MessagesOfOldTermsDoNothing) {
-  CoreSetup setup = NoPreVote();
-  setup.term = 5;
-  Harness member(setup);
+  Harness member({.term = 5, .options = kNoPreVote});
   member.Step(Harness::Append(2, 4, Id(0, 0), {4}, 1));
   EXPECT_EQ(member.core().leader(), kNoMember);
   EXPECT_EQ(member.core().GetStatus().last, Id(0, 0));
@@ -45,7 +37,7 @@ TEST(RaftPaper52Test, AFollowerStartsAnElectionAfterARandomTimeout) {
   int earliest = 1000;
   int latest = 0;
   for (uint64_t seed = 1; seed <= 200; ++seed) {
-    CoreSetup setup = NoPreVote();
+    CoreSetup setup{.options = kNoPreVote};
     setup.options.seed = seed;
     Harness member(setup);
     int ticks = 0;
@@ -61,9 +53,8 @@ TEST(RaftPaper52Test, AFollowerStartsAnElectionAfterARandomTimeout) {
 }
 
 TEST(RaftPaper52Test, ACandidateRaisesItsTermAndVotesForItself) {
-  Harness member(NoPreVote());
-  member.core().Campaign();
-  member.Settle();
+  Harness member({.options = kNoPreVote});
+  member.Campaign();
   const CoreStatus status = member.core().GetStatus();
   EXPECT_EQ(status.role, Role::kCandidate);
   EXPECT_EQ(status.term, Term(1));
@@ -72,7 +63,7 @@ TEST(RaftPaper52Test, ACandidateRaisesItsTermAndVotesForItself) {
 }
 
 TEST(RaftPaper52Test, AMemberVotesOncePerTermFirstComeFirstServed) {
-  Harness member(NoPreVote());
+  Harness member({.options = kNoPreVote});
   member.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_FALSE(member.Sent(MessageType::kVoteResp)[0].reject);
   member.Step(Harness::VoteRequest(3, 1, Id(0, 0)));
@@ -82,27 +73,22 @@ TEST(RaftPaper52Test, AMemberVotesOncePerTermFirstComeFirstServed) {
 }
 
 TEST(RaftPaper52Test, AVoteIsRememberedOverARestart) {
-  CoreSetup setup = NoPreVote();
-  setup.term = 3;
-  setup.vote = 2;
-  Harness member(setup);
+  Harness member({.term = 3, .vote = 2, .options = kNoPreVote});
   member.Step(Harness::VoteRequest(3, 3, Id(0, 0)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp)[0].reject);
 }
 
 TEST(RaftPaper52Test, ACandidateStepsDownForTheLeaderOfItsTerm) {
-  Harness member(NoPreVote());
-  member.core().Campaign();
-  member.Settle();
+  Harness member({.options = kNoPreVote});
+  member.Campaign();
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_EQ(member.core().role(), Role::kFollower);
   EXPECT_EQ(member.core().leader(), MemberId(2));
 }
 
 TEST(RaftPaper52Test, AMajorityOfRejectionsEndsTheCandidacy) {
-  Harness member(NoPreVote());
-  member.core().Campaign();
-  member.Settle();
+  Harness member({.options = kNoPreVote});
+  member.Campaign();
   member.Step(Harness::Reply(MessageType::kVoteResp, 2, Term(1), /*reject=*/true));
   EXPECT_EQ(member.core().role(), Role::kCandidate);
   member.Step(Harness::Reply(MessageType::kVoteResp, 3, Term(1), /*reject=*/true));
@@ -110,7 +96,7 @@ TEST(RaftPaper52Test, AMajorityOfRejectionsEndsTheCandidacy) {
 }
 
 TEST(RaftPaper52Test, ALeaderSendsHeartbeats) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.messages.clear();
   leader.Tick();
@@ -120,7 +106,7 @@ TEST(RaftPaper52Test, ALeaderSendsHeartbeats) {
 // ---- Raft paper, section 5.3: log replication
 
 TEST(RaftPaper53Test, ALeaderAppendsAndSendsToAll) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.Step(Harness::Acknowledge(3, Term(1), 1));
@@ -136,7 +122,7 @@ TEST(RaftPaper53Test, ALeaderAppendsAndSendsToAll) {
 }
 
 TEST(RaftPaper53Test, AnEntryIsCommittedByAMajorityAndSoAreThoseBefore) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Propose("x");
   leader.Propose("y");
@@ -147,10 +133,7 @@ TEST(RaftPaper53Test, AnEntryIsCommittedByAMajorityAndSoAreThoseBefore) {
 }
 
 TEST(RaftPaper53Test, AFollowerRejectsAnAppendThatDoesNotMatchItsLog) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1, 1, 2};
-  setup.term = 2;
-  Harness member(setup);
+  Harness member({.log = {1, 1, 2}, .term = 2, .options = kNoPreVote});
   member.Step(Harness::Append(2, 3, Id(3, 3), {3}, 0));
   const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
   ASSERT_EQ(responses.size(), 1u);
@@ -161,10 +144,7 @@ TEST(RaftPaper53Test, AFollowerRejectsAnAppendThatDoesNotMatchItsLog) {
 }
 
 TEST(RaftPaper53Test, AFollowerReplacesConflictingEntries) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1, 1, 1};
-  setup.term = 1;
-  Harness member(setup);
+  Harness member({.log = {1, 1, 1}, .term = 1, .options = kNoPreVote});
   member.Step(Harness::Append(2, 2, Id(1, 1), {2}, 0));
   EXPECT_EQ(member.core().GetStatus().last, Id(2, 2));
   const std::vector<Message> responses = member.Sent(MessageType::kAppResp);
@@ -173,10 +153,7 @@ TEST(RaftPaper53Test, AFollowerReplacesConflictingEntries) {
 }
 
 TEST(RaftPaper53Test, AFollowerCommitsNoFurtherThanTheAppendReaches) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1, 1, 1};
-  setup.term = 1;
-  Harness member(setup);
+  Harness member({.log = {1, 1, 1}, .term = 1, .options = kNoPreVote});
   // The leader's commit index is 3, but this append only proves that the two logs match up to entry
   // 1. The follower's entries 2 and 3 may differ from the leader's, so it must commit only entry 1.
   member.Step(Harness::Append(2, 2, Id(1, 1), {}, 3));
@@ -184,14 +161,14 @@ TEST(RaftPaper53Test, AFollowerCommitsNoFurtherThanTheAppendReaches) {
 }
 
 TEST(RaftPaper53Test, ALateAppendDoesNotTruncateTheLog) {
-  Harness member(NoPreVote());
+  Harness member({.options = kNoPreVote});
   member.Step(Harness::Append(2, 1, Id(0, 0), {1, 1, 1}, 0));
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   EXPECT_EQ(member.core().GetStatus().last, Id(1, 3));
 }
 
 TEST(RaftPaper53Test, MalformedAppendsAreDropped) {
-  Harness member(NoPreVote());
+  Harness member({.options = kNoPreVote});
   Message gap = Harness::Append(2, 1, Id(0, 0), {1, 1}, 0);
   gap.entries[1].index = Index(5);
   member.Step(gap);
@@ -204,10 +181,7 @@ TEST(RaftPaper53Test, MalformedAppendsAreDropped) {
 
 TEST(RaftPaper541Test, AVoteGoesOnlyToAnUpToDateLog) {
   const auto rejects = [](EntryId last) {
-    CoreSetup setup = NoPreVote();
-    setup.log = {1, 2, 2};
-    setup.term = 2;
-    Harness member(setup);
+    Harness member({.log = {1, 2, 2}, .term = 2, .options = kNoPreVote});
     member.Step(Harness::VoteRequest(2, 9, last));
     return member.Sent(MessageType::kVoteResp)[0].reject;
   };
@@ -218,10 +192,7 @@ TEST(RaftPaper541Test, AVoteGoesOnlyToAnUpToDateLog) {
 }
 
 TEST(RaftPaper542Test, AnEntryOfAnEarlierTermIsNotCommittedByCounting) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1, 2};
-  setup.term = 3;
-  Harness leader(setup);
+  Harness leader({.log = {1, 2}, .term = 3, .options = kNoPreVote});
   leader.Lead();  // The new leader has term 4 and appends its empty entry at index 3.
   leader.Step(Harness::Acknowledge(2, Term(4), 2));
   leader.Step(Harness::Acknowledge(3, Term(4), 2));
@@ -231,7 +202,7 @@ TEST(RaftPaper542Test, AnEntryOfAnEarlierTermIsNotCommittedByCounting) {
 }
 
 TEST(RaftPaper542Test, ANewLeaderBeginsWithAnEmptyEntryOfItsTerm) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   const std::vector<Message> appends = leader.Sent(MessageType::kApp);
   ASSERT_EQ(appends.size(), 2u);
@@ -243,15 +214,8 @@ TEST(RaftPaper542Test, ANewLeaderBeginsWithAnEmptyEntryOfItsTerm) {
 // ---- Raft paper, sections 7 and 8: snapshots and reads
 
 TEST(RaftPaper7Test, ASnapshotReplacesALogThatDoesNotReachIt) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1};
-  setup.term = 1;
-  Harness member(setup);
-  Message message = Harness::Reply(MessageType::kSnap, 2, Term(2));
-  message.snapshot = Snapshot{.meta = {.conf_state = {.voters = {MemberId(1), MemberId(2)}},
-                                       .index = Index(10),
-                                       .term = Term(2)}};
-  member.Step(message);
+  Harness member({.log = {1}, .term = 1, .options = kNoPreVote});
+  member.Step(Harness::SnapshotUpTo(Id(2, 10), {MemberId(1), MemberId(2)}));
   ASSERT_EQ(member.snapshots.size(), 1u);
   EXPECT_EQ(member.core().GetStatus().last, Id(2, 10));
   EXPECT_EQ(member.core().GetStatus().conf_state.voters.size(), 2u);
@@ -259,27 +223,19 @@ TEST(RaftPaper7Test, ASnapshotReplacesALogThatDoesNotReachIt) {
 }
 
 TEST(RaftPaper7Test, ASnapshotOfWhatTheLogHoldsOnlyMovesTheCommitIndex) {
-  CoreSetup setup = NoPreVote();
-  setup.log = {1, 1, 1};
-  setup.term = 1;
-  Harness member(setup);
-  Message message = Harness::Reply(MessageType::kSnap, 2, Term(1));
-  message.snapshot = Snapshot{.meta = {.conf_state = {.voters = {MemberId(1), MemberId(2)}},
-                                       .index = Index(2),
-                                       .term = Term(1)}};
-  member.Step(message);
+  Harness member({.log = {1, 1, 1}, .term = 1, .options = kNoPreVote});
+  member.Step(Harness::SnapshotUpTo(Id(1, 2), {MemberId(1), MemberId(2)}));
   EXPECT_TRUE(member.snapshots.empty());
   EXPECT_EQ(member.core().commit_index(), Index(2));
   EXPECT_EQ(member.core().GetStatus().last, Id(1, 3));
 }
 
 TEST(RaftPaper8Test, AReadNeedsAHeartbeatQuorumFromAfterItsArrival) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
-  leader.core().ReadIndex(77);
-  leader.Settle();
+  leader.ReadIndex(77);
   EXPECT_TRUE(leader.reads.empty());
   Message echo = Harness::Reply(MessageType::kHeartbeatResp, 2, Term(1));
   // This heartbeat response lacks the read's context, as if it answered a heartbeat that was sent
@@ -297,16 +253,12 @@ TEST(RaftPaper8Test, AReadNeedsAHeartbeatQuorumFromAfterItsArrival) {
 }
 
 TEST(RaftPaper8Test, ANewLeaderServesNoReadBeforeItCommitsInItsTerm) {
-  CoreSetup setup = NoPreVote();
-  setup.voters = {1};
-  Harness alone(setup);
+  Harness alone({.voters = {1}, .options = kNoPreVote});
   alone.auto_persist = false;
-  alone.core().Campaign();
-  alone.Settle();
+  alone.Campaign();
   alone.PersistOne();
   ASSERT_EQ(alone.core().role(), Role::kLeader);
-  alone.core().ReadIndex(1);
-  alone.Settle();
+  alone.ReadIndex(1);
   EXPECT_TRUE(alone.reads.empty());
   alone.PersistOne();
   ASSERT_EQ(alone.reads.size(), 1u);
@@ -316,7 +268,7 @@ TEST(RaftPaper8Test, ANewLeaderServesNoReadBeforeItCommitsInItsTerm) {
 // ---- Raft thesis
 
 TEST(RaftThesis310Test, TheSuccessorIsToldToCampaignOnceItHasTheWholeLog) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.core().TransferLeader(MemberId(2));
   leader.Settle();
@@ -337,7 +289,7 @@ TEST(RaftThesis310Test, TheSuccessorSkipsThePreVote) {
 }
 
 TEST(RaftThesis41Test, ASecondConfChangeBeforeTheFirstIsAppliedBecomesAnEmptyEntry) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.auto_apply = false;
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
@@ -357,10 +309,7 @@ TEST(RaftThesis41Test, ASecondConfChangeBeforeTheFirstIsAppliedBecomesAnEmptyEnt
 }
 
 TEST(RaftThesis421Test, ALearnerDoesNotCampaign) {
-  CoreSetup setup = NoPreVote();
-  setup.id = 4;
-  setup.learners = {4};
-  Harness learner(setup);
+  Harness learner({.id = 4, .learners = {4}, .options = kNoPreVote});
   learner.Tick(100);
   learner.core().Campaign();
   EXPECT_EQ(learner.core().role(), Role::kFollower);
@@ -370,16 +319,13 @@ TEST(RaftThesis421Test, ALearnerDoesNotCampaign) {
 TEST(RaftThesis421Test, ALearnerMayGrantAVote) {
   // A learner must grant its vote when asked. The candidate may have a newer configuration in which
   // the learner is already a voter.
-  CoreSetup setup = NoPreVote();
-  setup.id = 4;
-  setup.learners = {4};
-  Harness learner(setup);
+  Harness learner({.id = 4, .learners = {4}, .options = kNoPreVote});
   learner.Step(Harness::VoteRequest(2, 1, Id(0, 0)));
   EXPECT_FALSE(learner.Sent(MessageType::kVoteResp)[0].reject);
 }
 
 TEST(RaftThesis423Test, AMemberThatHearsItsLeaderIgnoresCandidates) {
-  Harness member(NoPreVote());
+  Harness member({.options = kNoPreVote});
   member.Step(Harness::Append(2, 1, Id(0, 0), {1}, 0));
   member.Step(Harness::VoteRequest(3, 5, Id(5, 9)));
   EXPECT_TRUE(member.Sent(MessageType::kVoteResp).empty());
@@ -391,7 +337,7 @@ TEST(RaftThesis423Test, AMemberThatHearsItsLeaderIgnoresCandidates) {
 }
 
 TEST(RaftThesis62Test, ALeaderWithoutAMajorityStepsDown) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Tick(9);
   EXPECT_EQ(leader.core().role(), Role::kLeader);
@@ -400,9 +346,7 @@ TEST(RaftThesis62Test, ALeaderWithoutAMajorityStepsDown) {
 }
 
 TEST(RaftThesis96Test, AGrantedPreVoteDoesNotStartTheProposedTerm) {
-  CoreSetup setup;
-  setup.term = 7;
-  Harness member(setup);
+  Harness member({.term = 7});
   member.Step(Harness::VoteRequest(2, 8, Id(0, 0), /*pre_vote=*/true));
   const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
   ASSERT_EQ(responses.size(), 1u);
@@ -420,9 +364,7 @@ TEST(RaftThesis96Test, APreCandidateWithoutAMajorityKeepsItsTerm) {
 }
 
 TEST(RaftThesis96Test, APreVoteOfAnOldTermIsRejectedWithTheNewTerm) {
-  CoreSetup setup;
-  setup.term = 5;
-  Harness member(setup);
+  Harness member({.term = 5});
   member.Step(Harness::VoteRequest(2, 3, Id(9, 9), /*pre_vote=*/true));
   const std::vector<Message> responses = member.Sent(MessageType::kPreVoteResp);
   ASSERT_EQ(responses.size(), 1u);
@@ -431,7 +373,7 @@ TEST(RaftThesis96Test, APreVoteOfAnOldTermIsRejectedWithTheNewTerm) {
 }
 
 TEST(RaftThesis1021Test, ALeaderSendsBeforeItsOwnDiskHasTheEntry) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.messages.clear();
@@ -442,7 +384,7 @@ TEST(RaftThesis1021Test, ALeaderSendsBeforeItsOwnDiskHasTheEntry) {
 }
 
 TEST(RaftThesis1021Test, AMajorityWithoutTheLeadersDiskCommits) {
-  Harness leader(NoPreVote());
+  Harness leader({.options = kNoPreVote});
   leader.Lead();
   leader.Step(Harness::Acknowledge(2, Term(1), 1));
   leader.auto_persist = false;
