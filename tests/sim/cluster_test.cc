@@ -10,6 +10,7 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/requests.h"
 #include "tests/sim/run.h"
 #include "tests/support/block_counts.h"
 
@@ -17,19 +18,6 @@ namespace mainstay::sim {
 namespace {
 
 using std::chrono::seconds;
-
-std::string PutRequest(std::string_view key, std::string_view value) {
-  std::string out;
-  AppendBytesField(&out, 1, key);
-  AppendBytesField(&out, 2, value);
-  return out;
-}
-
-std::string RangeRequest(std::string_view key) {
-  std::string out;
-  AppendBytesField(&out, 1, key);
-  return out;
-}
 
 std::string IncompressibleBytes(size_t size) {
   SeededRandom random(1);
@@ -52,7 +40,7 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   std::vector<Response> puts;
   for (int node = 0; node < 3; ++node) {
     const std::string key = "k" + std::to_string(node);
-    cluster.client_network.Write(node, member::RequestKind::kPut, PutRequest(key, "v"), seconds(5),
+    cluster.client_network.Write(node, member::RequestKind::kPut, PutBytes(key, "v"), seconds(5),
                                  [&](Response response) { puts.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
@@ -64,8 +52,8 @@ TEST(Cluster, ThreeMembersElectALeaderAndEachServesRequests) {
   // Each member must see the key that was written through another member.
   std::vector<Response> reads;
   for (int node = 0; node < 3; ++node) {
-    cluster.client_network.Range(node, RangeRequest("k" + std::to_string((node + 1) % 3)),
-                                 seconds(5),
+    const std::string key = "k" + std::to_string((node + 1) % 3);
+    cluster.client_network.Range(node, RangeBytes({.key = key}), seconds(5),
                                  [&](Response response) { reads.push_back(std::move(response)); });
   }
   cluster.world.RunFor(seconds(1));
@@ -101,7 +89,7 @@ class WalSizeTest : public ::testing::Test {
     }
     return most;
   }
-  size_t Put(int count) { return Write(count, member::RequestKind::kPut, PutRequest("k", large_)); }
+  size_t Put(int count) { return Write(count, member::RequestKind::kPut, PutBytes("k", large_)); }
   Node& NodeAt(int number) { return *cluster_.nodes.at(static_cast<size_t>(number)); }
   Node& Follower() { return NodeAt((cluster_.Leader() + 1) % 3); }
   static size_t Segments(Node& node) {
@@ -125,7 +113,7 @@ TEST_F(WalSizeTest, StaysBoundedWithLargeValuesWhileAFollowerIsDown) {
 }
 
 TEST_F(WalSizeTest, StaysBoundedWithLargeNoOpRequests) {
-  EXPECT_LE(Write(100, member::RequestKind::kDeleteRange, RangeRequest(large_)), 6U);
+  EXPECT_LE(Write(100, member::RequestKind::kDeleteRange, DeleteBytes(large_)), 6U);
 }
 
 TEST_F(WalSizeTest, StaysBoundedWithFrequentRestarts) {
@@ -198,7 +186,7 @@ TEST(Cluster, ALostValueIsAViolationAlthoughTheMemberCouldRepairIt) {
   Cluster cluster(1, {});
   cluster.StartAll();
   cluster.world.RunFor(seconds(10));
-  cluster.client_network.Write(0, member::RequestKind::kPut, PutRequest("k", "v"), seconds(5),
+  cluster.client_network.Write(0, member::RequestKind::kPut, PutBytes("k", "v"), seconds(5),
                                [](const Response&) {});
   cluster.world.RunFor(seconds(1));
   Node& node = *cluster.nodes[0];
@@ -217,9 +205,9 @@ TEST(Cluster, TheClientNetworkDelaysAndLosesMessages) {
   cluster.client_network.SetDelays(seconds(1), /*lost_percent=*/30);
   int served = 0, lost = 0;
   for (int i = 0; i < 50; ++i) {
-    cluster.client_network.Range(0, RangeRequest("k"), seconds(5), [&](const Response& response) {
-      ++(response.ok() ? served : lost);
-    });
+    cluster.client_network.Range(
+        0, RangeBytes({.key = "k"}), seconds(5),
+        [&](const Response& response) { ++(response.ok() ? served : lost); });
   }
   cluster.world.RunFor(std::chrono::milliseconds(500));
   const int served_early = served;
@@ -233,7 +221,7 @@ uint64_t TraceOf(uint64_t seed) {
   cluster.StartAll();
   for (int i = 0; i < 100; ++i) {
     cluster.client_network.Write(i % 3, member::RequestKind::kPut,
-                                 PutRequest(std::to_string(i % 7), "v"), seconds(5),
+                                 PutBytes(std::to_string(i % 7), "v"), seconds(5),
                                  [](const Response&) {});
     cluster.world.RunFor(std::chrono::milliseconds(100));
   }

@@ -9,6 +9,7 @@
 #include "base/common/coding.h"
 #include "member/datadir/data_dir.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/requests.h"
 
 namespace mainstay::sim {
 namespace {
@@ -66,20 +67,13 @@ class DiskSpaceTest : public ::testing::Test {
     }
     return error.value_or(Error::kStopped);
   }
-  Error Send(int node, RequestKind kind, const std::string& first, const std::string& second) {
-    std::string request;
-    AppendBytesField(&request, 1, first);
-    AppendBytesField(&request, 2, second);
-    return Send(node, kind, request);
-  }
   Error Put(int node, int key) {
-    return Send(node, RequestKind::kPut, "k" + std::to_string(key), Noise());
+    return Send(node, RequestKind::kPut, PutBytes("k" + std::to_string(key), Noise()));
   }
   void DeleteAllAndCompact() {
-    ASSERT_EQ(Send(0, RequestKind::kDeleteRange, "k", "l"), Error::kOk);
-    std::string request;
-    AppendVarintField(&request, 1, static_cast<uint64_t>(cluster_->history.revision()));
-    ASSERT_EQ(Send(0, RequestKind::kCompaction, request), Error::kOk);
+    ASSERT_EQ(Send(0, RequestKind::kDeleteRange, DeleteBytes("k", "l")), Error::kOk);
+    ASSERT_EQ(Send(0, RequestKind::kCompaction, CompactBytes(cluster_->history.revision())),
+              Error::kOk);
     Pass(3);
   }
   // Causes a brief shortage on the large disks, so that the members have no WAL left to free.
@@ -121,7 +115,8 @@ TEST_F(DiskSpaceTest, ASmallStoreTakesMoreWritesThanItsDisksHold) {
 TEST_F(DiskSpaceTest, RequestsThatStoreNothingCostNoHistory) {
   Start({kSmall}, /*compacts=*/true);
   for (int i = 0; i < 120; ++i) {
-    ASSERT_EQ(i % 10 == 0 ? Put(0, 0) : Send(0, RequestKind::kDeleteRange, "x" + Noise(), "y"),
+    ASSERT_EQ(i % 10 == 0 ? Put(0, 0)
+                          : Send(0, RequestKind::kDeleteRange, DeleteBytes("x" + Noise(), "y")),
               Error::kOk)
         << i;
   }
@@ -198,8 +193,8 @@ TEST_F(DiskSpaceTest, ALeaderHoldsForwardedWritesUntilTheyFit) {
   Pass(3);
   int written = 0;
   for (int i = 0; i < 16; ++i) {
-    std::string request;
-    AppendBytesField(&request, 1, Noise() + Noise() + Noise() + Noise() + Noise() + Noise());
+    const std::string request =
+        DeleteBytes(Noise() + Noise() + Noise() + Noise() + Noise() + Noise());
     cluster_->client_network.Write(
         (leader + 1 + i % 2) % 3, RequestKind::kDeleteRange, request, std::chrono::seconds(10),
         [&written](const Response& response) { written += response.ok() ? 1 : 0; });
@@ -239,7 +234,7 @@ TEST_F(DiskSpaceTest, DeletesCommitAfterOtherFilesFillTheFollowers) {
   }
   EXPECT_LE(keys, 2);
   EXPECT_EQ(Put(leader, keys), Error::kNoSpace);
-  EXPECT_EQ(Send(leader, RequestKind::kDeleteRange, "k", "l"), Error::kOk);
+  EXPECT_EQ(Send(leader, RequestKind::kDeleteRange, DeleteBytes("k", "l")), Error::kOk);
   At((leader + 1) % 3).disk().SetCapacity(kLarge);
   Pass(8);
   EXPECT_EQ(Put(leader, 0), Error::kOk);

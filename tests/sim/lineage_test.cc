@@ -7,10 +7,10 @@
 
 #include <set>
 
-#include "base/common/coding.h"
 #include "base/common/log.h"
 #include "member/datadir/lineage_file.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/requests.h"
 #include "tests/sim/seed_count.h"
 
 namespace mainstay::sim {
@@ -55,8 +55,7 @@ class LineageRig {
   int64_t Write(int count, int via = 0) {
     int64_t revision = 0;
     for (int i = 0; i < count; ++i) {
-      std::string put;
-      AppendBytesField(&put, 1, "k" + std::to_string(i));
+      const std::string put = PutBytes("k" + std::to_string(i), "");
       std::optional<Response> response;
       cluster.client_network.Write(via, member::RequestKind::kPut, put, std::chrono::seconds(5),
                                    [&](Response result) { response = std::move(result); });

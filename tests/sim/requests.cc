@@ -4,21 +4,6 @@
 
 namespace mainstay::sim {
 
-std::string PutBytes(std::string_view key, std::string_view value, int64_t lease) {
-  etcdserverpb::PutRequest put;
-  put.set_key(std::string(key));
-  put.set_value(std::string(value));
-  put.set_lease(lease);
-  return put.SerializeAsString();
-}
-
-std::string DeleteBytes(std::string_view key, std::string_view end) {
-  etcdserverpb::DeleteRangeRequest request;
-  request.set_key(std::string(key));
-  request.set_range_end(std::string(end));
-  return request.SerializeAsString();
-}
-
 std::string RangeBytes(const RangeParams& params) {
   etcdserverpb::RangeRequest range;
   range.set_key(std::string(params.key));
@@ -60,26 +45,6 @@ std::string PutAllBytes(const std::vector<std::pair<std::string, std::string>>& 
     put.set_value(value);
   }
   return txn.SerializeAsString();
-}
-
-std::string CompactBytes(int64_t revision, bool physical) {
-  etcdserverpb::CompactionRequest request;
-  request.set_revision(revision);
-  request.set_physical(physical);
-  return request.SerializeAsString();
-}
-
-std::string GrantBytes(int64_t id, int64_t ttl_seconds) {
-  etcdserverpb::LeaseGrantRequest request;
-  request.set_id(id);
-  request.set_ttl(ttl_seconds);
-  return request.SerializeAsString();
-}
-
-std::string RevokeBytes(int64_t id) {
-  etcdserverpb::LeaseRevokeRequest request;
-  request.set_id(id);
-  return request.SerializeAsString();
 }
 
 std::string SetQuotaBytes(member::QuotaTable table, const member::PrefixQuota& quota) {

@@ -1,4 +1,5 @@
-// Functions that encode the etcd v3 requests which the simulated clients send.
+// Functions that encode the etcd v3 requests which the simulated clients send. The simple ones
+// come from request_bytes.h.
 #pragma once
 
 #include <cstdint>
@@ -8,13 +9,9 @@
 #include <vector>
 
 #include "member/space/quota_table.h"
+#include "tests/support/request_bytes.h"
 
 namespace mainstay::sim {
-
-// Encodes a PutRequest.
-std::string PutBytes(std::string_view key, std::string_view value, int64_t lease = 0);
-// Encodes a DeleteRangeRequest.
-std::string DeleteBytes(std::string_view key, std::string_view end = "");
 
 struct RangeParams {
   std::string_view key = {};
@@ -36,12 +33,6 @@ std::string GuardedBytes(std::string_view key,
                          int64_t lease = 0);
 // Encodes a transaction that puts all the given keys in one revision.
 std::string PutAllBytes(const std::vector<std::pair<std::string, std::string>>& puts);
-// Encodes a CompactionRequest.
-std::string CompactBytes(int64_t revision, bool physical);
-// Encodes a LeaseGrantRequest.
-std::string GrantBytes(int64_t id, int64_t ttl_seconds);
-// Encodes a LeaseRevokeRequest.
-std::string RevokeBytes(int64_t id);
 // Encodes a request of member::kQuotaRequestKind that sets `quota`. `table` is the current
 // space().quota_table() of a member. The request fails with kCanceled if that table is out of date.
 std::string SetQuotaBytes(member::QuotaTable table, const member::PrefixQuota& quota);

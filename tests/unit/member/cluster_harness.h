@@ -208,12 +208,8 @@ class ClusterTest : public ::testing::Test {
     At(i).Propose({&proposal, 1});
     return call;
   }
-  uint64_t StartPut(int i, std::string key, std::string value, int64_t lease = 0) {
-    etcdserverpb::PutRequest put;
-    put.set_key(std::move(key));
-    put.set_value(std::move(value));
-    put.set_lease(lease);
-    return Propose(i, RequestKind::kPut, put.SerializeAsString());
+  uint64_t StartPut(int i, std::string_view key, std::string_view value, int64_t lease = 0) {
+    return Propose(i, RequestKind::kPut, PutBytes(key, value, lease));
   }
   // Calls `start` with a Responder for a new call, and returns the call number.
   template <class StartRequest>
@@ -231,14 +227,11 @@ class ClusterTest : public ::testing::Test {
     sink_.replies.erase(call);
     return reply;
   }
-  Reply Put(int i, std::string key, std::string value, int64_t lease = 0) {
-    return Await(StartPut(i, std::move(key), std::move(value), lease));
+  Reply Put(int i, std::string_view key, std::string_view value, int64_t lease = 0) {
+    return Await(StartPut(i, key, value, lease));
   }
   Reply Grant(int i, int64_t ttl, int64_t id) {
-    etcdserverpb::LeaseGrantRequest request;
-    request.set_ttl(ttl);
-    request.set_id(id);
-    return Await(Propose(i, RequestKind::kLeaseGrant, request.SerializeAsString()));
+    return Await(Propose(i, RequestKind::kLeaseGrant, GrantBytes(id, ttl)));
   }
   uint64_t StartRenew(int i, int64_t id) {
     return Begin([&](Responder to) { At(i).LeaseRenew(LeaseId(id), std::move(to)); });

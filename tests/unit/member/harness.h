@@ -17,6 +17,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 #include "tests/harness/cpp/stepped_member.h"
+#include "tests/support/request_bytes.h"
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/memory_log.h"
 
@@ -156,42 +157,16 @@ class MemberTest : public ::testing::Test {
     Run();
     return Take(call);
   }
-  static std::string PutBytes(std::string key, std::string value, int64_t lease = 0) {
-    etcdserverpb::PutRequest put;
-    put.set_key(std::move(key));
-    put.set_value(std::move(value));
-    put.set_lease(lease);
-    return put.SerializeAsString();
+  Reply Put(std::string_view key, std::string_view value, int64_t lease = 0) {
+    return Do(RequestKind::kPut, PutBytes(key, value, lease));
   }
-  static std::string DeleteBytes(std::string key, std::string end = "") {
-    etcdserverpb::DeleteRangeRequest request;
-    request.set_key(std::move(key));
-    request.set_range_end(std::move(end));
-    return request.SerializeAsString();
-  }
-  Reply Put(std::string key, std::string value, int64_t lease = 0) {
-    return Do(RequestKind::kPut, PutBytes(std::move(key), std::move(value), lease));
-  }
-  Reply Delete(std::string key, std::string end = "") {
-    return Do(RequestKind::kDeleteRange, DeleteBytes(std::move(key), std::move(end)));
+  Reply Delete(std::string_view key, std::string_view end = "") {
+    return Do(RequestKind::kDeleteRange, DeleteBytes(key, end));
   }
   Reply Grant(int64_t ttl, int64_t id = 0) {
-    etcdserverpb::LeaseGrantRequest request;
-    request.set_ttl(ttl);
-    request.set_id(id);
-    return Do(RequestKind::kLeaseGrant, request.SerializeAsString());
+    return Do(RequestKind::kLeaseGrant, GrantBytes(id, ttl));
   }
-  Reply Revoke(int64_t id) {
-    etcdserverpb::LeaseRevokeRequest request;
-    request.set_id(id);
-    return Do(RequestKind::kLeaseRevoke, request.SerializeAsString());
-  }
-  static std::string CompactBytes(int64_t revision, bool physical = false) {
-    etcdserverpb::CompactionRequest request;
-    request.set_revision(revision);
-    request.set_physical(physical);
-    return request.SerializeAsString();
-  }
+  Reply Revoke(int64_t id) { return Do(RequestKind::kLeaseRevoke, RevokeBytes(id)); }
   Reply Compact(int64_t revision, bool physical = false) {
     const uint64_t call = Propose(RequestKind::kCompaction, CompactBytes(revision, physical));
     Run();
@@ -201,11 +176,7 @@ class MemberTest : public ::testing::Test {
   Reply AlarmCall(etcdserverpb::AlarmRequest::AlarmAction action,
                   uint64_t member,
                   etcdserverpb::AlarmType type) {
-    etcdserverpb::AlarmRequest request;
-    request.set_action(action);
-    request.set_memberid(member);
-    request.set_alarm(type);
-    return Do(RequestKind::kAlarm, request.SerializeAsString());
+    return Do(RequestKind::kAlarm, AlarmBytes(action, member, type));
   }
   // Returns the value of `key` at revision `at` (0 for the current revision), or "<none>".
   std::string Get(const std::string& key, int64_t at = 0) {

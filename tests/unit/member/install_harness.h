@@ -25,6 +25,7 @@
 #include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
+#include "tests/support/request_bytes.h"
 
 namespace mainstay::member {
 
@@ -388,11 +389,7 @@ class DiskClusterTest : public ::testing::Test {
     return std::move(nodes_[i]->replies[call]);
   }
   void Put(size_t i, const std::string& key, const std::string& value, int64_t lease = 0) {
-    etcdserverpb::PutRequest put;
-    put.set_key(key);
-    put.set_value(value);
-    put.set_lease(lease);
-    ASSERT_EQ(Do(i, RequestKind::kPut, put.SerializeAsString()).error, Error::kOk);
+    ASSERT_EQ(Do(i, RequestKind::kPut, PutBytes(key, value, lease)).error, Error::kOk);
   }
   HashKvResult HashKv(size_t i) {
     const uint64_t call = next_call_++;

@@ -78,21 +78,10 @@ class StoreRepairTest : public DiskClusterTest {
     EXPECT_NE(at, std::string::npos) << name;
     return at == std::string::npos ? -1 : std::stod(page.substr(at + name.size() + 2));
   }
-  Error TryPut(size_t i) {
-    etcdserverpb::PutRequest put;
-    put.set_key("x");
-    Proposal proposal;
-    proposal.kind = RequestKind::kPut;
-    proposal.request = Buffer::Copy(put.SerializeAsString());
-    proposal.responder = {nodes_[i].get(), next_call_};
-    At(i).Propose({&proposal, 1});
-    return Await(i, next_call_++).error;
-  }
   Error Disarm(size_t i) {
-    etcdserverpb::AlarmRequest request;
-    request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
-    request.set_alarm(etcdserverpb::CORRUPT);
-    return Do(i, RequestKind::kAlarm, request.SerializeAsString()).error;
+    const std::string request =
+        AlarmBytes(etcdserverpb::AlarmRequest::DEACTIVATE, 0, etcdserverpb::CORRUPT);
+    return Do(i, RequestKind::kAlarm, request).error;
   }
 };
 
@@ -129,7 +118,7 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   Put(*Leader(), "a", "2");
   Pass(seconds(3));
   ASSERT_TRUE(Faulty(bad));
-  EXPECT_EQ(TryPut(bad), Error::kStoreFault);
+  EXPECT_EQ(Do(bad, RequestKind::kPut, PutBytes("x", "")).error, Error::kStoreFault);
   At(bad).ReadBarrier({nodes_[bad].get(), next_call_});
   EXPECT_EQ(Await(bad, next_call_++).error, Error::kStoreFault);
   EXPECT_FALSE(At(bad).GetHealth().serving);
@@ -181,9 +170,8 @@ TEST_F(StoreRepairTest, LostKeyIsDetectedAtTheNextCompaction) {
   Put(bad, "b", "2");
   Pass(seconds(10));
   EXPECT_FALSE(Faulty(bad));
-  etcdserverpb::CompactionRequest request;
-  request.set_revision(At(bad).View().revision());
-  ASSERT_EQ(Do(bad, RequestKind::kCompaction, request.SerializeAsString()).error, Error::kOk);
+  const int64_t revision = At(bad).View().revision();
+  ASSERT_EQ(Do(bad, RequestKind::kCompaction, CompactBytes(revision)).error, Error::kOk);
   Put(*Leader(), "b", "3");
   Pass(seconds(5));
   EXPECT_EQ(Metric(bad, "mainstay_store_replaced_total"), 1);

@@ -16,16 +16,8 @@ using std::chrono::seconds;
 
 class InstallTest : public DiskClusterTest {
  protected:
-  static std::string CompactBytes(int64_t revision) {
-    etcdserverpb::CompactionRequest request;
-    request.set_revision(revision);
-    return request.SerializeAsString();
-  }
   void Grant(size_t i, int64_t id) {
-    etcdserverpb::LeaseGrantRequest request;
-    request.set_id(id);
-    request.set_ttl(3600);
-    ASSERT_EQ(Do(i, RequestKind::kLeaseGrant, request.SerializeAsString()).error, Error::kOk);
+    ASSERT_EQ(Do(i, RequestKind::kLeaseGrant, GrantBytes(id, 3600)).error, Error::kOk);
   }
   // Returns the number of a member that is not the leader.
   size_t Follower() { return (*Leader() + 1) % nodes_.size(); }
@@ -83,9 +75,7 @@ TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
   LeaveBehind(lagging);
   const size_t leader = *Leader();
   Put(leader, "a", "2", 8);
-  etcdserverpb::LeaseRevokeRequest revoke;
-  revoke.set_id(7);
-  ASSERT_EQ(Do(leader, RequestKind::kLeaseRevoke, revoke.SerializeAsString()).error, Error::kOk);
+  ASSERT_EQ(Do(leader, RequestKind::kLeaseRevoke, RevokeBytes(7)).error, Error::kOk);
   ASSERT_EQ(Do(leader, RequestKind::kCompaction, CompactBytes(3)).error, Error::kOk);
   EXPECT_EQ(At(lagging).View().revision(), 3);
   EXPECT_EQ(net_.snapshots(), 0);

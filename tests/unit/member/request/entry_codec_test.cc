@@ -7,6 +7,7 @@
 #include "member/request/quota.h"
 #include "member/request/request_ids.h"
 #include "proto/etcdserverpb/raft_internal.pb.h"
+#include "tests/support/request_bytes.h"
 
 namespace mainstay::member {
 namespace {
@@ -21,13 +22,6 @@ EntryHeader SomeHeader() {
           .wall_time_ns = 123456789,
           .proposer = 0x8e9e05c52164694d,
           .certificate_name = "apiserver"};
-}
-
-std::string PutBytes(std::string key, std::string value) {
-  etcdserverpb::PutRequest put;
-  put.set_key(std::move(key));
-  put.set_value(std::move(value));
-  return put.SerializeAsString();
 }
 
 TEST(EntryCodecTest, ProtobufParsesTheEncodedEntry) {

@@ -19,10 +19,7 @@ class AbandonedRequestTest : public ClusterTest, public ::testing::WithParamInte
   bool leaves() const { return GetParam(); }
   Responder ToClient() { return {&sink_, next_call_++, &abandoned_}; }
   void StartOlderPut(int i) {
-    etcdserverpb::PutRequest put;
-    put.set_key("k");
-    put.set_value("older");
-    Proposal proposal{.request = Buffer::Copy(put.SerializeAsString()), .responder = ToClient()};
+    Proposal proposal{.request = Buffer::Copy(PutBytes("k", "older")), .responder = ToClient()};
     At(i).Propose({&proposal, 1});
     Run();
     abandoned_ = leaves();

@@ -36,10 +36,7 @@ TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
   for (int i = 0; i < 12; ++i) {
     ASSERT_EQ(Put(1, "k", std::to_string(i)).error, Error::kOk);
   }
-  etcdserverpb::CompactionRequest compaction;
-  compaction.set_revision(10);
-  ASSERT_EQ(Await(Propose(1, RequestKind::kCompaction, compaction.SerializeAsString())).error,
-            Error::kOk);
+  ASSERT_EQ(Await(Propose(1, RequestKind::kCompaction, CompactBytes(10))).error, Error::kOk);
   const int64_t revision = At(1).View().revision();
   for (int member = 1; member <= 3; ++member) {
     for (const auto& [at, error] :

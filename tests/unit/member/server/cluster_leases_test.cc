@@ -191,9 +191,7 @@ TEST_F(ClusterLeasesTest, ALeaderThatHasNotAppliedARevocationDoesNotRenewTheLeas
   ASSERT_EQ(Grant(leader, 60, 8).error, Error::kOk);
   Pass(seconds(1));
   nodes_[leader]->executor.Hang("apply");
-  etcdserverpb::LeaseRevokeRequest revoke;
-  revoke.set_id(7);
-  ASSERT_EQ(Await(Propose(Follower(), RequestKind::kLeaseRevoke, revoke.SerializeAsString())).error,
+  ASSERT_EQ(Await(Propose(Follower(), RequestKind::kLeaseRevoke, RevokeBytes(7))).error,
             Error::kOk);
   const uint64_t revoked = StartRenew(leader, 7);
   EXPECT_TRUE(HasReply(StartRenew(leader, 8))) << "other leases do not wait for the applier";

@@ -390,11 +390,9 @@ TEST_F(ClusterMembersTest, ListsFollowTheModelThroughAnyOrderOfChanges) {
 TEST_F(ClusterMembersTest, AlarmsAreRemovedWithTheirMember) {
   StartThreeHealthy();
   const int gone = Follower();
-  etcdserverpb::AlarmRequest raise;
-  raise.set_action(etcdserverpb::AlarmRequest::ACTIVATE);
-  raise.set_memberid(IdOf(gone).value());
-  raise.set_alarm(etcdserverpb::NOSPACE);
-  Await(Propose(gone, RequestKind::kAlarm, raise.SerializeAsString()));
+  const std::string raise =
+      AlarmBytes(etcdserverpb::AlarmRequest::ACTIVATE, IdOf(gone).value(), etcdserverpb::NOSPACE);
+  Await(Propose(gone, RequestKind::kAlarm, raise));
   EXPECT_EQ(Put(Leader(), "k", "v").error, Error::kNoSpace);
   ASSERT_EQ(Remove(Leader(), IdOf(gone)).error, Error::kOk);
   EXPECT_EQ(Put(Leader(), "k", "v").error, Error::kOk);

@@ -14,11 +14,11 @@
 #include "member/server/lease_router.h"
 #include "member/server/membership_changes.h"
 #include "member/server/store_jobs.h"
-#include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/manual_executor.h"
+#include "tests/support/request_bytes.h"
 #include "tests/support/silent_peers.h"
 #include "tests/unit/member/context_fixture.h"
 
@@ -343,9 +343,7 @@ TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
   const Authorizer authorizer(users, lessor_);
   const StateMachine state{*store_, lessor_,    cluster_, alarms,           users,
                            logins,  authorizer, kThis,    /*quota_bytes=*/1};
-  etcdserverpb::PutRequest put;
-  put.set_key("k");
-  const std::string bytes = put.SerializeAsString();
+  const std::string bytes = PutBytes("k", "");
   const DecodedEntry entry{{}, static_cast<uint32_t>(RequestKind::kPut), bytes};
   ApplyEffects effects;
   EXPECT_EQ(state.Apply(entry, Index(1), {}, batch_, &effects).error, Error::kOk);

@@ -133,11 +133,9 @@ class SpaceBudgetTest : public MemberTest {
 };
 
 TEST_F(SpaceBudgetTest, ConcurrentGrantsStayWithinTheBudgetOfLeases) {
-  etcdserverpb::LeaseGrantRequest grant;
-  grant.set_ttl(100);
   for (int i = 0; i < 300; ++i) {
     Error refusal = Error::kOk;
-    Propose(RequestKind::kLeaseGrant, grant.SerializeAsString(), &refusal);
+    Propose(RequestKind::kLeaseGrant, GrantBytes(0, 100), &refusal);
   }
   Run();
   EXPECT_EQ(server_->space().fill().bytes, 8000);
