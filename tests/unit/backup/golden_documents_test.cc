@@ -2,7 +2,6 @@
 // Members of different versions must agree on these bytes.
 #include <chrono>
 #include <cstdlib>
-#include <filesystem>
 #include <fstream>
 #include <memory>
 #include <string>
@@ -19,6 +18,7 @@
 #include "member/transport/prober.h"
 #include "store/auth/jwt.h"
 #include "tests/support/bucket.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::backup {
 namespace {
@@ -85,12 +85,10 @@ TEST_F(GoldenDocumentsTest, Membership) {
 }
 
 TEST_F(GoldenDocumentsTest, LineageFile) {
-  std::string directory = ::testing::TempDir() + "goldenXXXXXX";
-  ASSERT_NE(::mkdtemp(directory.data()), nullptr);
-  EXPECT_EQ(member::WriteLineage(PosixFileSystem(), directory, {lineage_, true}), Status());
+  const testing::TestDir directory;
+  EXPECT_EQ(member::WriteLineage(PosixFileSystem(), directory.path(), {lineage_, true}), Status());
   std::string content;
-  std::getline(std::ifstream(directory + member::kLineageFile), content, '\0');
-  std::filesystem::remove_all(directory);
+  std::getline(std::ifstream(directory.path() + member::kLineageFile), content, '\0');
   EXPECT_EQ(content,
             R"({"history":{"id":"00000000000000ab","parent":"ffffffffffffffff",)"
             R"("start":"restored","first_revision":7,"origin":"<&>/\"\\\u0008\u000c\n\u001f)"

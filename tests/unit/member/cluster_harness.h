@@ -16,6 +16,7 @@
 #include "member/server/components.h"
 #include "store/backend/backend.h"
 #include "tests/support/memory_network.h"
+#include "tests/support/test_dir.h"
 #include "tests/unit/member/harness.h"
 
 namespace mainstay::member {
@@ -32,12 +33,6 @@ struct Node : MemoryMember {
 
 class ClusterTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    root_ = ::testing::TempDir() + "/mainstay_cluster_test_" +
-            ::testing::UnitTest::GetInstance()->current_test_info()->name() + "_" +
-            std::to_string(::getpid());
-    ASSERT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
-  }
   void TearDown() override {
     for (auto& [name, node] : nodes_) {
       node->Stop();
@@ -253,7 +248,8 @@ class ClusterTest : public ::testing::Test {
     return std::string(decoded.value);
   }
 
-  std::string root_;
+  testing::TestDir test_dir_;
+  const std::string root_ = test_dir_.path() + "/cluster";
   int learners_max_ = 1;
   std::function<void(Server&)> before_start_ = [](Server&) {};
   testing::FakeClock clock_;

@@ -19,6 +19,7 @@
 #include "tests/harness/cpp/stepped_member.h"
 #include "tests/support/request_bytes.h"
 #include "tests/support/silent_peers.h"
+#include "tests/support/test_dir.h"
 #include "tests/unit/member/memory_log.h"
 
 namespace mainstay::member {
@@ -77,11 +78,7 @@ struct MemoryMember : testing::SteppedMember {
 class MemberTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    root_ = ::testing::TempDir() + "/mainstay_member_test_" +
-            ::testing::UnitTest::GetInstance()->current_test_info()->name() + "_" +
-            std::to_string(::getpid());
-    ASSERT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
-    options_.data_dir = root_;
+    options_.data_dir = test_dir_.path() + "/m1";
     options_.name = "m1";
     options_.initial_cluster = {{"m1", {"http://127.0.0.1:2380"}}};
     options_.advertise_client_urls = {"http://127.0.0.1:2379"};
@@ -90,7 +87,6 @@ class MemberTest : public ::testing::Test {
     if (server_ != nullptr) {
       Stop();
     }
-    EXPECT_TRUE(PosixFileSystem().RemoveTree(root_).ok());
   }
 
   // Opens the member without starting it.
@@ -207,7 +203,7 @@ class MemberTest : public ::testing::Test {
     return keys;
   }
 
-  std::string root_;
+  testing::TestDir test_dir_;
   testing::FakeClock clock_;
   testing::SilentPeers peers_;
   TestSink sink_;

@@ -1,7 +1,6 @@
 // Tests the member's side of `mainstayctl backup`: requests for a backup, the queue of jobs, the
 // spans that can be restored, and the retention of requested backups.
 #include <chrono>
-#include <cstdlib>
 #include <string>
 #include <vector>
 
@@ -13,6 +12,7 @@
 #include "backup/restore/inventory.h"
 #include "backup/scheduler/admin_responder.h"
 #include "tests/support/manual_executor.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::backup {
 namespace {
@@ -79,13 +79,6 @@ TEST_F(BackupRequestTest, ARequestThatNobodyRepeatsCausesNoBackup) {
 // Provides an archive in a new directory.
 class BackupInventoryTest : public ::testing::Test {
  protected:
-  ~BackupInventoryTest() override { EXPECT_EQ(PosixFileSystem().RemoveTree(path_), Status()); }
-
-  static std::string NewDirectory() {
-    std::string path = ::testing::TempDir() + "inventory-XXXXXX";
-    MS_CHECK(::mkdtemp(path.data()) != nullptr);
-    return path;
-  }
   // Adds a full backup whose revision equals its index, and returns its label.
   Label AddBackup(uint32_t timeline, int index, WallTime time, bool requested = false) {
     const Label label{timeline, static_cast<uint64_t>(index), time, index};
@@ -115,7 +108,8 @@ class BackupInventoryTest : public ::testing::Test {
     return out;
   }
 
-  const std::string path_ = NewDirectory();
+  const testing::TestDir test_dir_;
+  const std::string path_ = test_dir_.path();
   const std::unique_ptr<objstore::Target> target_ = objstore::OpenDirectoryTarget(path_, {});
   const FrameCodec codec_{};
   Archive archive_{*target_, codec_, {ClusterId(1)}};

@@ -8,19 +8,14 @@
 
 #include "member/datadir/log_salvage.h"
 #include "tests/support/large_wal.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::member {
 namespace {
 
 class DataDirTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    root_ = ::testing::TempDir() + "/mainstay_data_dir_test_" +
-            ::testing::UnitTest::GetInstance()->current_test_info()->name();
-    ASSERT_TRUE(files_.RemoveTree(root_).ok());
-    options_.data_dir = root_ + "/data";
-  }
-  void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
+  DataDirTest() { options_.data_dir = root_ + "/data"; }
   void Touch(const std::string& path) {
     ASSERT_TRUE(files_.MakeDirs(path.substr(0, path.rfind('/'))).ok());
     ASSERT_TRUE(WriteFileAtomically(files_, path, "x").ok());
@@ -31,7 +26,8 @@ class DataDirTest : public ::testing::Test {
   }
 
   FileSystem& files_ = PosixFileSystem();
-  std::string root_;
+  testing::TestDir test_dir_;
+  const std::string root_ = test_dir_.path() + "/missing";
   Options options_;
 };
 

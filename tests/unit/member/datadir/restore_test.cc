@@ -18,6 +18,7 @@
 #include "tests/support/file_backend.h"
 #include "tests/support/large_wal.h"
 #include "tests/support/silent_peers.h"
+#include "tests/support/test_dir.h"
 
 namespace mainstay::member {
 namespace {
@@ -27,11 +28,6 @@ using ::testing::HasSubstr;
 class RestoreTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    root_ = ::testing::TempDir() + "/mainstay_restore_test_" +
-            ::testing::UnitTest::GetInstance()->current_test_info()->name() + "_" +
-            std::to_string(::getpid());
-    ASSERT_TRUE(files_.RemoveTree(root_).ok());
-    ASSERT_TRUE(files_.MakeDirs(root_).ok());
     WriteSnapshotFile();
     options_.snapshot = root_ + "/snap.db";
     options_.skip_hash_check = true;
@@ -39,7 +35,6 @@ class RestoreTest : public ::testing::Test {
     options_.member.data_dir = root_ + "/m1";
     options_.member.initial_cluster = {{"m1", {"http://127.0.0.1:23880"}}};
   }
-  void TearDown() override { EXPECT_TRUE(files_.RemoveTree(root_).ok()); }
 
   // Writes a snapshot file that contains a put of "foo" at revision 2, a put of "k" at revision 3,
   // and the deletion of "foo" at revision 4. The snapshot also lists a member named "old", which
@@ -88,7 +83,8 @@ class RestoreTest : public ::testing::Test {
   void Stop() { member_.Stop(); }
 
   FileSystem& files_ = PosixFileSystem();
-  std::string root_;
+  testing::TestDir test_dir_;
+  const std::string root_ = test_dir_.path();
   RestoreOptions options_;
   testing::FakeClock clock_;
   SeededRandom random_{1};

@@ -12,7 +12,6 @@ using std::chrono::seconds;
 class AbandonedRequestTest : public ClusterTest, public ::testing::WithParamInterface<bool> {
  protected:
   void SetUp() override {
-    ClusterTest::SetUp();
     StartCluster(3);
     ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }

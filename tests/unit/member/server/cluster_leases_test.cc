@@ -11,7 +11,6 @@ using std::chrono::seconds;
 class ClusterLeasesTest : public ClusterTest {
  protected:
   void SetUp() override {
-    ClusterTest::SetUp();
     StartCluster(3);
     ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }

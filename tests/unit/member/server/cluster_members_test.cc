@@ -190,7 +190,6 @@ TEST_F(ClusterMembersTest, RemovedLeaderTransfersLeadershipFirst) {
   for (const bool via_leader : {true, false}) {
     SCOPED_TRACE(via_leader);
     nodes_.clear();
-    SetUp();
     StartThreeHealthy();
     const int old = Leader();
     const int other = Follower();
@@ -268,7 +267,6 @@ TEST_F(ClusterMembersTest, LeadershipTransferSkipsAFollowerThatJustFroze) {
   // Run the test once for each follower as the frozen member, because the leader may choose either
   // follower as its successor.
   for (const int offset : {0, 1}) {
-    SetUp();
     StartThreeHealthy();
     const int old = Leader();
     const int frozen = (old + offset) % 3 + 1;

@@ -11,7 +11,6 @@ namespace {
 class ClusterWireTest : public ClusterTest {
  protected:
   void SetUp() override {
-    ClusterTest::SetUp();
     StartCluster(3);
     ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
   }

@@ -2,6 +2,7 @@
 // of certificate files. A test CA issues and revokes the certificates of two members, a and b.
 #include "net/io/dial_backoff.h"
 #include "tests/support/authority.h"
+#include "tests/support/test_dir.h"
 #include "tests/unit/member/transport/node.h"
 #include "tests/unit/member/transport/relay.h"
 
@@ -13,14 +14,10 @@ using std::chrono::seconds;
 class PeerTlsTest : public ::testing::Test {
  protected:
   PeerTlsTest() {
-    char pattern[] = "/tmp/transport-tls-XXXXXX";
-    dir_ = ::mkdtemp(pattern);
-    authority_ = std::make_unique<testing::Authority>(dir_);
-    authority_->Issue("a", "member", "IP:127.0.0.1", 10);
-    authority_->Issue("b", "member", "IP:127.0.0.1", 11);
-    authority_->Issue("b-dials", "member", "IP:127.0.0.1", 12);
+    authority_.Issue("a", "member", "IP:127.0.0.1", 10);
+    authority_.Issue("b", "member", "IP:127.0.0.1", 11);
+    authority_.Issue("b-dials", "member", "IP:127.0.0.1", 12);
   }
-  ~PeerTlsTest() override { std::filesystem::remove_all(dir_); }
 
   // Returns options that correspond to --peer-client-cert-auth. `serves` and `dials` name the
   // server certificate and the client certificate.
@@ -29,11 +26,11 @@ class PeerTlsTest : public ::testing::Test {
     out.listen_urls = {"https://127.0.0.1:0"};
     out.server_tls = net::TlsOptions{.cert_file = dir_ + "/" + serves + ".cert",
                                      .key_file = dir_ + "/" + serves + ".key",
-                                     .ca_file = authority_->ca_file(),
+                                     .ca_file = authority_.ca_file(),
                                      .client_auth = true};
     out.client_tls = {.cert_file = dir_ + "/" + dials + ".cert",
                       .key_file = dir_ + "/" + dials + ".key",
-                      .ca_file = authority_->ca_file()};
+                      .ca_file = authority_.ca_file()};
     return out;
   }
   // Starts the members a_ and b_. If `rejected` is false, checks that they connect in both
@@ -57,15 +54,15 @@ class PeerTlsTest : public ::testing::Test {
     EXPECT_EQ(a_->host->CountOf(b_->id, "connected"), 2u);
   }
 
-  std::string dir_;
-  std::unique_ptr<testing::Authority> authority_;
-  NetworkOptions a_options_, b_options_;
+  const testing::TestDir test_dir_;
+  const std::string dir_ = test_dir_.path();
+  testing::Authority authority_{dir_};
+  NetworkOptions a_options_ = Options("a", "a");
+  NetworkOptions b_options_ = Options("b", "b-dials");
   std::unique_ptr<Node> a_, b_;
 };
 
 TEST_F(PeerTlsTest, MembersOfOneAuthorityTalk) {
-  a_options_ = Options("a", "a");
-  b_options_ = Options("b", "b-dials");
   Run(false);
   a_->network->Send({Numbered(raft::MessageType::kApp, *a_, *b_, 1)});
   ASSERT_TRUE(b_->host->WaitForMessages(1));
@@ -89,56 +86,46 @@ TEST_F(PeerTlsTest, MembersOfOneAuthorityTalk) {
 }
 
 TEST_F(PeerTlsTest, ARevokedMemberComesBackWithANewCertificate) {
-  a_options_ = Options("a", "a");
-  a_options_.server_tls->crl_file = authority_->Revoke(12);
-  b_options_ = Options("b", "b-dials");
+  a_options_.server_tls->crl_file = authority_.Revoke(12);
   Run(true);
   // The member needs no restart, because its next connection loads the new certificate files.
-  authority_->Issue("b-dials", "member", "IP:127.0.0.1", 13);
+  authority_.Issue("b-dials", "member", "IP:127.0.0.1", 13);
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
 TEST_F(PeerTlsTest, OnlyAllowedCommonNamesAreAccepted) {
-  authority_->Issue("b-dials", "stranger", "IP:127.0.0.1", 12);
-  a_options_ = Options("a", "a");
+  authority_.Issue("b-dials", "stranger", "IP:127.0.0.1", 12);
   a_options_.server_tls->allowed_common_names = {"member"};
   a_options_.client_tls.allowed_common_names = {"member"};
-  b_options_ = Options("b", "b-dials");
   Run(true);
-  authority_->Issue("b-dials", "member", "IP:127.0.0.1", 13);
+  authority_.Issue("b-dials", "member", "IP:127.0.0.1", 13);
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
 TEST_F(PeerTlsTest, ClientCertificateMustMatchTheClientAddress) {
-  authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
-  a_options_ = Options("a", "a");
-  b_options_ = Options("b", "b-dials");
+  authority_.Issue("b-dials", "member", "IP:192.0.2.1", 12);
   Run(true);
   // A DNS name that resolves to the client's address is also accepted.
-  authority_->Issue("b-dials", "member", "IP:192.0.2.1,DNS:localhost", 13);
+  authority_.Issue("b-dials", "member", "IP:192.0.2.1,DNS:localhost", 13);
   EXPECT_TRUE(AllConnected({a_.get(), b_.get()}));
 }
 
 TEST_F(PeerTlsTest, ClientAddressCheckCanBeDisabled) {
-  authority_->Issue("b-dials", "member", "IP:192.0.2.1", 12);
-  a_options_ = Options("a", "a");
+  authority_.Issue("b-dials", "member", "IP:192.0.2.1", 12);
   a_options_.check_client_san = false;
-  b_options_ = Options("b", "b-dials");
   Run(false);
 }
 
 TEST_F(PeerTlsTest, NameWithAZeroByteMatchesNoAddress) {
   // The only subject alternative name is DNS:"localhost\0.x".
-  authority_->Issue("b-dials", "member", "DER:300e820c6c6f63616c686f7374002e78", 12);
-  a_options_ = Options("a", "a");
-  b_options_ = Options("b", "b-dials");
+  authority_.Issue("b-dials", "member", "DER:300e820c6c6f63616c686f7374002e78", 12);
   Run(true);
 }
 
 TEST_F(PeerTlsTest, IntermediateCaIsATrustAnchorInBothDirections) {
   // Creating the intermediate CA overwrites the trusted CA file. The members then trust only the
   // intermediate CA, and not the root CA that issued it.
-  testing::Authority middle(dir_, authority_.get(), {{"middle"}});
+  testing::Authority middle(dir_, &authority_, {{"middle"}});
   middle.Issue("a", "member", "IP:127.0.0.1", 20);
   a_options_ = b_options_ = Options("a", "a");
   Run(false);
@@ -154,7 +141,7 @@ TEST_F(PeerTlsTest, DialErrorExplainsWhyTheServerWasRejected) {
   a_options_.client_tls.server_name = "elsewhere";
   EXPECT_NE(error().find("valid for 127.0.0.1, not elsewhere (subject CN=member"),
             std::string::npos);
-  a_options_.client_tls.crl_file = authority_->Revoke(10);
+  a_options_.client_tls.crl_file = authority_.Revoke(10);
   EXPECT_NE(error().find("serial 0a revoked"), std::string::npos);
 }
 
@@ -188,7 +175,7 @@ TEST_F(PeerTlsTest, RejectedCertificatesAreRetriedWithBackoff) {
 }
 
 TEST_F(PeerTlsTest, MembersTalkOverUnixSocketsWithTls) {
-  authority_->Issue("a", "member", "DNS:localhost,DNS:m2", 20);
+  authority_.Issue("a", "member", "DNS:localhost,DNS:m2", 20);
   a_options_ = b_options_ = Options("a", "a");
   a_options_.listen_urls = {"unixs://" + dir_ + "/socket"};
   b_options_.listen_urls = {"unixs:" + dir_ + "/m2:2380"};
@@ -200,7 +187,6 @@ TEST_F(PeerTlsTest, MembersTalkOverUnixSocketsWithTls) {
 }
 
 TEST_F(PeerTlsTest, SystemCasAreTrustedIfNoCaFileIsSet) {
-  b_options_ = Options("b", "b-dials");
   b_options_.server_tls->client_auth = false;
   b_options_.server_tls->ca_file = "";
   b_ = std::make_unique<Node>(2, b_options_);
@@ -209,7 +195,7 @@ TEST_F(PeerTlsTest, SystemCasAreTrustedIfNoCaFileIsSet) {
     return CallUrl(b_->url(), {.path = "/raft/probing"}, {}, seconds(20)).ok();
   };
   EXPECT_FALSE(call());
-  ASSERT_EQ(::setenv("SSL_CERT_FILE", authority_->ca_file().c_str(), 1), 0);
+  ASSERT_EQ(::setenv("SSL_CERT_FILE", authority_.ca_file().c_str(), 1), 0);
   EXPECT_TRUE(call());
   ::unsetenv("SSL_CERT_FILE");
 }
