@@ -54,6 +54,11 @@ class ClusterTest : public ::testing::Test {
       Open(i);
     }
   }
+  // Like StartCluster(), but also waits until there is a leader and all members are ready.
+  void StartReadyCluster(int count) {
+    StartCluster(count);
+    ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  }
   // Creates the options and fakes for member i without starting it.
   Node& NewNode(int i) {
     auto node = std::make_unique<Node>();

@@ -285,6 +285,7 @@ class WatchSink : public watch::StreamSink {
 class DiskClusterTest : public ::testing::Test {
  protected:
   static constexpr std::chrono::milliseconds kStep{100};
+  static constexpr char kAddedUrl[] = "http://127.0.0.1:9999";
 
   struct Node : ReplySink, testing::SteppedMember {
     ~Node() override { server.reset(); }
@@ -306,11 +307,7 @@ class DiskClusterTest : public ::testing::Test {
       nodes_.push_back(std::make_unique<Node>());
     }
   }
-  void TearDown() override {
-    for (const auto& node : nodes_) {
-      Stop(*node);
-    }
-  }
+  void TearDown() override { StopAll(); }
 
   // Opens and starts member i. Returns the error if opening fails.
   Status TryStart(size_t i) {
@@ -339,6 +336,23 @@ class DiskClusterTest : public ::testing::Test {
     node.Stop();
     node.links.reset();
   }
+  void StopAll() {
+    for (const auto& node : nodes_) {
+      Stop(*node);
+    }
+  }
+  void Restart(size_t i) {
+    Stop(*nodes_[i]);
+    Start(i);
+  }
+  // Cuts the power of member i, and starts it with what survives. Returns the error of opening.
+  Status RestartAfterPowerLoss(size_t i, sim::Survival survival, uint64_t seed) {
+    nodes_[i]->disk.PowerOff();
+    Stop(*nodes_[i]);
+    SeededRandom random(seed);
+    nodes_[i]->disk.PowerOn(survival, random);
+    return TryStart(i);
+  }
   // Runs all members and the network until they are idle, without advancing the clock.
   void Run() {
     const auto step = [](const auto& node) { return node->Step(); };
@@ -366,6 +380,8 @@ class DiskClusterTest : public ::testing::Test {
     }
     return std::nullopt;
   }
+  // Returns the number of the nth member after the leader.
+  size_t Follower(size_t n = 1) { return (*Leader() + n) % nodes_.size(); }
 
   // Submits a request to member i and returns the reply.
   Reply Do(size_t i, RequestKind kind, const std::string& bytes) {
@@ -390,6 +406,14 @@ class DiskClusterTest : public ::testing::Test {
   }
   void Put(size_t i, const std::string& key, const std::string& value, int64_t lease = 0) {
     ASSERT_EQ(Do(i, RequestKind::kPut, PutBytes(key, value, lease)).error, Error::kOk);
+  }
+  // Asks member i to add a member with the peer URL kAddedUrl.
+  Error AddMember(size_t i, bool is_learner) {
+    const uint64_t call = next_call_++;
+    At(i).ChangeMembers(
+        {.kind = MemberChange::Kind::kAdd, .peer_urls = {kAddedUrl}, .is_learner = is_learner},
+        {nodes_[i].get(), call});
+    return Await(i, call).error;
   }
   HashKvResult HashKv(size_t i) {
     const uint64_t call = next_call_++;

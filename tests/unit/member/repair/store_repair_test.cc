@@ -10,6 +10,7 @@
 #include "member/datadir/data_dir.h"
 #include "proto/mainstay/peer.pb.h"
 #include "store/mvcc/entries.h"
+#include "tests/support/metric_value.h"
 #include "tests/unit/member/install_harness.h"
 
 namespace mainstay::member {
@@ -26,7 +27,6 @@ class StoreRepairTest : public DiskClusterTest {
     }
     Pass(seconds(5));
   }
-  size_t Follower(size_t n = 1) { return (*Leader() + n) % nodes_.size(); }
   static std::string StoreDir(size_t) { return "/data/member/store"; }
 
   // Stops member i, calls `change` to edit the member's store on disk, and restarts the member.
@@ -73,10 +73,7 @@ class StoreRepairTest : public DiskClusterTest {
     ExpectEqual();
   }
   double Metric(size_t i, const std::string& name) {
-    const std::string page = nodes_[i]->metrics->RenderText();
-    const size_t at = page.find("\n" + name + " ");
-    EXPECT_NE(at, std::string::npos) << name;
-    return at == std::string::npos ? -1 : std::stod(page.substr(at + name.size() + 2));
+    return MetricValue(*nodes_[i]->metrics, name);
   }
   Error Disarm(size_t i) {
     const std::string request =
@@ -152,8 +149,7 @@ TEST_F(StoreRepairTest, DivergedFollowerRejectsClientsUntilItIsRepaired) {
   Pass(seconds(3));
   ExpectHealthy();
   // The repaired member stays healthy after a restart.
-  Stop(*nodes_[bad]);
-  Start(bad);
+  Restart(bad);
   Pass(seconds(5));
   ExpectHealthy();
   EXPECT_TRUE(nodes_[bad]->disk.Exists("/data/member/store"));
@@ -338,20 +334,13 @@ TEST_F(StoreRepairTest, DamagedStoreIsReplacedAtStartup) {
   // Change the cluster while member `bad` still waits for a replacement of its damaged store. First
   // add a learner. Then cut off the healthy follower and put a key, which can commit only if `bad`
   // acknowledges it.
-  MemberChange add;
-  add.kind = MemberChange::Kind::kAdd;
-  add.peer_urls = {"http://127.0.0.1:9999"};
-  add.is_learner = true;
-  const uint64_t call = next_call_++;
   const size_t leader = *Leader();
-  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
-  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  ASSERT_EQ(AddMember(leader, /*is_learner=*/true), Error::kOk);
   net_.Cut(Id(3 - bad - leader));
   Put(leader, "meanwhile", "v");
   net_.Heal();
   // Restart the member before it has received a new store.
-  Stop(*nodes_[bad]);
-  Start(bad);
+  Restart(bad);
   Pass(seconds(3));
   EXPECT_TRUE(Faulty(bad));
   net_.pause_snapshots = false;
@@ -466,8 +455,7 @@ TEST_F(StoreRepairTest, StoreIsRebuiltFromTheWalIfNoMemberCanSendOne) {
   for (const char* purpose : {"to read the whole WAL", "to apply it to an empty store"}) {
     Pass(seconds(8));
     ASSERT_TRUE(IsRestartNeeded(std::exchange(nodes_[bad]->fatal, {}))) << purpose;
-    Stop(*nodes_[bad]);
-    Start(bad);
+    Restart(bad);
   }
   Pass(seconds(5));
   ExpectHealthy();
@@ -500,19 +488,12 @@ TEST_F(StoreRepairTest, PowerLossAtEveryStepOfAReplacement) {
       steps = disk.steps() - first;
       ASSERT_GT(steps, 10u);
     }
-    disk.PowerOff();
-    Stop(*nodes_[bad]);
-    SeededRandom random(step);
-    disk.PowerOn(sim::Survival::kRandom, random);
-    const Status started = TryStart(bad);
-    ASSERT_TRUE(started.ok()) << started;
+    ASSERT_EQ(RestartAfterPowerLoss(bad, sim::Survival::kRandom, step), Status());
     Pass(seconds(5));
     Put(bad, "after", "x");
     Pass(seconds(1));
     ExpectHealthy();
-    for (const auto& node : nodes_) {
-      Stop(*node);
-    }
+    StopAll();
     if (HasFailure()) {
       return;
     }

@@ -19,8 +19,6 @@ class InstallTest : public DiskClusterTest {
   void Grant(size_t i, int64_t id) {
     ASSERT_EQ(Do(i, RequestKind::kLeaseGrant, GrantBytes(id, 3600)).error, Error::kOk);
   }
-  // Returns the number of a member that is not the leader.
-  size_t Follower() { return (*Leader() + 1) % nodes_.size(); }
   // Disconnects the member `lagging`. Then writes until the other members have discarded the Raft
   // entries that the disconnected member needs.
   void LeaveBehind(size_t lagging, int puts = 100) {
@@ -106,9 +104,7 @@ TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
 
   At(lagging).hub().CloseStream(*stream);
   Run();
-  for (const auto& node : nodes_) {
-    Stop(*node);
-  }
+  StopAll();
   StartAll();
   EXPECT_EQ(At(lagging).View().revision(), revision);
   ExpectEqual();
@@ -146,8 +142,7 @@ TEST_F(InstallTest, RepeatedSnapshotsOverlapWithDefragmentation) {
     ExpectEqual();
   }
   EXPECT_GE(net_.snapshots(), 3);
-  Stop(*nodes_[lagging]);
-  Start(lagging);
+  Restart(lagging);
   Pass(seconds(5));
   ExpectEqual();
 }
@@ -161,13 +156,7 @@ TEST_F(InstallTest, SnapshotIncludesMembershipChanges) {
   net_.Cut(Id(lagging));
   Pass(seconds(5));
   const size_t leader = *Leader();
-  MemberChange add;
-  add.kind = MemberChange::Kind::kAdd;
-  add.peer_urls = {"http://127.0.0.1:9999"};
-  add.is_learner = true;
-  const uint64_t call = next_call_++;
-  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
-  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  ASSERT_EQ(AddMember(leader, /*is_learner=*/true), Error::kOk);
   EXPECT_EQ(At(leader).Members()->members.size(), 4u);
   LeaveBehind(lagging);
   EXPECT_EQ(At(lagging).Members()->members.size(), 3u);
@@ -194,16 +183,11 @@ TEST_F(InstallTest, NewMemberGetsASnapshotThatListsIt) {
     // Adding a member succeeds only if the voters respond to the leader's health probes.
     net_.responding.insert(voter);
   }
-  MemberChange add;
-  add.kind = MemberChange::Kind::kAdd;
-  add.peer_urls = {"http://127.0.0.1:9999"};
-  const uint64_t call = next_call_++;
-  At(leader).ChangeMembers(std::move(add), {nodes_[leader].get(), call});
-  ASSERT_EQ(Await(leader, call).error, Error::kOk);
+  ASSERT_EQ(AddMember(leader, /*is_learner=*/false), Error::kOk);
   JoinedCluster join{At(leader).Header().cluster_id, MemberId(0), {}};
   for (const auto& [id, member] : At(leader).Members()->members) {
     join.members.push_back({id, member.peer_urls});
-    if (member.peer_urls.front() == "http://127.0.0.1:9999") {
+    if (member.peer_urls.front() == kAddedUrl) {
       join.self = id;
     }
   }
@@ -444,19 +428,12 @@ TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {
         disk.PowerOffAt(first + step);
         Pass(seconds(2));
       }
-      disk.PowerOff();
-      Stop(*nodes_[lagging]);
-      SeededRandom random(step);
-      disk.PowerOn(survival, random);
-      const Status started = TryStart(lagging);
-      ASSERT_TRUE(started.ok()) << started;
+      ASSERT_EQ(RestartAfterPowerLoss(lagging, survival, step), Status());
       Pass(seconds(5));
       Put(lagging, "after", "x");
       Pass(seconds(1));
       ExpectEqual();
-      for (const auto& node : nodes_) {
-        Stop(*node);
-      }
+      StopAll();
       if (HasFailure()) {
         return;
       }

@@ -11,10 +11,7 @@ using std::chrono::seconds;
 
 class AbandonedRequestTest : public ClusterTest, public ::testing::WithParamInterface<bool> {
  protected:
-  void SetUp() override {
-    StartCluster(3);
-    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  }
+  void SetUp() override { StartReadyCluster(3); }
   bool leaves() const { return GetParam(); }
   Responder ToClient() { return {&sink_, next_call_++, &abandoned_}; }
   void StartOlderPut(int i) {

@@ -13,10 +13,7 @@ using std::chrono::seconds;
 
 class ClusterConsistencyTest : public ClusterTest {
  protected:
-  void StartThree() {
-    StartCluster(3);
-    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  }
+  void SetUp() override { StartReadyCluster(3); }
   uint32_t HashOf(int i) {
     const Reply reply = Await(Begin([&](Responder to) { At(i).HashKv(0, std::move(to)); }));
     EXPECT_EQ(reply.error, Error::kOk);
@@ -32,7 +29,6 @@ class ClusterConsistencyTest : public ClusterTest {
 // A transaction that fails must write nothing on any member. In etcd-io/etcd#18667, a transaction
 // failed on the member that received it, but the other members applied its put.
 TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
-  StartThree();
   for (int i = 0; i < 12; ++i) {
     ASSERT_EQ(Put(1, "k", std::to_string(i)).error, Error::kOk);
   }
@@ -59,7 +55,6 @@ TEST_F(ClusterConsistencyTest, FailedTxnWritesOnNoMember) {
 }
 
 TEST_F(ClusterConsistencyTest, EveryWriteHasARevisionOfItsOwn) {
-  StartThree();
   constexpr int kWrites = 600;
   const int64_t before = At(1).View().revision();
   std::vector<uint64_t> calls;
@@ -79,7 +74,6 @@ TEST_F(ClusterConsistencyTest, EveryWriteHasARevisionOfItsOwn) {
 }
 
 TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart) {
-  StartThree();
   const int64_t ids[] = {-1, std::numeric_limits<int64_t>::min()};
   for (const int64_t id : ids) {
     ASSERT_EQ(Grant(2, 600, id).error, Error::kOk);

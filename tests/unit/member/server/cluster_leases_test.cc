@@ -10,11 +10,7 @@ using std::chrono::seconds;
 
 class ClusterLeasesTest : public ClusterTest {
  protected:
-  void SetUp() override {
-    StartCluster(3);
-    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  }
-  Error ErrorOf(const Reply& reply) { return reply.error; }
+  void SetUp() override { StartReadyCluster(3); }
   int64_t Renew(int i, int64_t id) {
     const Reply reply = Await(StartRenew(i, id));
     EXPECT_EQ(reply.error, Error::kOk);

@@ -17,8 +17,7 @@ using Kind = MemberChange::Kind;
 class ClusterMembersTest : public ClusterTest {
  protected:
   void StartThreeHealthy() {
-    StartCluster(3);
-    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+    StartReadyCluster(3);
     Pass(seconds(6));  // A peer counts as healthy after it has been connected for 5 seconds.
   }
   Reply Add(int via, int url, bool is_learner = false) {
@@ -67,8 +66,7 @@ TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
 }
 
 TEST_F(ClusterMembersTest, AddIsRejectedIfItEndangersTheQuorum) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   // Adding a member is rejected at first, because peers count as healthy only after they have been
   // connected for 5 seconds.
   EXPECT_EQ(Add(1, 4).error, Error::kUnhealthy);
@@ -85,8 +83,7 @@ TEST_F(ClusterMembersTest, AddIsRejectedIfItEndangersTheQuorum) {
 }
 
 TEST_F(ClusterMembersTest, OneMemberMayAlwaysBecomeTwo) {
-  StartCluster(1);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(1);
   const Reply added = Add(1, 2);
   ASSERT_EQ(added.error, Error::kOk);
   Join(2, ChangedBy(added));
@@ -411,8 +408,7 @@ class PeerCallsTest : public ClusterMembersTest {
 };
 
 TEST_F(PeerCallsTest, ResponsesMatchEtcd) {
-  StartCluster(1);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(1);
   Pass(seconds(1));
   struct Case {
     transport::Call call;

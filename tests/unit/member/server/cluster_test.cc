@@ -14,8 +14,7 @@ TEST_F(ClusterTest, FirstLeaderComesWithoutAnElectionTimeout) {
 }
 
 TEST_F(ClusterTest, EveryMemberServesWritesAndLinearizableReads) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   for (int i = 1; i <= 3; ++i) {
     const std::string value = "by " + std::to_string(i);
     EXPECT_EQ(Put(i, "k", value).error, Error::kOk);
@@ -28,8 +27,7 @@ TEST_F(ClusterTest, EveryMemberServesWritesAndLinearizableReads) {
 }
 
 TEST_F(ClusterTest, IsolatedMemberFailsWithNoLeaderButServesStaleReads) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   EXPECT_EQ(Put(1, "k", "v").error, Error::kOk);
   Pass(seconds(1));
   network_.Isolate(IdOf(1));
@@ -46,8 +44,7 @@ TEST_F(ClusterTest, IsolatedMemberFailsWithNoLeaderButServesStaleReads) {
 }
 
 TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   for (int times = 1; times <= 2; ++times) {
     network_.Isolate(IdOf(1));
     Pass(seconds(10));
@@ -60,8 +57,7 @@ TEST_F(ClusterTest, IsolatedMemberDrainsItsClientsOncePerOutage) {
 }
 
 TEST_F(ClusterTest, RequestsThatWereLostWithALeaderSucceedWithTheNext) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   const int old = Leader();
   const int follower = Follower();
   const int64_t before = At(follower).View().revision();
@@ -78,8 +74,7 @@ TEST_F(ClusterTest, RequestsThatWereLostWithALeaderSucceedWithTheNext) {
 }
 
 TEST_F(ClusterTest, MoveLeaderValidatesTheTransferee) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   const int old = Leader();
   const int next = Follower();
   const auto move = [&](int via, MemberId to) {
@@ -95,8 +90,7 @@ TEST_F(ClusterTest, MoveLeaderValidatesTheTransferee) {
 }
 
 TEST_F(ClusterTest, FailedTransferTimesOutAndTheLeaderKeepsServing) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   const int leader = Leader();
   const int frozen = Follower();
   Freeze(frozen);
@@ -114,8 +108,7 @@ TEST_F(ClusterTest, FailedTransferTimesOutAndTheLeaderKeepsServing) {
 
 // All members receive writes during a leadership transfer. Each write must be applied exactly once.
 TEST_F(ClusterTest, NoWriteIsLostWhenTheLeaderHandsOver) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   const int old = Leader();
   int handed_over = 0;
   std::vector<uint64_t> writes;
@@ -147,8 +140,7 @@ TEST_F(ClusterTest, HandOverSucceedsImmediatelyInASingleMemberCluster) {
 }
 
 TEST_F(ClusterTest, MembersAgreeOnTheLowestVersionThatTheyKnow) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   Pass(seconds(1));
   for (int i = 1; i <= 3; ++i) {
     EXPECT_EQ(At(i).GetStatus().cluster_version, "3.7.0");
@@ -172,8 +164,7 @@ TEST_F(ClusterTest, VersionWaitsForAMissingMemberAndRisesWhenItComes) {
 }
 
 TEST_F(ClusterTest, LeaderWithAHungDiskIsReplacedAndReportsTheStall) {
-  StartCluster(3);
-  ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0 && AllReady(); }));
+  StartReadyCluster(3);
   const int old = Leader();
   nodes_.at(old)->executor.Hang("wal");
   const uint64_t write = StartPut(old, "k", "v");

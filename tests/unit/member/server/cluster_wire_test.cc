@@ -10,10 +10,7 @@ namespace {
 
 class ClusterWireTest : public ClusterTest {
  protected:
-  void SetUp() override {
-    StartCluster(3);
-    ASSERT_TRUE(PassUntil(std::chrono::seconds(5), [&] { return Leader() != 0 && AllReady(); }));
-  }
+  void SetUp() override { StartReadyCluster(3); }
   static Buffer Bytes(std::string_view hex) { return Buffer::Copy(Unhex(hex).value()); }
   // Returns a Raft entry that contains the hex-encoded protobuf request `hex`. The entry is encoded
   // as an etcd member would encode it, without the fields that only Mainstay adds.
