@@ -182,7 +182,6 @@ class TestSink : public StreamSink {
     EXPECT_EQ(response.SerializeAsString(), bytes);
     sizes.push_back(bytes.size());
     unwritten += bytes.size();
-    all_bytes += bytes.size();
     responses.push_back(std::move(response));
   }
   void Fail(Error error) override { failed = error; }
@@ -193,7 +192,6 @@ class TestSink : public StreamSink {
   BufferChain parts;  // The beginning of an incomplete message.
   uint64_t parts_left = 0;
   size_t unwritten = 0;
-  size_t all_bytes = 0;
   Error failed = Error::kOk;
   Error access = Error::kOk;
 };
@@ -263,6 +261,12 @@ class HubFixture : public testing::Test {
     }
   }
   void Put(const std::string& key, const std::string& value = "v") { Write({{key, value}}); }
+  // Puts `key` in `count` revisions.
+  void PutTimes(int count, const std::string& key, const std::string& value = "v") {
+    for (int i = 0; i < count; ++i) {
+      Put(key, value);
+    }
+  }
   void Delete(const std::string& key) { Write({{key, std::nullopt}}); }
   // Runs the watch hub's tasks until they are idle. Also reads all responses of each stream that is
   // not marked as slow.
@@ -288,6 +292,11 @@ class HubFixture : public testing::Test {
     return bytes > 0;
   }
   void Advance(std::chrono::nanoseconds by) { clock_.now += by; }
+  // Advances the clock by `span`, and then calls Run().
+  void RunAfter(std::chrono::nanoseconds span) {
+    Advance(span);
+    Run();
+  }
   // Removes and returns the next response of `stream`. Fails the test if there is none.
   WatchResponse Next(TestStream& stream) {
     if (stream.sink->responses.empty()) {
@@ -300,6 +309,16 @@ class HubFixture : public testing::Test {
   }
   // Returns true if the test has consumed all responses on `stream`.
   bool Quiet(const TestStream& stream) { return stream.sink->responses.empty(); }
+  // Consumes all responses on `stream`, whose events must have the revisions that follow `last`,
+  // one each. Returns the last revision.
+  int64_t ReadEventsAfter(int64_t last, TestStream& stream) {
+    while (!Quiet(stream)) {
+      for (const WatchResponse r = Next(stream); const auto& e : r.events()) {
+        EXPECT_EQ(e.kv().mod_revision(), ++last);
+      }
+    }
+    return last;
+  }
   // Creates a watch, and consumes the response that confirms its creation.
   void CreateOk(TestStream& stream, CreateRequest request) {
     Create(stream, std::move(request));

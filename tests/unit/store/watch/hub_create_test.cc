@@ -146,9 +146,7 @@ TEST_F(HubCreateTest, CancelRespondsOnceAndIgnoresUnknownIds) {
 // A watch that starts below the compact revision gets a "created" response and then a "canceled"
 // response, but no events. The stream stays usable.
 TEST_F(HubCreateTest, BelowCompactedIsCreatedThenCanceled) {
-  for (int i = 0; i < 100; ++i) {
-    Put("k");
-  }
+  PutTimes(100, "k");
   store_.Compact(50);
   TestStream& s = Open();
   Create(s, {.key = "k", .start_revision = 10});
@@ -182,9 +180,7 @@ TEST_F(HubCreateTest, BelowCompactedIsCreatedThenCanceled) {
 // The watch gauges must never be negative, in whatever order watches are created, canceled,
 // compacted and closed.
 TEST_F(HubCreateTest, GaugesNeverGoNegative) {
-  for (int i = 0; i < 100; ++i) {
-    Put("k");
-  }
+  PutTimes(100, "k");
   store_.Compact(50);
   const std::vector<std::string> names = {
       "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_watch_stream_total",

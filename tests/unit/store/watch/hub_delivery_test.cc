@@ -231,8 +231,7 @@ TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
   Run();
   EXPECT_TRUE(Quiet(s));
   store_.set_visible(INT64_MAX);
-  Advance(std::chrono::seconds(1));
-  Run();
+  RunAfter(std::chrono::seconds(1));
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2"));
   Put("k");
   Run();
@@ -335,11 +334,7 @@ TEST_F(HubDeliveryTest, ASlowStreamHoldsBoundedBytesAndLosesNothing) {
     Drain(slow);
     Run();
     ASSERT_FALSE(Quiet(slow));
-    while (!Quiet(slow)) {
-      for (const WatchResponse r = Next(slow); const auto& e : r.events()) {
-        ASSERT_EQ(e.kv().mod_revision(), ++last);
-      }
-    }
+    last = ReadEventsAfter(last, slow);
   }
   Drain(slow);
   Run();
@@ -377,13 +372,11 @@ TEST_F(HubDeliveryTest, DrainWakesTheShardOnlyIfNeeded) {
   Run();
   EXPECT_EQ(wakes_of_drain(), 0) << "the next event will wake the shard anyway";
   EXPECT_LE(hub_->shard_task(0).NextWake(), clock_.now + std::chrono::milliseconds(100));
-  Advance(std::chrono::milliseconds(100));
-  Run();
+  RunAfter(std::chrono::milliseconds(100));
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0) << "nothing followed";
   Put("k");
   Run();
-  Advance(std::chrono::milliseconds(100));
-  Run();
+  RunAfter(std::chrono::milliseconds(100));
   EXPECT_EQ(wakes_of_drain(), 1) << "the client read after a delay";
   Run();
   EXPECT_EQ(Metric("etcd_debugging_mvcc_pending_events_total"), 0);
@@ -415,8 +408,7 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
     drip.sink->unwritten -= 1;
     hub_->OnDrained(drip.id, 1);
     Run();
-    Advance(std::chrono::seconds(1));
-    Run();
+    RunAfter(std::chrono::seconds(1));
   }
   EXPECT_EQ(drip.sink->failed, Error::kTooManyRequests);
   EXPECT_EQ(late.sink->failed, Error::kOk);
@@ -440,8 +432,7 @@ TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
   EXPECT_EQ(second.sink->unwritten, 0U);
   // The first stream never reads, and delays the second one only briefly.
   for (int i = 0; i < 3; ++i) {
-    Advance(std::chrono::seconds(1));
-    Run();
+    RunAfter(std::chrono::seconds(1));
   }
   EXPECT_GT(second.sink->unwritten, 200'000U);
 }
@@ -467,9 +458,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   constexpr size_t kAllMax = 1 << 20;
   constexpr size_t kValue = 100'000;
   Start({.log_bytes_max = 0, .all_streams_bytes_max = kAllMax});
-  for (int i = 0; i < 100; ++i) {
-    Put("k", std::string(kValue, 'x'));
-  }
+  PutTimes(100, "k", std::string(kValue, 'x'));
   TestStream& quick = Open();
   CreateOk(quick, {.key = "k"});
   std::vector<TestStream*> unread;
@@ -494,8 +483,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   for (int i = 0; i < 20; ++i) {
     Put("k", std::string(kValue, 'y'));
     Run();
-    Advance(std::chrono::seconds(1));
-    Run();
+    RunAfter(std::chrono::seconds(1));
   }
   // The server must have ended only a few of the 50 streams. An ended stream keeps its unread data
   // until it is closed. If that data still counted toward the memory limit, the server would go on
@@ -513,13 +501,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   EXPECT_LT(ended, 10U);
   EXPECT_LT(held(), kAllMax);
   EXPECT_EQ(quick.sink->failed, Error::kOk);
-  int64_t last = 101;
-  while (!Quiet(quick)) {
-    for (const WatchResponse r = Next(quick); const auto& e : r.events()) {
-      ASSERT_EQ(e.kv().mod_revision(), ++last);
-    }
-  }
-  EXPECT_EQ(last, 121);
+  EXPECT_EQ(ReadEventsAfter(101, quick), 121);
 }
 
 TEST_F(HubDeliveryTest, ASlowStreamWhoseHistoryIsCompactedIsCanceled) {
@@ -678,14 +660,7 @@ TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
   Run();
   Put("k");
   Run();
-  int64_t last = 1;
-  while (!Quiet(s)) {
-    const WatchResponse r = Next(s);
-    for (const auto& e : r.events()) {
-      EXPECT_EQ(e.kv().mod_revision(), ++last);
-    }
-  }
-  EXPECT_EQ(last, 2003);
+  EXPECT_EQ(ReadEventsAfter(1, s), 2003);
   store_.Compact(2003);
   for (int i = 0; i < 10; ++i) {
     store_.Write({{"k", "v"}});
@@ -702,9 +677,7 @@ TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
 TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolWhileOtherWatchersContinue) {
   FakePool pool;
   Start({.log_bytes_max = 0}, &pool);
-  for (int i = 0; i < 10; ++i) {
-    Put("k");
-  }
+  PutTimes(10, "k");
   TestStream& s = Open();
   TestStream& live = Open();
   CreateOk(live, {.key = "k"});
@@ -713,8 +686,7 @@ TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolWhileOtherWatchersContinue) {
   EXPECT_TRUE(Quiet(s));
   pool.full = false;
   EXPECT_LE(hub_->shard_task(0).NextWake(), clock_.now + std::chrono::milliseconds(10));
-  Advance(std::chrono::milliseconds(10));
-  Run();
+  RunAfter(std::chrono::milliseconds(10));
   ASSERT_EQ(pool.pending.size(), 1U);
   Put("k");
   Run();
@@ -723,13 +695,7 @@ TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolWhileOtherWatchersContinue) {
   while (pool.RunOne()) {
     Run();
   }
-  int64_t last = 1;
-  while (!Quiet(s)) {
-    for (const WatchResponse r = Next(s); const auto& e : r.events()) {
-      EXPECT_EQ(e.kv().mod_revision(), ++last);
-    }
-  }
-  EXPECT_EQ(last, 12);
+  EXPECT_EQ(ReadEventsAfter(1, s), 12);
 }
 
 TEST_F(HubDeliveryTest, HistoryReadMayOutliveItsWatcher) {
@@ -760,8 +726,7 @@ TEST_F(HubDeliveryTest, ReadIsRetriedIfTheStoreIsBehind) {
   CreateOk(s, {.key = "k", .start_revision = 2});
   EXPECT_TRUE(Quiet(s));
   store_.set_visible(INT64_MAX);
-  Advance(std::chrono::milliseconds(10));
-  Run();
+  RunAfter(std::chrono::milliseconds(10));
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2", "PUT k@3"));
 }
 
@@ -774,8 +739,7 @@ TEST_F(HubDeliveryTest, AWatcherContinuesWhenHistoryCanBeReadAgain) {
   CreateOk(s, {.key = "k", .start_revision = 2});
   EXPECT_TRUE(Quiet(s));
   store_.fail = Error::kOk;
-  Advance(std::chrono::seconds(1));
-  Run();
+  RunAfter(std::chrono::seconds(1));
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT k@2", "PUT k@3"));
 }
 
@@ -797,9 +761,7 @@ TEST_F(HubDeliveryTest, UnreadableHistoryEndsTheStream) {
 
 TEST_F(HubDeliveryTest, FarBehindWatcherDoesNotDelayANearlySyncedOne) {
   Start({.log_bytes_max = 0, .chunk_revisions_max = 10});
-  for (int i = 0; i < 5000; ++i) {
-    Put("k");
-  }
+  PutTimes(5000, "k");
   TestStream& far = Open();
   TestStream& near = Open();
   Create(far, {.key = "k", .start_revision = 2});

@@ -77,9 +77,7 @@ TEST_F(HubProgressTest, ManualNeverOvertakesEvents) {
 // (etcd-io/etcd#17507).
 TEST_F(HubProgressTest, RespondsWithoutAnyMatchingEvent) {
   Start({.log_bytes_max = 0});
-  for (int i = 0; i < 3000; ++i) {
-    Put("other");
-  }
+  PutTimes(3000, "other");
   for (const int64_t start : {store_.revision(), int64_t{2}, int64_t{0}}) {
     TestStream& s = Open();
     Create(s, {.key = "quiet", .start_revision = start});
@@ -121,8 +119,7 @@ TEST_F(HubProgressTest, FutureStartRevisionBlocksManualAndPeriodicProgress) {
   Progress(s);
   Run();
   EXPECT_TRUE(Quiet(s));
-  Advance(minutes(2));
-  Run();
+  RunAfter(minutes(2));
   EXPECT_EQ(Next(s).watch_id(), 1) << "periodic notifications are decided per watcher";
   EXPECT_TRUE(Quiet(s));
   Put("x");
@@ -134,8 +131,7 @@ TEST_F(HubProgressTest, FutureStartRevisionBlocksManualAndPeriodicProgress) {
   const WatchResponse r = Next(s);
   EXPECT_EQ(r.watch_id(), -1);
   EXPECT_EQ(r.header().revision(), 4);
-  Advance(minutes(2));
-  Run();
+  RunAfter(minutes(2));
   EXPECT_EQ(Next(s).watch_id() + Next(s).watch_id(), 1);
 }
 
@@ -191,9 +187,7 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
 // A stream must still respond to progress requests after one of its watches was canceled because of
 // a compaction. etcd stops responding in this case.
 TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
-  for (int i = 0; i < 10; ++i) {
-    Put("k");
-  }
+  PutTimes(10, "k");
   store_.Compact(8);
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .start_revision = 3});
@@ -295,8 +289,7 @@ TEST_F(HubFollowUpTest, ABurstEndsWithOneNotificationAndLeavesNoTimer) {
   }
   EXPECT_TRUE(Quiet(s));
   EXPECT_EQ(UntilWake(), milliseconds(2));
-  Advance(milliseconds(2));
-  Run();
+  RunAfter(milliseconds(2));
   ExpectFollowUp(s);
   EXPECT_TRUE(Quiet(s));
   EXPECT_GE(UntilWake(), milliseconds(100));
@@ -337,8 +330,7 @@ TEST_F(HubFollowUpTest, WaitsForAnEventThatIsReadFromTheStore) {
     Run();
   }
   EXPECT_EQ(Next(s).events_size(), 1);
-  Advance(UntilWake());
-  Run();
+  RunAfter(UntilWake());
   ExpectFollowUp(s);
 }
 
@@ -351,8 +343,7 @@ TEST_F(HubFollowUpTest, WaitsWhileTheClientDoesNotRead) {
   EXPECT_EQ(Next(s).events_size(), 1);
   EXPECT_TRUE(Quiet(s));
   Drain(s);
-  Advance(UntilWake());
-  Run();
+  RunAfter(UntilWake());
   ExpectFollowUp(s);
 }
 
@@ -362,12 +353,10 @@ TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   CreateOk(s, {.key = "k", .progress_notify = true});
   CreateOk(s, {.key = "k"});
   Put("x");
-  Advance(minutes(10) - milliseconds(1));
-  Run();
+  RunAfter(minutes(10) - milliseconds(1));
   EXPECT_TRUE(Quiet(s));
   // Advance one more minute, because random jitter can add up to 10% to the ten-minute interval.
-  Advance(minutes(1) + milliseconds(1));
-  Run();
+  RunAfter(minutes(1) + milliseconds(1));
   const WatchResponse r = Next(s);
   EXPECT_TRUE(IsProgress(r));
   EXPECT_EQ(r.watch_id(), 0);
@@ -382,11 +371,9 @@ TEST_F(HubProgressTest, PeriodicIsSkippedAfterEventsSinceTheLastTick) {
   Put("k");
   Run();
   EXPECT_EQ(Next(s).events_size(), 1);
-  Advance(minutes(11));
-  Run();
+  RunAfter(minutes(11));
   EXPECT_TRUE(Quiet(s));
-  Advance(minutes(11));
-  Run();
+  RunAfter(minutes(11));
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
@@ -416,11 +403,9 @@ TEST_F(HubProgressTest, ZeroIntervalIsTenMinutes) {
   Start({.progress_interval = milliseconds(0)});
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .progress_notify = true});
-  Advance(minutes(10) - milliseconds(1));
-  Run();
+  RunAfter(minutes(10) - milliseconds(1));
   EXPECT_TRUE(Quiet(s));
-  Advance(minutes(1) + milliseconds(1));
-  Run();
+  RunAfter(minutes(1) + milliseconds(1));
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
@@ -428,12 +413,10 @@ TEST_F(HubProgressTest, IntervalHasAFloor) {
   Start({.progress_interval = milliseconds(1)});
   TestStream& s = Open();
   CreateOk(s, {.key = "k", .progress_notify = true});
-  Advance(milliseconds(99));
-  Run();
+  RunAfter(milliseconds(99));
   EXPECT_TRUE(Quiet(s));
   EXPECT_GE(hub_->shard_task(0).NextWake(), clock_.now + milliseconds(1));
-  Advance(milliseconds(12));
-  Run();
+  RunAfter(milliseconds(12));
   EXPECT_TRUE(IsProgress(Next(s)));
 }
 
