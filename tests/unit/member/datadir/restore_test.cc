@@ -11,9 +11,9 @@
 #include "member/datadir/lineage_file.h"
 #include "member/server/server.h"
 #include "store/membership/member.h"
-#include "store/snapshot/bolt_writer.h"
 #include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
+#include "tests/support/bolt_database.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/large_wal.h"
@@ -42,8 +42,6 @@ class RestoreTest : public ::testing::Test {
   void WriteSnapshotFile() {
     const auto file = files_.Open(root_ + "/snap.db", OpenMode::kCreate);
     ASSERT_TRUE(file.ok());
-    std::string pages;
-    snapshot::BoltWriter writer(&pages);
     const auto revision = [](uint64_t main, bool tombstone = false) {
       std::string key;
       AppendBE64(&key, main);
@@ -51,19 +49,13 @@ class RestoreTest : public ::testing::Test {
       AppendBE64(&key, 0);
       return tombstone ? key + "t" : key;
     };
-    writer.BeginBucket("key");
-    writer.Add(revision(2), *Unhex("0a03666f6f1002180220012a03626172"));
-    writer.Add(revision(3), *Unhex("0a016b1003180320012a0176"));
-    writer.Add(revision(4, true), *Unhex("0a03666f6f"));
-    writer.EndBucket();
-    writer.BeginBucket("members");
-    writer.Add("1", R"({"id":1,"peerURLs":["http://a:1"],"name":"old"})");
-    writer.EndBucket();
-    writer.BeginBucket("meta");
-    writer.Add("confState", R"({"voters":[1]})");
-    writer.EndBucket();
-    const std::string first = snapshot::BoltWriter::MetaPages(writer.Finish());
-    ASSERT_TRUE((*file)->WriteAt(0, first + pages).ok());
+    snapshot::Tree buckets;
+    buckets["key"] = {{revision(2), *Unhex("0a03666f6f1002180220012a03626172")},
+                      {revision(3), *Unhex("0a016b1003180320012a0176")},
+                      {revision(4, true), *Unhex("0a03666f6f")}};
+    buckets["members"]["1"] = R"({"id":1,"peerURLs":["http://a:1"],"name":"old"})";
+    buckets["meta"]["confState"] = R"({"voters":[1]})";
+    ASSERT_TRUE((*file)->WriteAt(0, snapshot::BoltDatabase(buckets)).ok());
   }
   Status Restore() { return RestoreMember(files_, OpenStore, options_); }
   std::string RestoreError() { return std::string(Message(Restore())); }

@@ -3,40 +3,18 @@
 #include <gtest/gtest.h>
 
 #include <cstring>
-#include <map>
 
 #include "base/env/random.h"
 #include "store/snapshot/bolt_format.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/bolt_writer.h"
 #include "tests/sim/disk.h"
+#include "tests/support/bolt_database.h"
 
 namespace mainstay::snapshot {
 namespace {
 
-using Tree = std::map<std::string, std::map<std::string, std::string>>;
-
 constexpr char kPath[] = "/snap/db";
-
-BoltWriter::Layout Add(BoltWriter& writer, const Tree& tree) {
-  for (const auto& [name, pairs] : tree) {
-    writer.BeginBucket(name);
-    for (const auto& [key, value] : pairs) {
-      writer.Add(key, value);
-    }
-    writer.EndBucket();
-  }
-  return writer.Finish();
-}
-
-std::string Write(const Tree& tree) {
-  std::string pages;
-  BoltWriter writer(&pages);
-  const BoltWriter::Layout layout = Add(writer, tree);
-  std::string database = BoltWriter::MetaPages(layout) + pages;
-  EXPECT_EQ(database.size(), layout.bytes());
-  return database;
-}
 
 StatusOr<Tree> Read(const std::string& database) {
   sim::Disk disk;
@@ -84,7 +62,7 @@ TEST(BoltTest, RoundTripsRandomDatabases) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     SCOPED_TRACE(seed);
     const Tree tree = RandomTree(seed);
-    const StatusOr<Tree> read = Read(Write(tree));
+    const StatusOr<Tree> read = Read(BoltDatabase(tree));
     ASSERT_TRUE(read.ok()) << read.status().ToString();
     EXPECT_TRUE(*read == tree);
   }
@@ -95,7 +73,7 @@ TEST(BoltTest, MoreBucketsThanFitInOnePageRoundTrip) {
   for (int i = 0; i < 300; ++i) {
     tree["bucket " + std::to_string(i)]["key"] = std::to_string(i);
   }
-  EXPECT_TRUE(Read(Write(tree)).value() == tree);
+  EXPECT_TRUE(Read(BoltDatabase(tree)).value() == tree);
 }
 
 TEST(BoltTest, ABranchWithoutChildrenIsDamageAndNotAnEmptyBucket) {
@@ -103,7 +81,7 @@ TEST(BoltTest, ABranchWithoutChildrenIsDamageAndNotAnEmptyBucket) {
   for (int i = 0; i < 10; ++i) {
     tree["key"][std::to_string(i)] = std::string(1000, 'v');
   }
-  std::string database = Write(tree);
+  std::string database = BoltDatabase(tree);
   // A page header has the flags at offset 8, where 1 means a branch, and the count at offset 10.
   size_t page = 2 * 4096;
   while (database.at(page + 8) != 1) {
@@ -115,7 +93,7 @@ TEST(BoltTest, ABranchWithoutChildrenIsDamageAndNotAnEmptyBucket) {
 
 TEST(BoltTest, AFileThatShrinksWhileItIsReadIsDamaged) {
   sim::Disk disk;
-  disk.SetContent(kPath, Write({{"key", {{"a", "b"}}}}));
+  disk.SetContent(kPath, BoltDatabase({{"key", {{"a", "b"}}}}));
   const std::unique_ptr<File> file = disk.Open(kPath, OpenMode::kReadWrite).value();
   BoltReader reader = BoltReader::Open(*file).value();
   ASSERT_EQ(file->Truncate(2 * 4096 + 100), Status());
@@ -132,7 +110,7 @@ TEST(BoltTest, TheLayoutIsKnownWithoutValues) {
     const Tree tree = RandomTree(seed);
     std::string pages;
     BoltWriter writer(&pages);
-    const BoltWriter::Layout made = Add(writer, tree);
+    const BoltWriter::Layout made = WriteTree(writer, tree);
     BoltWriter measuring;
     for (const auto& [name, pairs] : tree) {
       measuring.BeginBucket(name);
@@ -154,7 +132,7 @@ TEST(BoltTest, BranchPagesAreWrittenEarlyAndHaveAtLeastTwoChildren) {
   Tree tree;
   for (int count = 1; count <= 70; ++count) {
     tree["key"][std::to_string(100 + count) + std::string(1500, 'k')] = std::string(2500, 'v');
-    const std::string database = Write(tree);
+    const std::string database = BoltDatabase(tree);
     ASSERT_TRUE(Read(database).value() == tree) << count;
     size_t first_branch = database.size();
     for (size_t at = 2 * kPageBytes; at < database.size(); at += kPageBytes) {
@@ -173,21 +151,22 @@ TEST(BoltTest, LittleSpaceIsWastedForAnyValueSize) {
     for (int i = 1000; i < 2000; ++i) {
       tree["key"][std::to_string(i)] = std::string(bytes, 'v');
     }
-    EXPECT_LT(Write(tree).size(), 1080 * (kElementBytes + 4 + bytes) + 5 * kPageBytes) << bytes;
+    EXPECT_LT(BoltDatabase(tree).size(), 1080 * (kElementBytes + 4 + bytes) + 5 * kPageBytes)
+        << bytes;
   }
 }
 
 TEST(BoltTest, EqualContentHasEqualBytes) {
-  EXPECT_EQ(Write(RandomTree(3)), Write(RandomTree(3)));
+  EXPECT_EQ(BoltDatabase(RandomTree(3)), BoltDatabase(RandomTree(3)));
 }
 
 TEST(BoltTest, EmptyBucketsArePreserved) {
   const Tree tree = {{"a", {}}, {"b", {}}};
-  EXPECT_EQ(Read(Write(tree)).value(), tree);
+  EXPECT_EQ(Read(BoltDatabase(tree)).value(), tree);
 }
 
 TEST(BoltTest, TruncatedFileIsRejected) {
-  const std::string database = Write(RandomTree(4));
+  const std::string database = BoltDatabase(RandomTree(4));
   for (size_t cut = 0; cut < database.size(); cut += 997) {
     EXPECT_FALSE(Read(database.substr(0, cut)).ok()) << cut;
   }
@@ -197,11 +176,11 @@ TEST(BoltTest, TruncatedFileIsRejected) {
 TEST(BoltTest, EitherMetaPageIsEnough) {
   const Tree tree = RandomTree(5);
   for (const size_t page : {size_t{0}, size_t{1}}) {
-    std::string database = Write(tree);
+    std::string database = BoltDatabase(tree);
     std::fill_n(database.begin() + static_cast<ptrdiff_t>(page * kPageBytes), 100, '\0');
     EXPECT_TRUE(Read(database).value() == tree) << page;
   }
-  std::string neither = Write(tree);
+  std::string neither = BoltDatabase(tree);
   std::fill_n(neither.begin(), 2 * kPageBytes, '\0');
   EXPECT_TRUE(absl::IsInvalidArgument(Read(neither).status()));
 }
@@ -209,7 +188,7 @@ TEST(BoltTest, EitherMetaPageIsEnough) {
 TEST(BoltTest, AFlippedBitNeverMakesTheReaderMisbehave) {
   const Tree tree = {{"key", {{"a", "1"}, {"b", std::string(9000, 'x')}, {"c", "3"}}},
                      {"meta", {{"m", "n"}}}};
-  const std::string database = Write(tree);
+  const std::string database = BoltDatabase(tree);
   int rejected = 0;
   for (size_t bit = 0; bit < database.size() * 8; bit += 3) {
     std::string damaged = database;
@@ -221,7 +200,7 @@ TEST(BoltTest, AFlippedBitNeverMakesTheReaderMisbehave) {
 
 // A branch page that lists itself as a child would send a naive reader into an endless loop.
 TEST(BoltTest, CycleIsRejected) {
-  const std::string database = Write(RandomTree(6));
+  const std::string database = BoltDatabase(RandomTree(6));
   int branches = 0;
   for (size_t at = 2 * kPageBytes; at < database.size(); at += kPageBytes) {
     uint16_t flags;

@@ -11,11 +11,11 @@
 #include "base/common/newer_etcd.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
-#include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/entry_stream.h"
 #include "store/snapshot/export.h"
 #include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
+#include "tests/support/bolt_database.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -49,19 +49,7 @@ class ImportTest : public testing::Test {
 
   void WriteSnapshotFile() {
     disk_ = std::make_unique<sim::Disk>();
-    ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-    const std::unique_ptr<File> file = disk_->Open(kImportPath, OpenMode::kCreate).value();
-    std::string pages;
-    BoltWriter writer(&pages);
-    for (const auto& [name, pairs] : buckets_) {
-      writer.BeginBucket(name);
-      for (const auto& [key, value] : pairs) {
-        writer.Add(key, value);
-      }
-      writer.EndBucket();
-    }
-    const std::string first = BoltWriter::MetaPages(writer.Finish());
-    ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
+    disk_->SetContent(kImportPath, BoltDatabase(buckets_));
   }
   StatusOr<Imported> Import(const ImportOptions& options = {}) {
     WriteSnapshotFile();
@@ -99,7 +87,7 @@ class ImportTest : public testing::Test {
     return *to_->Get(nullptr, backend::StateKey(bucket, key), &value) ? value : "none";
   }
 
-  std::map<std::string, std::map<std::string, std::string>> buckets_;
+  Tree buckets_;
   std::unique_ptr<sim::Disk> disk_;
   std::unique_ptr<backend::MemoryBackend> to_;
 };

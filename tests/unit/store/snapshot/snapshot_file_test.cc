@@ -4,12 +4,10 @@
 #include <gtest/gtest.h>
 #include <openssl/sha.h>
 
-#include <map>
-
 #include "base/common/coding.h"
-#include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
+#include "tests/support/bolt_database.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -18,20 +16,14 @@ constexpr char kSnapshotFilePath[] = "/snap/db";
 
 std::string Revision(uint64_t main, uint64_t sub, bool tombstone = false) {
   std::string out;
-  for (int shift = 56; shift >= 0; shift -= 8) {
-    out.push_back(static_cast<char>(main >> shift));
-  }
+  AppendBE64(&out, main);
   out.push_back('_');
-  for (int shift = 56; shift >= 0; shift -= 8) {
-    out.push_back(static_cast<char>(sub >> shift));
-  }
+  AppendBE64(&out, sub);
   return tombstone ? out + "t" : out;
 }
 
 class SnapshotFileTest : public testing::Test {
  protected:
-  using Pairs = std::map<std::string, std::string>;
-
   SnapshotFileTest() {
     buckets_["alarm"];
     buckets_["auth"] = {{"authRevision", std::string("\0\0\0\0\0\0\0\1", 8)}};
@@ -51,46 +43,33 @@ class SnapshotFileTest : public testing::Test {
   }
 
   void Write(bool digest, bool valid_digest = true) {
-    disk_ = std::make_unique<sim::Disk>();
-    ASSERT_TRUE(disk_->MakeDirs("/snap").ok());
-    const std::unique_ptr<File> file = disk_->Open(kSnapshotFilePath, OpenMode::kCreate).value();
-    std::string pages;
-    BoltWriter writer(&pages);
-    for (const auto& [name, pairs] : buckets_) {
-      writer.BeginBucket(name);
-      for (const auto& [key, value] : pairs) {
-        writer.Add(key, value);
-      }
-      writer.EndBucket();
-    }
-    const std::string first = BoltWriter::MetaPages(writer.Finish());
-    ASSERT_TRUE(file->WriteAt(0, first + pages).ok());
+    std::string database = BoltDatabase(buckets_);
     if (digest) {
-      const std::string database = disk_->Content(kSnapshotFilePath);
       std::string sum(SHA256_DIGEST_LENGTH, '\0');
       SHA256(reinterpret_cast<const unsigned char*>(database.data()), database.size(),
              reinterpret_cast<unsigned char*>(sum.data()));
       sum[0] = static_cast<char>(sum[0] ^ (valid_digest ? 0 : 1));
-      ASSERT_TRUE(file->WriteAt(database.size(), sum).ok());
+      database += sum;
     }
+    disk_.SetContent(kSnapshotFilePath, database);
   }
   uint32_t HashAt(int64_t revision) {
-    const auto hash = ReadSnapshotFileHash(*disk_, kSnapshotFilePath, revision);
+    const auto hash = ReadSnapshotFileHash(disk_, kSnapshotFilePath, revision);
     EXPECT_TRUE(hash.ok()) << hash.status().ToString();
     return hash.ok() ? hash->hash : 0;
   }
 
-  std::map<std::string, Pairs> buckets_;
-  std::unique_ptr<sim::Disk> disk_;
+  Tree buckets_;
+  sim::Disk disk_;
 };
 
 TEST_F(SnapshotFileTest, ExampleSnapshotMatchesEtcdutl) {
   Write(true);
-  const std::string bytes = disk_->Content(kSnapshotFilePath);
+  const std::string bytes = disk_.Content(kSnapshotFilePath);
   ASSERT_EQ(bytes.size(), 12320u);
   EXPECT_EQ(Hex(bytes.substr(0x3000)),
             "72ac55ec8d86740cb367c0b43530c9fbcc916f40f6fe257ccf76dbc395ef6d82");
-  const auto status = ReadSnapshotFileStatus(*disk_, kSnapshotFilePath);
+  const auto status = ReadSnapshotFileStatus(disk_, kSnapshotFilePath);
   ASSERT_TRUE(status.ok()) << status.status().ToString();
   EXPECT_EQ(status->hash, 0xf7b22bc9u);
   EXPECT_EQ(status->revision, 4);
@@ -101,7 +80,7 @@ TEST_F(SnapshotFileTest, ExampleSnapshotMatchesEtcdutl) {
   EXPECT_EQ(HashAt(3), 1497393236u);
   EXPECT_EQ(HashAt(4), 718558968u);
   EXPECT_EQ(HashAt(0), 718558968u);
-  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 5).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(disk_, kSnapshotFilePath, 5).status()),
             "mvcc: required revision is a future revision");
 }
 
@@ -111,7 +90,7 @@ TEST_F(SnapshotFileTest, HashRespectsTheCompactionRevision) {
   // even though the file still contains revision 2.
   Write(false);
   EXPECT_EQ(HashAt(0), 1078105330u);
-  EXPECT_EQ(Message(ReadSnapshotFileHash(*disk_, kSnapshotFilePath, 2).status()),
+  EXPECT_EQ(Message(ReadSnapshotFileHash(disk_, kSnapshotFilePath, 2).status()),
             "mvcc: required revision has been compacted");
   buckets_["key"].erase(Revision(2, 0));
   buckets_["meta"]["scheduledCompactRev"] = Revision(4, 0);
@@ -122,7 +101,7 @@ TEST_F(SnapshotFileTest, HashRespectsTheCompactionRevision) {
 
 TEST_F(SnapshotFileTest, WrongDigestIsRejected) {
   Write(true, false);
-  const Status status = ReadSnapshotFileStatus(*disk_, kSnapshotFilePath).status();
+  const Status status = ReadSnapshotFileStatus(disk_, kSnapshotFilePath).status();
   EXPECT_TRUE(absl::IsDataLoss(status));
   EXPECT_NE(status.ToString().find("expected sha256 [115 172 85 236 "), std::string::npos)
       << status.ToString();
@@ -131,7 +110,7 @@ TEST_F(SnapshotFileTest, WrongDigestIsRejected) {
 TEST_F(SnapshotFileTest, InvalidRevisionKeyIsRejected) {
   buckets_["key"]["no revision"] = "x";
   Write(false);
-  EXPECT_TRUE(absl::IsDataLoss(ReadSnapshotFileStatus(*disk_, kSnapshotFilePath).status()));
+  EXPECT_TRUE(absl::IsDataLoss(ReadSnapshotFileStatus(disk_, kSnapshotFilePath).status()));
 }
 
 }  // namespace
