@@ -5,10 +5,9 @@
 #include <malloc.h>
 #include <nghttp2/nghttp2.h>
 
-#include "net/io/loop.h"
 #include "net/server/session.h"
 #include "tests/support/http2_frames.h"
-#include "tests/support/manual_executor.h"
+#include "tests/unit/net/server/fake_session_host.h"
 
 namespace mainstay::net {
 namespace {
@@ -23,21 +22,6 @@ using testing::Http2Type;
 using testing::kAck;
 using testing::kEndHeaders;
 using testing::kEndStream;
-
-class AbusedHost : public SessionHost {
- public:
-  void WantFlush() override {}
-  Loop& loop() override { return loop_; }
-  const Peer& peer() override { return peer_; }
-  MemoryAccount& memory() override { return memory_; }
-  MemoryBudget budget{ServerOptions().memory_bytes_max};
-  testing::FakeClock clock;
-
- private:
-  Loop loop_{"test", clock};
-  Peer peer_;
-  MemoryAccount memory_{budget};
-};
 
 // A handler that counts requests and never responds.
 class SilentHandler : public Handler {
@@ -65,6 +49,7 @@ class SilentHandler : public Handler {
 
 class Http2AbuseTest : public ::testing::Test {
  protected:
+  Http2AbuseTest() { Open(); }
   ~Http2AbuseTest() override { Close(); }
   void Close() {
     if (session_ != nullptr) {
@@ -149,7 +134,7 @@ class Http2AbuseTest : public ::testing::Test {
   ServerOptions options;
   ListenerOptions listener;
   SilentHandler silent;
-  AbusedHost host;
+  FakeSessionHost host;
   std::vector<ReceivedFrame> frames;
   bool alive = true;
 
@@ -160,7 +145,6 @@ class Http2AbuseTest : public ::testing::Test {
 
 // This is the HTTP/2 rapid reset attack (CVE-2023-44487).
 TEST_F(Http2AbuseTest, RapidResetsCloseTheConnection) {
-  Open();
   uint32_t id = 1;
   for (; id < 200000 && !Disconnected(); id += 2) {
     Send(Headers(id) + Reset(id));
@@ -173,7 +157,6 @@ TEST_F(Http2AbuseTest, RapidResetsCloseTheConnection) {
 // The server must tolerate thousands of stream resets at once. A legitimate client sends that many
 // when all of its calls time out.
 TEST_F(Http2AbuseTest, ThousandsOfResetsAtOnceAreTolerated) {
-  Open();
   std::string calls, resets;
   for (uint32_t id = 1; id < 10000; id += 2) {
     calls += Headers(id);
@@ -188,7 +171,6 @@ TEST_F(Http2AbuseTest, ThousandsOfResetsAtOnceAreTolerated) {
 
 // This is the CONTINUATION flood attack (for example CVE-2024-27316).
 TEST_F(Http2AbuseTest, EndlessContinuationsCloseTheConnection) {
-  Open();
   Send(Http2Frame(Http2Type::kHeaders, 0, 1, HpackRequest("POST", "/x")));
   int sent = 0;
   for (; sent < 1000 && !Disconnected(); ++sent) {
@@ -200,7 +182,6 @@ TEST_F(Http2AbuseTest, EndlessContinuationsCloseTheConnection) {
 }
 
 TEST_F(Http2AbuseTest, EndlessEmptyContinuationsCloseTheConnection) {
-  Open();
   Send(Http2Frame(Http2Type::kHeaders, 0, 1, ""));
   int sent = 0;
   for (; sent < 1000 && !Disconnected(); ++sent) {
@@ -212,7 +193,6 @@ TEST_F(Http2AbuseTest, EndlessEmptyContinuationsCloseTheConnection) {
 
 // A large header block that spans three frames is within the limits.
 TEST_F(Http2AbuseTest, LargeHeadersInAFewContinuationsAreAccepted) {
-  Open();
   std::string fields;
   while (fields.size() < 14000) {
     fields += HpackField("a", std::string(120, 'v'));
@@ -225,7 +205,6 @@ TEST_F(Http2AbuseTest, LargeHeadersInAFewContinuationsAreAccepted) {
 }
 
 TEST_F(Http2AbuseTest, AHeaderListBeyondTheLimitEndsItsStreamOnly) {
-  Open();
   std::string fields;
   while (fields.size() < 16000) {
     // Each field takes 4 bytes on the wire, but counts as 33 bytes toward the header list limit.
@@ -244,7 +223,6 @@ TEST_F(Http2AbuseTest, AHeaderListBeyondTheLimitEndsItsStreamOnly) {
 // refuses the excess streams, so that the client can retry them.
 TEST_F(Http2AbuseTest, NoMoreStreamsThanAllowedAreOpenAtOnce) {
   options.max_concurrent_streams = 3;
-  listener.http = &silent;
   Open();
   std::string all;
   for (uint32_t id = 1; id < 20; id += 2) {
@@ -270,7 +248,6 @@ TEST_F(Http2AbuseTest, ClosedStreamFreesItsSlot) {
 }
 
 TEST_F(Http2AbuseTest, KeepAlivePingsOfACallAreTolerated) {
-  Open();
   Send(Headers(1));
   for (int i = 0; i < 200; ++i) {
     host.clock.Advance(seconds(30));
@@ -281,7 +258,6 @@ TEST_F(Http2AbuseTest, KeepAlivePingsOfACallAreTolerated) {
 }
 
 TEST_F(Http2AbuseTest, PingsFasterThanAllowedAreStrikes) {
-  Open();
   Send(Headers(1));
   host.clock.Advance(seconds(10));
   int sent = 0;
@@ -298,7 +274,6 @@ TEST_F(Http2AbuseTest, PingsFasterThanAllowedAreStrikes) {
 // A client with no open call may ping only once every two hours, as in grpc-go without
 // PermitWithoutStream.
 TEST_F(Http2AbuseTest, PingsWithoutACallAreStrikes) {
-  Open();
   int sent = 0;
   for (; sent < 10 && !Disconnected(); ++sent) {
     host.clock.Advance(seconds(30));
@@ -308,7 +283,6 @@ TEST_F(Http2AbuseTest, PingsWithoutACallAreStrikes) {
 }
 
 TEST_F(Http2AbuseTest, ResponseClearsPingStrikes) {
-  Open();
   for (uint32_t id = 1; id < 200; id += 2) {
     Send(Headers(id));
     silent.streams.back()->Respond(200, {}, {});
@@ -321,7 +295,6 @@ TEST_F(Http2AbuseTest, ResponseClearsPingStrikes) {
 
 // The server must not queue unlimited SETTINGS acknowledgments for a client that does not read.
 TEST_F(Http2AbuseTest, SettingsFloodClosesTheConnection) {
-  Open();
   std::string flood;
   for (int i = 0; i < 5000; ++i) {
     flood += Http2Frame(Http2Type::kSettings, 0, 0, "");
@@ -332,7 +305,6 @@ TEST_F(Http2AbuseTest, SettingsFloodClosesTheConnection) {
 
 // A flow-control window above 2^31 - 1 is a connection error (RFC 9113, section 6.9.1).
 TEST_F(Http2AbuseTest, WindowOverflowClosesTheConnection) {
-  Open();
   for (int i = 0; i < 2; ++i) {
     Send(Http2Frame(Http2Type::kWindowUpdate, 0, 0, Be32(0x7fffffff)));
   }
@@ -340,7 +312,6 @@ TEST_F(Http2AbuseTest, WindowOverflowClosesTheConnection) {
 }
 
 TEST_F(Http2AbuseTest, DataBeyondTheWindowClosesTheConnectionOrTheStream) {
-  Open();
   Send(Headers(1, kEndHeaders));
   silent.streams[0]->SetInputPaused(true);
   const std::string data = Http2Frame(Http2Type::kData, 0, 1, std::string(16384, 'd'));
@@ -386,14 +357,12 @@ TEST_F(Http2AbuseTest, LateHeadersCloseTheConnectionAndLateDataIsDropped) {
 }
 
 TEST_F(Http2AbuseTest, DataAfterTheEndOfARequestResetsOnlyItsStream) {
-  Open();
   Send(Headers(1) + Headers(3) + Http2Frame(Http2Type::kData, kEndStream, 1, "late"));
   EXPECT_FALSE(Disconnected());
   EXPECT_EQ(silent.open, 1);
 }
 
 TEST_F(Http2AbuseTest, DataInFlightDuringAServerResetIsIgnored) {
-  Open();
   Send(Headers(1, kEndHeaders));
   silent.streams.back()->Reset(NGHTTP2_CANCEL);
   FillOutput();
@@ -407,7 +376,6 @@ TEST_F(Http2AbuseTest, DataInFlightDuringAServerResetIsIgnored) {
 
 // A stream that is reset must free its queued data at once, even if the client reads nothing.
 TEST_F(Http2AbuseTest, ResetStreamFreesItsUnsentData) {
-  Open();
   Send(Headers(1));
   Stream* const stream = silent.streams.back();
   stream->SendHead(200, {});
@@ -426,7 +394,6 @@ TEST_F(Http2AbuseTest, ResetStreamFreesItsUnsentData) {
 }
 
 TEST_F(Http2AbuseTest, CompletedRequestsLeakNoMemory) {
-  Open();
   const auto run_requests = [this](uint32_t from, uint32_t to) {
     for (uint32_t id = from; id < to; id += 2) {
       Send(Http2Frame(Http2Type::kHeaders, kEndHeaders | kEndStream, id, HpackRequest("GET", "/")));
@@ -457,7 +424,6 @@ TEST_F(Http2AbuseTest, HttpOnlyListenerRefusesGrpcStreamsSoThatClientsRetry) {
 }
 
 TEST_F(Http2AbuseTest, HeadersMadeOfTableReferencesStayWithinTheBudget) {
-  Open();
   const std::string request = HpackRequest("POST", "/x");
   const std::string into_table = "\x40\x01x\x7f\xa1\x1e" + std::string(4000, 'v');
   Send(Http2Frame(Http2Type::kHeaders, kEndHeaders, 1, request + into_table));
@@ -475,7 +441,6 @@ TEST_F(Http2AbuseTest, HeadersMadeOfTableReferencesStayWithinTheBudget) {
 }
 
 TEST_F(Http2AbuseTest, UnreadResponsesStayWithinTheBudget) {
-  Open();
   RespondUnread(1, 200);
   RespondUnread(3, 200);
   EXPECT_EQ(silent.open, 1);
@@ -484,7 +449,6 @@ TEST_F(Http2AbuseTest, UnreadResponsesStayWithinTheBudget) {
 }
 
 TEST_F(Http2AbuseTest, ReadsWaitForCapacityForALimitedTime) {
-  Open();
   RespondUnread(1, 40);
   Send(Headers(3));
   Stream& next = *silent.streams.back();
@@ -501,7 +465,6 @@ TEST_F(Http2AbuseTest, ReadsWaitForCapacityForALimitedTime) {
 }
 
 TEST_F(Http2AbuseTest, StalledStreamIsResetUnderMemoryPressure) {
-  Open();
   Send(Headers(1));
   RespondUnread(3, 250);
   MemoryAccount other(host.budget);
@@ -516,7 +479,6 @@ TEST_F(Http2AbuseTest, StalledStreamIsResetUnderMemoryPressure) {
 }
 
 TEST_F(Http2AbuseTest, SettingsThatVisitEveryStreamAreLimited) {
-  Open();
   for (uint32_t id = 1; id < 4000; id += 2) {
     Send(Headers(id));
   }

@@ -11,28 +11,12 @@
 
 #include "net/http/http_text.h"
 #include "net/io/in_queue.h"
-#include "net/io/loop.h"
-#include "tests/support/manual_executor.h"
+#include "tests/unit/net/server/fake_session_host.h"
 
 namespace mainstay::net {
 namespace {
 
 using std::chrono::seconds;
-
-class Host : public SessionHost {
- public:
-  void WantFlush() override {}
-  Loop& loop() override { return loop_; }
-  const Peer& peer() override { return peer_; }
-  MemoryAccount& memory() override { return memory_; }
-  MemoryBudget budget{ServerOptions().memory_bytes_max};
-
- private:
-  testing::FakeClock clock_;
-  Loop loop_{"test", clock_};
-  Peer peer_;
-  MemoryAccount memory_{budget};
-};
 
 // A handler that responds to a complete request with "METHOD path?query body". Some paths are
 // special: "/later" leaves the response to the test, "/pause" pauses the input, "/early" and
@@ -117,7 +101,7 @@ class Http1SessionTest : public ::testing::Test {
   ServerOptions options;
   ListenerOptions listener;
   Echo echo;
-  Host host;
+  FakeSessionHost host;
   std::unique_ptr<Session> session;
   bool open = true;
 };
@@ -432,7 +416,7 @@ class Http2SessionTest : public ::testing::Test {
   ServerOptions options;
   ListenerOptions listener;
   Echo echo;
-  Host host;
+  FakeSessionHost host;
   std::unique_ptr<Session> session;
   nghttp2_session* client = nullptr;
   std::string body;
