@@ -130,9 +130,7 @@ TEST_F(AuthTest, LeasesExpireWhileAuthIsEnabled) {
   grant.set_ttl(1);
   pb::LeaseGrantResponse lease;
   ASSERT_EQ(Call(*lease_, &pb::Lease::Stub::LeaseGrant, grant, &lease, root_token_), kOkOutcome);
-  grpc::ClientContext context;
-  SetDeadline(&context);
-  context.AddMetadata("token", root_token_);
+  CallContext context(root_token_);
   auto watch = watch_->Watch(&context);
   pb::WatchRequest create;
   create.mutable_create_request()->set_key("foreign");

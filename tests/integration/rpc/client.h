@@ -40,6 +40,17 @@ inline Outcome Of(const grpc::Status& status) {
 }
 inline const Outcome kOkOutcome{grpc::StatusCode::OK, ""};
 
+// The context of a call. It has a generous deadline, so that a hung server fails the test.
+struct CallContext : grpc::ClientContext {
+  CallContext() { set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20)); }
+  // Authenticates the call with `token`, unless that is empty.
+  explicit CallContext(const std::string& token) : CallContext() {
+    if (!token.empty()) {
+      AddMetadata("token", token);
+    }
+  }
+};
+
 class RpcTest : public ::testing::Test {
  protected:
   explicit RpcTest(ThreadedMember::Config config = ThreadedMember::DefaultConfig())
@@ -56,26 +67,15 @@ class RpcTest : public ::testing::Test {
     auth_ = pb::Auth::NewStub(channel_);
   }
 
-  // Makes a unary call with a generous deadline, so that a hung server fails the test.
+  // Makes a unary call.
   template <class Stub, class Request, class Response>
   static Outcome Call(Stub& stub,
                       grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
                       const Request& request,
                       Response* response,
                       const std::string& token = "") {
-    grpc::ClientContext context;
-    SetDeadline(&context);
-    SetToken(&context, token);
+    CallContext context(token);
     return Of((stub.*method)(&context, request, response));
-  }
-  static void SetDeadline(grpc::ClientContext* context) {
-    context->set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
-  }
-  // Authenticates a call with `token`, unless that is empty.
-  static void SetToken(grpc::ClientContext* context, const std::string& token) {
-    if (!token.empty()) {
-      context->AddMetadata("token", token);
-    }
   }
   // Calls the method at `path` with an encoded request, which is given in hexadecimal.
   Outcome CallWithBytes(const std::string& path,
@@ -85,9 +85,7 @@ class RpcTest : public ::testing::Test {
     grpc::ByteBuffer request(&slice, 1);
     grpc::ByteBuffer response;
     grpc::GenericStub stub(channel_);
-    grpc::ClientContext context;
-    SetDeadline(&context);
-    SetToken(&context, token);
+    CallContext context(token);
     grpc::CompletionQueue queue;
     auto call = stub.PrepareUnaryCall(&context, path, request, &queue);
     call->StartCall();
@@ -163,10 +161,7 @@ class RpcTest : public ::testing::Test {
 // A Watch stream on which a test sends requests and reads responses one at a time.
 class WatchStream {
  public:
-  explicit WatchStream(pb::Watch::Stub& stub) {
-    context_.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
-    stream_ = stub.Watch(&context_);
-  }
+  explicit WatchStream(pb::Watch::Stub& stub) : stream_(stub.Watch(&context_)) {}
   ~WatchStream() {
     context_.TryCancel();
     stream_->Finish();
@@ -200,7 +195,7 @@ class WatchStream {
   }
 
  private:
-  grpc::ClientContext context_;
+  CallContext context_;
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
 };
 

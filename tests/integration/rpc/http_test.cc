@@ -503,8 +503,7 @@ TEST_F(SlowClientTest, AStalledSnapshotIsAborted) {
   stalled.SendRequest("POST", "/v3/maintenance/snapshot", "{}", "");
   EXPECT_EQ(stalled.ReadHead().status, 200);
   const auto whole = [this] {
-    grpc::ClientContext own;
-    SetDeadline(&own);
+    CallContext own;
     auto reader = maintenance_->Snapshot(&own, pb::SnapshotRequest());
     pb::SnapshotResponse ignored;
     while (reader->Read(&ignored)) {

@@ -160,8 +160,7 @@ TEST_F(KvTest, RangeStreamMergedEqualsRange) {
   request.set_key("k");
   request.set_range_end("l");
   request.set_limit(150);
-  grpc::ClientContext context;
-  SetDeadline(&context);
+  CallContext context;
   auto reader = kv_->RangeStream(&context, request);
   pb::RangeResponse merged;
   pb::RangeStreamResponse chunk;
@@ -318,8 +317,7 @@ TEST_F(KvTest, RangeStreamWithASortTargetEqualsRange) {
     range.set_keys_only(shape % 2 == 0);
     pb::RangeResponse whole;
     ASSERT_EQ(Range(range, &whole), kOkOutcome);
-    grpc::ClientContext context;
-    SetDeadline(&context);
+    CallContext context;
     const auto stream = kv_->RangeStream(&context, range);
     pb::RangeResponse merged;
     for (pb::RangeStreamResponse chunk; stream->Read(&chunk);) {

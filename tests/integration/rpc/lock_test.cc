@@ -18,7 +18,7 @@ class LockTest : public RpcTest {
  protected:
   // An asynchronous Lock call.
   struct Waiter {
-    grpc::ClientContext context;
+    CallContext context;
     v3lockpb::LockResponse response;
     grpc::Status status;
     std::unique_ptr<grpc::ClientAsyncResponseReader<v3lockpb::LockResponse>> reader;
@@ -35,7 +35,6 @@ class LockTest : public RpcTest {
 
   Waiter& Lock(int64_t lease) {
     Waiter& waiter = waiters_[lease];
-    SetDeadline(&waiter.context);
     v3lockpb::LockRequest request;
     request.set_name("l");
     request.set_lease(lease);
@@ -137,8 +136,7 @@ TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
   using Stub = v3electionpb::Election::Stub;
   GrantMinute(1);
   GrantMinute(2);
-  grpc::ClientContext context;
-  SetDeadline(&context);
+  CallContext context;
   v3electionpb::LeaderRequest name;
   name.set_name("e");
   auto observed = elections->Observe(&context, name);

@@ -50,8 +50,7 @@ TEST(WrittenBytesTest, OnWrittenExcludesGrpcFraming) {
   };
   ThreadedMember member(config);
   const auto stub = pb::Maintenance::NewStub(Connect(member));
-  grpc::ClientContext context;
-  context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
+  CallContext context;
   const auto reader = stub->Snapshot(&context, pb::SnapshotRequest());
   size_t messages = 0;
   for (pb::SnapshotResponse part; reader->Read(&part);) {
@@ -99,8 +98,7 @@ TEST_F(MaintenanceTest, HashKvDependsOnContentOnly) {
 }
 
 TEST_F(MaintenanceTest, SnapshotComesInChunksWithAChecksumAtTheEnd) {
-  grpc::ClientContext context;
-  SetDeadline(&context);
+  CallContext context;
   auto reader = maintenance_->Snapshot(&context, pb::SnapshotRequest());
   std::string file;
   std::vector<uint64_t> remaining;

@@ -89,8 +89,7 @@ TEST_F(LeaseTest, GrantAttachTimeToLiveRevoke) {
 TEST_F(LeaseTest, KeepAliveRespondsInOrderAndEndsWithTheClient) {
   pb::LeaseGrantResponse granted;
   ASSERT_EQ(Grant(7, 60, &granted), kOkOutcome);
-  grpc::ClientContext context;
-  SetDeadline(&context);
+  CallContext context;
   auto stream = lease_->LeaseKeepAlive(&context);
   for (int i = 0; i < 20; ++i) {
     pb::LeaseKeepAliveRequest request;
