@@ -37,21 +37,23 @@ class StoreTest : public testing::Test {
     });
   }
   int64_t Put(std::string_view key, std::string_view value, int64_t lease = 0) {
-    WriteContext context{batch_, leases_, changes_};
-    const auto out = store_->Put({.key = key, .value = value, .lease = LeaseId(lease)}, context);
+    const auto out = store_->Put({.key = key, .value = value, .lease = LeaseId(lease)}, context_);
     EXPECT_TRUE(out.ok());
     Publish();
     return out.ok() ? out->revision : 0;
   }
   int64_t Delete(std::string_view key, std::string_view end = "") {
-    WriteContext context{batch_, leases_, changes_};
-    const DeleteResult out = store_->DeleteRange({.key = key, .range_end = end}, context);
+    const DeleteResult out = store_->DeleteRange({.key = key, .range_end = end}, context_);
     Publish();
     return out.revision;
   }
-  void CompactAll(int64_t revision) {
+  // Starts a compaction, without removing any entry.
+  void Compact(int64_t revision) {
     EXPECT_EQ(store_->Compact(revision, batch_), Error::kOk);
     Publish();
+  }
+  void CompactAll(int64_t revision) {
+    Compact(revision);
     while (store_->compacting()) {
       store_->CompactSome(batch_);
       Publish();
@@ -83,6 +85,7 @@ class StoreTest : public testing::Test {
   backend::WriteBatch batch_;
   AnyLease leases_;
   std::vector<LeaseChange> changes_;
+  WriteContext context_{batch_, leases_, changes_};
   std::vector<EventBatch> events_;
   uint64_t applied_ = 0;
 };
@@ -109,8 +112,7 @@ TEST_F(StoreTest, HashesMatchEtcd) {
   EXPECT_EQ(Hash(2), 3305255506u);
   EXPECT_EQ(Hash(3), 1497393236u);
   EXPECT_EQ(Hash(4), 718558968u);
-  EXPECT_EQ(store_->Compact(3, batch_), Error::kOk);
-  Publish();
+  Compact(3);
   // The hash must already ignore the versions that the compaction made obsolete, although their
   // physical deletion happens only later.
   EXPECT_EQ(Hash(4), 1078105330u);
@@ -146,8 +148,7 @@ TEST_F(StoreTest, TheHashAfterATxnThatDeletesAllKeysAndPutsOneAgainMatchesEtcd) 
   TxnRequest txn;
   txn.success.push_back({DeleteRangeRequest{.key = "a", .range_end = std::string_view("\0", 1)}});
   txn.success.push_back({PutRequest{.key = "a", .value = "2"}});
-  WriteContext context{batch_, leases_, changes_};
-  ASSERT_TRUE(store_->Txn(txn, context).ok());
+  ASSERT_TRUE(store_->Txn(txn, context_).ok());
   Publish();
   EXPECT_EQ(Hash(4), 724899759u);
 }
@@ -221,8 +222,7 @@ TEST_F(StoreTest, TxnEvaluatesOnThePreState) {
   txn.success.push_back({PutRequest{.key = "a", .value = "1"}});
   txn.success.push_back({std::make_unique<TxnRequest>(std::move(nested_request))});
   txn.success.push_back({RangeRequest{.key = "b"}});
-  WriteContext context{batch_, leases_, changes_};
-  const auto out = store_->Txn(txn, context);
+  const auto out = store_->Txn(txn, context_);
   ASSERT_TRUE(out.ok());
   Publish();
   EXPECT_EQ(out->revision, 2);
@@ -237,14 +237,12 @@ TEST_F(StoreTest, FailedTxnChangesNothing) {
     TxnRequest txn;
     txn.success.push_back({PutRequest{.key = "m", .value = "x"}});
     txn.success.push_back({RangeRequest{.key = "k", .revision = revision}});
-    WriteContext context{batch_, leases_, changes_};
-    EXPECT_EQ(store_->Txn(txn, context).error(), Error::kFutureRev);
+    EXPECT_EQ(store_->Txn(txn, context_).error(), Error::kFutureRev);
   }
   TxnRequest txn;
   txn.success.push_back({PutRequest{.key = "m", .value = "x"}});
   txn.success.push_back({PutRequest{.key = "n", .value = "x", .lease = LeaseId(99)}});
-  WriteContext context{batch_, leases_, changes_};
-  EXPECT_EQ(store_->Txn(txn, context).error(), Error::kLeaseNotFound);
+  EXPECT_EQ(store_->Txn(txn, context_).error(), Error::kLeaseNotFound);
   Publish();
   EXPECT_EQ(store_->View().revision(), 2);
   EXPECT_EQ(Keys({.key = "m"}), "");
@@ -258,8 +256,7 @@ TEST_F(StoreTest, RevisionStaysAfterCompactingTombstonesAndRestart) {
   for (int i = 296; i < 300; ++i) {
     last = Delete("key" + std::to_string(i));
   }
-  ASSERT_EQ(store_->Compact(last, batch_), Error::kOk);
-  Publish();
+  Compact(last);
   store_->CompactSome(batch_);
   Publish();  // The compaction is only partly done.
   Reopen();
@@ -300,8 +297,7 @@ TEST_F(StoreTest, AViewOutlivesCompaction) {
     Put("k", std::to_string(i));
   }
   const ReadView old = store_->View();
-  ASSERT_EQ(store_->Compact(21, batch_), Error::kOk);
-  Publish();
+  Compact(21);
   // CompactSome(), which physically deletes compacted revisions, must do nothing yet. The read view
   // `old` was opened before the compaction and can still read those revisions.
   EXPECT_FALSE(store_->CompactSome(batch_));
@@ -417,10 +413,6 @@ class WaitingReaderTest : public StoreTest {
     EXPECT_TRUE(cursor.Read(SIZE_MAX, &all).ok());
     return all.ToString();
   }
-  void Compact(int64_t revision) {
-    EXPECT_EQ(store_->Compact(revision, batch_), Error::kOk);
-    Publish();
-  }
   // Removes compacted entries until the compaction has finished or has to wait for a reader.
   void RemoveCompactedEntries() {
     while (store_->CompactSome(batch_)) {
@@ -481,8 +473,7 @@ TEST_F(WaitingReaderTest, ARangeInsideATxnSeesOnlyTheChangesBeforeItHoweverLongI
   txn.success.push_back({PutRequest{.key = "k100", .value = "before"}});
   txn.success.push_back({all_});
   txn.success.push_back({PutRequest{.key = "k101", .value = "behind"}});
-  WriteContext context{batch_, leases_, changes_};
-  const ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  const ErrorOr<TxnResult> result = store_->Txn(txn, context_);
   Publish();
   for (int i = 0; i < 100; ++i) {
     Put(Key(i), "later");
@@ -501,8 +492,7 @@ TEST_F(WaitingReaderTest, ACompactionAtATxnWaitsForTheRangesInsideIt) {
   txn.success.push_back({PutRequest{.key = "a"}});
   txn.success.push_back({all_});
   txn.success.push_back({DeleteRangeRequest{.key = "k", .range_end = "l"}});
-  WriteContext context{batch_, leases_, changes_};
-  ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  ErrorOr<TxnResult> result = store_->Txn(txn, context_);
   Compact(result->revision);
   RemoveCompactedEntries();
   RangeCursor cursor = *std::get<RangeResult>(result->responses[1].result).deferred->Open();
@@ -516,8 +506,7 @@ TEST_F(StoreTest, ACompactionStepHandlesOnlyOneHugeKey) {
   for (const char letter : std::string("abcabc")) {
     Put(std::string(1 << 20, letter), "");
   }
-  ASSERT_EQ(store_->Compact(store_->revision(), batch_), Error::kOk);
-  Publish();
+  Compact(store_->revision());
   ASSERT_TRUE(store_->CompactSome(batch_));
   EXPECT_EQ(store_->entries_removed(), 1);
   Publish();
@@ -600,8 +589,7 @@ TEST_F(StoreTest, LongKeysCountTowardTheInlineReadLimit) {
   EXPECT_FALSE(store_->View().CanServeFromMemory(keys));
   TxnRequest txn;
   txn.success.push_back({keys});
-  WriteContext context{batch_, leases_, changes_};
-  const ErrorOr<TxnResult> result = store_->Txn(txn, context);
+  const ErrorOr<TxnResult> result = store_->Txn(txn, context_);
   EXPECT_NE(std::get<RangeResult>(result->responses[0].result).deferred, nullptr);
 }
 

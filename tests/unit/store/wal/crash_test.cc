@@ -193,9 +193,11 @@ uint64_t StepsOf(uint64_t seed) {
   return disk.steps();
 }
 
-// Recovers the WAL, with further power losses during recovery, and checks the result against
-// `history`.
-void RecoverAndCompare(Disk& disk, History& history, Random& random, Survival survival) {
+// Cuts the power and recovers the WAL, with further power losses during recovery. Checks the result
+// against `history`.
+void CrashAndRecover(Disk& disk, History& history, Random& random, Survival survival) {
+  disk.PowerOff();
+  disk.PowerOn(survival, random);
   // Interrupt the recovery a random number of times. Attempt n loses power at its nth disk
   // operation.
   for (uint64_t step = 1; random.Below(3) != 0 && step < 12; ++step) {
@@ -256,9 +258,7 @@ TEST_P(WalCrashTest, PowerLossAtEveryStepLosesNothingAcknowledged) {
       History history(seed);
       disk.PowerOffAt(step);
       ASSERT_FALSE(history.Run(disk, kOperations).ok());
-      disk.PowerOff();
-      disk.PowerOn(GetParam(), random);
-      RecoverAndCompare(disk, history, random, GetParam());
+      CrashAndRecover(disk, history, random, GetParam());
       if (HasFatalFailure()) {
         return;
       }
@@ -296,9 +296,7 @@ TEST_P(WalCrashTest, PowerLossWhileTheWalRestartsFromASnapshot) {
         History history(seed);
         disk.PowerOffAt(step);
         (void)RunWithRestart(disk, history, inside);
-        disk.PowerOff();
-        disk.PowerOn(GetParam(), random);
-        RecoverAndCompare(disk, history, random, GetParam());
+        CrashAndRecover(disk, history, random, GetParam());
         if (HasFatalFailure()) {
           return;
         }
@@ -336,9 +334,7 @@ TEST(WalFaultTest, AFailedCallIsNotRetriedAndNothingAcknowledgedIsLost) {
       disk.FailAt(step, DataLoss("input/output error"));
       const Status status = history.Run(disk, kOperations);
       EXPECT_TRUE(absl::IsDataLoss(status)) << status.ToString();
-      disk.PowerOff();
-      disk.PowerOn(Survival::kRandom, random);
-      RecoverAndCompare(disk, history, random, Survival::kRandom);
+      CrashAndRecover(disk, history, random, Survival::kRandom);
       if (HasFatalFailure()) {
         return;
       }
