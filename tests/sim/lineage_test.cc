@@ -92,6 +92,16 @@ class LineageRig {
                   {.snapshot = "", .member = node(i).options(), .bump_revision = bump_revision}),
               Status());
   }
+  void RestoreAll(uint64_t bump_revision) {
+    for (const int i : {0, 1, 2}) {
+      Restore(i, bump_revision);
+    }
+  }
+  void MoveLeaderTo(int i) {
+    cluster.client_network.MoveLeader(cluster.Leader(), node(i).id(), std::chrono::seconds(5),
+                                      [](const Response&) {});
+    Run(std::chrono::seconds(2));
+  }
   // Removes member i's lineage ID. The member's data directory then looks as if etcd or an older
   // Mainstay had written it.
   void RemoveLineageFile(int i) {
@@ -321,16 +331,12 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreAfterACrashInTheFirstElection)
 TEST(LineageIdTest, AMemberThatCrashesInItsFirstStartRejoinsEtcdMembersOfTheSameRestore) {
   ForEachLineageSeed([](LineageRig& rig) {
     rig.BootstrapAndSave();
-    for (const int i : {0, 1, 2}) {
-      rig.Restore(i, 1000);
-    }
+    rig.RestoreAll(1000);
     rig.cluster.network.ActAs(1, Network::Implementation::kEtcd);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     CrashAfterTheFirstElection(rig);
     ASSERT_TRUE(rig.Serve({1, 2}));
-    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(),
-                                          std::chrono::seconds(5), [](const Response&) {});
-    rig.Run(std::chrono::seconds(2));
+    rig.MoveLeaderTo(2);
     ASSERT_EQ(rig.cluster.Leader(), 2);
     EXPECT_TRUE(rig.Serve({0}));
   });
@@ -351,9 +357,7 @@ TEST(LineageIdTest, AnOldMemberDoesNotUndoARestoreByEtcdutl) {
 TEST(LineageIdTest, TwoRestoresOfOneSnapshotGetDifferentIds) {
   ForEachLineageSeed([](LineageRig& rig) {
     rig.BootstrapAndSave();
-    for (const int i : {0, 1, 2}) {
-      rig.Restore(i, 0);
-    }
+    rig.RestoreAll(0);
     rig.AdvanceTermAndLog();
     rig.Restore(0, 0);
     rig.Restore(1, 0);
@@ -371,9 +375,7 @@ void PutOldDirectoryBack(LineageRig& rig, bool as_etcd) {
     rig.RemoveLineageFile(2);
   }
   const auto old_files = rig.node(2).CopyDataDir();
-  for (const int i : {0, 1, 2}) {
-    rig.Restore(i, 1000);
-  }
+  rig.RestoreAll(1000);
   ASSERT_TRUE(rig.Serve({0, 1, 2}));
   const int64_t acknowledged = rig.Write(5);
   rig.Run(std::chrono::seconds(1));
@@ -401,9 +403,7 @@ TEST(LineageIdTest, ASnapshotWithALowerRevisionDoesNotReplaceAHealthyStore) {
 TEST(LineageIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
   ForEachLineageSeed([](LineageRig& rig) {
     rig.BootstrapAndSave();
-    for (const int i : {0, 1, 2}) {
-      rig.Restore(i, 1000);
-    }
+    rig.RestoreAll(1000);
     rig.cluster.network.ActAs(2, Network::Implementation::kEtcd);
     ASSERT_TRUE(rig.Serve({0, 1}));
     // Stop member 1 while member 2 joins and becomes the leader. Member 2 imitates etcd, so it
@@ -412,9 +412,7 @@ TEST(LineageIdTest, AnEtcdMemberOfTheSameRestoreIsAdmittedHoweverLateItStarts) {
     rig.node(1).Stop();
     ASSERT_TRUE(rig.Serve({0, 2}));
     ASSERT_GT(rig.Write(5), 0);
-    rig.cluster.client_network.MoveLeader(rig.cluster.Leader(), rig.node(2).id(),
-                                          std::chrono::seconds(5), [](const Response&) {});
-    rig.Run(std::chrono::seconds(2));
+    rig.MoveLeaderTo(2);
     ASSERT_EQ(rig.cluster.Leader(), 2);
     EXPECT_TRUE(rig.Serve({1}));
   });

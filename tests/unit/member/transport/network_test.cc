@@ -53,8 +53,7 @@ std::string RawExchange(int port, const std::string& text) {
 TEST(NetworkTest, ThreeMembersReceiveMessagesInOrder) {
   Node a(1), b(2), c(3);
   const std::vector<Node*> all{&a, &b, &c};
-  StartAll(all);
-  ASSERT_TRUE(AllConnected(all));
+  ASSERT_TRUE(StartAndConnect(all));
   constexpr uint64_t kCount = 2000;
   for (uint64_t i = 1; i <= kCount; ++i) {
     for (Node* from : all) {
@@ -84,8 +83,7 @@ TEST(NetworkTest, ThreeMembersReceiveMessagesInOrder) {
 TEST(NetworkTest, ReportsThatAPeerStoppedAndReturned) {
   Node a(1);
   auto b = std::make_unique<Node>(2);
-  StartAll({&a, b.get()});
-  ASSERT_TRUE(AllConnected({&a, b.get()}));
+  ASSERT_TRUE(StartAndConnect({&a, b.get()}));
   EXPECT_NE(a.network->ActiveSince(b->id), kNever);
   EXPECT_EQ(a.network->ActiveSince(a.id), kNever);
   EXPECT_EQ(a.host->CountOf(b->id, "disconnected"), 0u);
@@ -118,8 +116,7 @@ TEST(NetworkTest, ASilentLinkIsReplaced) {
   Relay relay;
   relay.Start(b.port());
   b.peer_urls = {fmt::format("http://127.0.0.1:{}", relay.port())};
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   relay.Freeze();
   b.network->Send({Numbered(MessageType::kProp, b, a, 0)});
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "connected", kStreams + 2));
@@ -140,8 +137,7 @@ TEST(NetworkTest, APauseOfThisMemberIsNotThePeersSilence) {
   NetworkOptions slow;
   slow.election_timeout = seconds(50);
   Node a(1, slow, 0, clock), b(2, slow);
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   const MonoTime since = a.network->ActiveSince(b.id);
   clock.skipped = 60;
   // The event loop has run its timers by the time that it has sent the second message.
@@ -154,8 +150,7 @@ TEST(NetworkTest, APauseOfThisMemberIsNotThePeersSilence) {
 
 TEST(NetworkTest, EachChannelCarriesEnvelopesInOrder) {
   Node a(1), b(2);
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
     std::vector<Message> sent;
     for (size_t i = 1; i <= 20; ++i) {
@@ -185,8 +180,7 @@ TEST(NetworkTest, EveryUrlOfAMemberIsTried) {
   int dead_port = 0;
   ::close(ListenOnLoopback(&dead_port));
   b.peer_urls = {fmt::format("http://127.0.0.1:{}", dead_port), b.url()};
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   EXPECT_EQ(a.host->CountOf(b.id, "disconnected"), 0u);
 }
 
@@ -209,8 +203,7 @@ TEST(NetworkTest, RejectsMessagesFromAnotherCluster) {
 
 TEST(NetworkTest, RemovedMemberIsNotified) {
   Node a(1), b(2), c(3);
-  StartAll({&a, &b, &c});
-  ASSERT_TRUE(AllConnected({&a, &b, &c}));
+  ASSERT_TRUE(StartAndConnect({&a, &b, &c}));
   Members members = Of({&a, &c});
   members.removed = {b.id};
   a.network->SetMembers(members);
@@ -389,8 +382,7 @@ constexpr bool kCanMeasureMemory = true;
 // memory.
 TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   Node a(1), b(2);
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   constexpr size_t kBytes = 50 << 20;
   auto spooled = std::make_shared<SpooledFile>(PosixFileSystem(), a.dir + "/image");
   {
@@ -446,8 +438,7 @@ double SentToSecond(Node& from) {
 
 TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
   Node a(1), b(2);
-  StartAll({&a, &b});
-  ASSERT_TRUE(AllConnected({&a, &b}));
+  ASSERT_TRUE(StartAndConnect({&a, &b}));
   for (const MessageType type : {MessageType::kApp, MessageType::kProp}) {
     Message message = Numbered(type, a, b, 1);
     message.entries = {{.data = Buffer::Copy(std::string(500'000, 'x'))}};
@@ -586,8 +577,7 @@ TEST(NetworkTest, SlowReaderIsReportedAndDoesNotAffectOtherPeers) {
   options.queue_bytes_max = 4 << 20;
   options.election_timeout = seconds(30);  // The unread stream must not time out in this test.
   Node a(1, options), b(2), c(3);
-  StartAll({&a, &c});
-  ASSERT_TRUE(AllConnected({&a, &c}));
+  ASSERT_TRUE(StartAndConnect({&a, &c}));
   Members members = Of({&a, &b, &c});
   a.network->SetMembers(members);
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);

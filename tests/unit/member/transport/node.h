@@ -82,6 +82,11 @@ inline bool AllConnected(const std::vector<Node*>& nodes) {
   }
   return out;
 }
+// Calls StartAll() and then AllConnected().
+inline bool StartAndConnect(const std::vector<Node*>& nodes) {
+  StartAll(nodes);
+  return AllConnected(nodes);
+}
 
 // Returns a message that carries `number` in its index field, so that a test can check the order of
 // delivery.

@@ -182,8 +182,7 @@ TEST_F(PeerTlsTest, MembersTalkOverUnixSocketsWithTls) {
   Node a(1, a_options_), b(2, b_options_);
   a.peer_urls = a_options_.listen_urls;
   b.peer_urls = b_options_.listen_urls;
-  StartAll({&a, &b});
-  EXPECT_TRUE(AllConnected({&a, &b}));
+  EXPECT_TRUE(StartAndConnect({&a, &b}));
 }
 
 TEST_F(PeerTlsTest, SystemCasAreTrustedIfNoCaFileIsSet) {
