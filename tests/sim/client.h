@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <string>
 
 #include "tests/sim/client_checker.h"
 #include "tests/sim/client_network.h"

@@ -5,7 +5,6 @@
 // even if the leader changes. It also checks that an abandoned lease expires and its key is
 // deleted.
 #include <memory>
-#include <utility>
 
 #include "fmt/format.h"
 

@@ -1,11 +1,8 @@
 // A simulated client that uses the store as a kube-apiserver does. It lists objects, reads pages at
 // past revisions, and writes with transactions that compare the key's mod revision.
-#include <optional>
-#include <utility>
 
 #include "fmt/format.h"
 
-#include "base/common/check.h"
 #include "tests/sim/client.h"
 #include "tests/sim/requests.h"
 

@@ -7,7 +7,6 @@
 
 #include "fmt/format.h"
 
-#include "base/common/check.h"
 #include "tests/sim/faults.h"
 
 namespace mainstay::sim {

@@ -2,8 +2,6 @@
 // backup target with the production code, and compares each result with the History.
 #pragma once
 
-#include <cstdint>
-
 #include "backup/restore/rebuild.h"
 #include "tests/sim/archive_checker.h"
 

@@ -4,7 +4,6 @@
 // Events must arrive in order, exactly once, and in whole revisions. Neither a progress notification
 // nor the header of a response with events may skip an event. A watch may be canceled as compacted only if its revision was compacted.
 #include <memory>
-#include <utility>
 #include <vector>
 
 #include "fmt/format.h"

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <deque>
 #include <functional>
-#include <string>
 #include <utility>
 
 #include "base/common/check.h"

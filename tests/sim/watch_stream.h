@@ -2,7 +2,6 @@
 // to the member's real watch::Hub and adds network delays.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <memory>
 

@@ -6,7 +6,6 @@
 //             thread or depend on memory addresses, because each of these breaks determinism.
 #pragma once
 
-#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <string>

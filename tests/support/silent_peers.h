@@ -2,7 +2,6 @@
 // the messages that it was asked to send.
 #pragma once
 
-#include <memory>
 #include <utility>
 #include <vector>
 

@@ -3,7 +3,6 @@
 // compares these services with a real etcd.
 #include <map>
 #include <set>
-#include <vector>
 
 #include "proto/v3electionpb/v3election.grpc.pb.h"
 #include "proto/v3lockpb/v3lock.grpc.pb.h"

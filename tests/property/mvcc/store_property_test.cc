@@ -12,7 +12,6 @@
 #include <filesystem>
 #include <variant>
 
-#include "base/common/crc32c.h"
 #include "base/env/random.h"
 #include "store/mvcc/store.h"
 #include "tests/property/mvcc/model.h"

@@ -7,7 +7,6 @@
 
 #include <functional>
 
-#include "base/common/crc32c.h"
 #include "store/mvcc/entries.h"
 
 namespace mainstay::member {

@@ -3,7 +3,6 @@
 // and uses a peer transport that delivers nothing.
 #include "member/datadir/first_entries.h"
 #include "raft/codec.h"
-#include "tests/support/silent_peers.h"
 #include "tests/unit/member/harness.h"
 
 namespace mainstay::member {

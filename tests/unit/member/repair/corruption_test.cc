@@ -8,7 +8,6 @@
 #include <map>
 
 #include "store/membership/cluster.h"
-#include "tests/support/manual_executor.h"
 #include "tests/unit/member/context_fixture.h"
 
 namespace mainstay::member {

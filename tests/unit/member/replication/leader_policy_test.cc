@@ -3,8 +3,6 @@
 
 #include <gtest/gtest.h>
 
-#include <map>
-
 #include "member/replication/read_pacer.h"
 #include "tests/unit/member/context_fixture.h"
 

@@ -12,7 +12,6 @@
 #include "member/request/entry_codec.h"
 #include "member/request/reply.h"
 #include "raft/codec.h"
-#include "tests/support/manual_executor.h"
 #include "tests/unit/member/context_fixture.h"
 #include "tests/unit/member/memory_log.h"
 

@@ -17,9 +17,7 @@
 #include "proto/membershippb/membership.pb.h"
 #include "tests/sim/disk.h"
 #include "tests/support/file_backend.h"
-#include "tests/support/manual_executor.h"
 #include "tests/support/request_bytes.h"
-#include "tests/support/silent_peers.h"
 #include "tests/unit/member/context_fixture.h"
 
 namespace mainstay::member {

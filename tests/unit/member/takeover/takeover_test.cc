@@ -15,7 +15,6 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "base/common/crc32c.h"
 #include "base/common/log.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"

@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <filesystem>
 #include <fstream>
 #include <future>
 #include <iterator>
@@ -16,7 +15,6 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "base/env/executor.h"
 #include "base/env/random.h"
 #include "member/transport/envelope.h"
 #include "member/transport/link_context.h"

@@ -6,8 +6,6 @@
 namespace mainstay::membership {
 namespace {
 
-using Urls = std::vector<std::string>;
-
 TEST(MemberIdTest, BootstrapVectors) {
   const MemberId local = ComputeMemberId({"http://localhost:2380"}, "etcd-cluster");
   EXPECT_EQ(local.value(), 0x8e9e05c52164694dU);

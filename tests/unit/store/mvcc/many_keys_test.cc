@@ -12,7 +12,6 @@
 #include <thread>
 
 #include "base/common/coding.h"
-#include "base/common/crc32c.h"
 #include "base/env/file_system.h"
 #include "base/env/random.h"
 #include "store/mvcc/entries.h"

@@ -1,6 +1,5 @@
 // Tests two helper classes of the watch hub in isolation. StreamCredit limits the unread bytes on a
 // stream. CatchUpQueue decides which lagging watcher may read its missed events next.
-#include <chrono>
 #include <vector>
 
 #include "gtest/gtest.h"
