@@ -25,12 +25,17 @@ void AddPut(backend::WriteBatch& batch, uint64_t revision, const std::string& ke
   mvcc::AddRecord(batch, &address, id, false, {.key = key}, record);
 }
 
+// Adds the Raft entry `index` of term 1, which puts `key`, to `hash`.
+void ApplyPut(StateHash& hash, uint64_t index, const std::string& key) {
+  backend::WriteBatch batch;
+  AddPut(batch, index, key);
+  hash.Add({Term(1), Index(index)}, batch, 0);
+}
+
 // Adds the Raft entries with indexes in (from, to] to `hash`. Each entry is a put in term 1.
 void Apply(StateHash& hash, uint64_t from, uint64_t to) {
   for (uint64_t i = from + 1; i <= to; ++i) {
-    backend::WriteBatch batch;
-    AddPut(batch, i, "key" + std::to_string(i % 7));
-    hash.Add({Term(1), Index(i)}, batch, 0);
+    ApplyPut(hash, i, "key" + std::to_string(i % 7));
   }
 }
 
@@ -156,9 +161,7 @@ TEST(StateHashTest, ContinuesFromTheStoredPositionAfterARestart) {
 
   // A divergence just before the restart is still detected after the restart.
   StateHash wrong = before;
-  backend::WriteBatch batch;
-  AddPut(batch, 4501, "another key");
-  wrong.Add({Term(1), Index(4501)}, batch, 0);
+  ApplyPut(wrong, 4501, "another key");
   StateHash restarted(backend::AppliedPosition{Index(4501), Term(1), wrong.metadata()});
   Apply(restarted, 4501, 5000);
   const HashReport found[] = {Report(1, never_stopped), Report(2, restarted),
@@ -179,9 +182,7 @@ TEST(StateHashTest, NewStoreIsComparedFromItsFirstSample) {
   EXPECT_NE(old.metadata(), fresh.metadata());
   HashReport reports[] = {Report(1, old), Report(2, fresh), Report(3, old)};
   EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kSame);
-  backend::WriteBatch batch;
-  AddPut(batch, 901, "x");
-  fresh.Add({Term(1), Index(901)}, batch, 0);
+  ApplyPut(fresh, 901, "x");
   Apply(old, 900, 901);
   reports[0] = Report(1, old);
   reports[1] = Report(2, fresh);
@@ -201,9 +202,7 @@ class CompareStateHashesTest : public ::testing::Test {
     StateHash hash;
     if (wrong_at != 0) {
       Apply(hash, 0, wrong_at - 1);
-      backend::WriteBatch batch;
-      AddPut(batch, wrong_at, "something else");
-      hash.Add({Term(1), Index(wrong_at)}, batch, 0);
+      ApplyPut(hash, wrong_at, "something else");
     }
     Apply(hash, wrong_at, index);
     return hash;

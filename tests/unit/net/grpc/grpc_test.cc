@@ -20,12 +20,13 @@ using std::chrono::nanoseconds;
 
 class FakeStream : public Stream {
  public:
-  FakeStream(Loop& loop, const Peer& peer) {
+  FakeStream(Loop& loop, const Peer& peer, const std::string& content_type = "application/grpc") {
     loop_ = &loop;
     peer_ = &peer;
     head_.method = "POST";
     head_.path = "/pkg.Service/Echo";
     head_.http2 = true;
+    head_.headers.Add("content-type", content_type);
   }
   RequestHead& request() { return head_; }
   void SendHead(int code, const FieldList& list) override {
@@ -123,7 +124,6 @@ std::string Gzip(std::string_view text) {
 
 class GrpcTest : public ::testing::Test {
  protected:
-  GrpcTest() { stream.request().headers.Add("content-type", "application/grpc"); }
   std::unique_ptr<StreamSink> Start() { return handler->OnRequest(stream); }
   std::string Field(const std::string& name) { return stream.fields[name]; }
 
@@ -139,8 +139,7 @@ TEST_F(GrpcTest, ReassemblesMessagesSplitAtAnyByte) {
   const std::string bytes = Framed("one") + Framed("") + Framed(std::string(300, 'x'));
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {
     router.received.clear();
-    FakeStream one(loop, peer);
-    one.request().headers.Add("content-type", "application/grpc+proto");
+    FakeStream one(loop, peer, "application/grpc+proto");
     const auto sink = handler->OnRequest(one);
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(0, cut)));
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(cut)));
@@ -173,7 +172,6 @@ TEST_F(GrpcTest, PausedCallQueuesItsMessages) {
     router.received.clear();
     router.pause_after = 1;
     FakeStream one(loop, peer);
-    one.request().headers.Add("content-type", "application/grpc");
     const auto sink = handler->OnRequest(one);
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(0, cut)));
     sink->OnBody(Buffer::Copy(std::string_view(bytes).substr(cut)));
@@ -229,7 +227,6 @@ TEST_F(GrpcTest, CallThatEndsWithUnreadDataIsReset) {
                                     {C::kInternal, kHttp2InternalError},
                                     {C::kUnavailable, kHttp2Cancel}}) {
     FakeStream unread(loop, peer);
-    unread.request().headers.Add("content-type", "application/grpc");
     router.pause_after = 1;
     router.received.clear();
     const auto sink = handler->OnRequest(unread);
@@ -314,7 +311,6 @@ TEST_F(GrpcTest, DecodesGzipAndReportsItsErrors) {
   for (const auto& one : cases) {
     router.received.clear();
     FakeStream call(loop, peer);
-    call.request().headers.Add("content-type", "application/grpc");
     call.request().headers.Add("grpc-encoding", "gzip");
     const auto sink = handler->OnRequest(call);
     // A call may mix uncompressed and compressed messages.
@@ -341,7 +337,6 @@ TEST_F(GrpcTest, DistinguishesUnknownMethodsFromUnknownServices) {
       {"nonsense", "malformed method name: \"nonsense\""}};
   for (const auto& [path, text] : cases) {
     FakeStream one(loop, peer);
-    one.request().headers.Add("content-type", "application/grpc");
     one.request().path = path;
     const auto sink = handler->OnRequest(one);
     EXPECT_EQ(one.fields["grpc-status"], "12");
@@ -351,8 +346,7 @@ TEST_F(GrpcTest, DistinguishesUnknownMethodsFromUnknownServices) {
 
 TEST_F(GrpcTest, OtherContentTypesAre415AndOtherMethods405) {
   for (const std::string type : {"application/json", "application/grpcx", "", "text/plain"}) {
-    FakeStream one(loop, peer);
-    one.request().headers.Add("content-type", type);
+    FakeStream one(loop, peer, type);
     const auto sink = handler->OnRequest(one);
     EXPECT_EQ(one.status, 415) << type;
   }
@@ -421,7 +415,6 @@ TEST_F(GrpcTest, AHalfSentMessageEndsInAResetAndNeverInTrailers) {
     for (const auto& [code, reset] : ends) {
       for (const std::string_view sent : {"", "12", "1234"}) {
         FakeStream one(loop, peer);
-        one.request().headers.Add("content-type", "application/grpc");
         const auto sink = handler->OnRequest(one);
         router.last->SendBegin(4);
         if (!sent.empty()) {

@@ -22,6 +22,19 @@ raft::Entry MakeEntry(uint64_t term, uint64_t index, std::string_view data) {
   return {Term(term), Index(index), raft::EntryType::kNormal, Buffer::Copy(data)};
 }
 
+Status AppendOne(Writer& writer,
+                 const raft::Entry& entry,
+                 std::optional<raft::HardState> state = {}) {
+  return writer.Append({&entry, 1}, state);
+}
+
+Status AppendAndSync(Writer& writer,
+                     const raft::Entry& entry,
+                     std::optional<raft::HardState> state = {}) {
+  MS_RETURN_IF_ERROR(AppendOne(writer, entry, state));
+  return writer.Sync();
+}
+
 class WalTest : public testing::Test {
  protected:
   WalTest() {
@@ -36,9 +49,8 @@ class WalTest : public testing::Test {
   // Appends and syncs the next entry, with a payload of `bytes` bytes.
   void WriteOne(Writer& writer, size_t bytes) {
     last_ = last_.Next();
-    const raft::Entry entry = MakeEntry(1, last_.value(), std::string(bytes, 'x'));
-    ASSERT_TRUE(writer.Append({&entry, 1}, std::nullopt).ok());
-    ASSERT_TRUE(writer.Sync().ok());
+    ASSERT_EQ(AppendAndSync(writer, MakeEntry(1, last_.value(), std::string(bytes, 'x'))),
+              Status());
   }
   StatusOr<Recovered> Reopen(Index after = Index(0)) { return Recover(fs_, dir_, after, options_); }
   std::string FirstSegmentPath() {
@@ -151,9 +163,9 @@ TEST_F(WalTest, SyncedEntriesAreRecovered) {
   {
     auto writer = Make();
     for (uint64_t i = 1; i <= 10; ++i) {
-      const raft::Entry entry = MakeEntry(1, i, "data " + std::to_string(i));
-      ASSERT_TRUE(
-          writer->Append({&entry, 1}, raft::HardState{Term(1), MemberId(7), Index(i)}).ok());
+      ASSERT_EQ(AppendOne(*writer, MakeEntry(1, i, "data " + std::to_string(i)),
+                          raft::HardState{Term(1), MemberId(7), Index(i)}),
+                Status());
     }
     ASSERT_TRUE(writer->Sync().ok());
   }
@@ -163,9 +175,7 @@ TEST_F(WalTest, SyncedEntriesAreRecovered) {
   EXPECT_EQ(found->hard_state, (raft::HardState{Term(1), MemberId(7), Index(10)}));
   ASSERT_EQ(found->entries.size(), 10u);
   EXPECT_EQ(found->entries[9].data.view(), "data 10");
-  const raft::Entry more = MakeEntry(2, 11, "more");
-  ASSERT_TRUE(found->writer->Append({&more, 1}, std::nullopt).ok());
-  ASSERT_TRUE(found->writer->Sync().ok());
+  ASSERT_EQ(AppendAndSync(*found->writer, MakeEntry(2, 11, "more")), Status());
   found->writer = nullptr;
   auto again = Reopen(Index(9));
   ASSERT_TRUE(again.ok()) << again.status().ToString();
@@ -178,9 +188,7 @@ TEST_F(WalTest, LaterEntryReplacesItsIndexAndAllFollowing) {
     auto writer = Make();
     const raft::Entry first[] = {MakeEntry(1, 1, "a"), MakeEntry(1, 2, "b"), MakeEntry(1, 3, "c")};
     ASSERT_TRUE(writer->Append(first, std::nullopt).ok());
-    const raft::Entry second = MakeEntry(2, 2, "B");
-    ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
-    ASSERT_TRUE(writer->Sync().ok());
+    ASSERT_EQ(AppendAndSync(*writer, MakeEntry(2, 2, "B")), Status());
   }
   auto found = Reopen();
   ASSERT_TRUE(found.ok());
@@ -192,10 +200,9 @@ TEST_F(WalTest, SegmentsAreCutReadAcrossAndReleased) {
   {
     auto writer = Make({.segment_bytes = 8 << 10});
     for (uint64_t i = 1; i <= 100; ++i) {
-      const raft::Entry entry = MakeEntry(1, i, std::string(1000, 'x'));
-      ASSERT_TRUE(
-          writer->Append({&entry, 1}, raft::HardState{Term(1), MemberId(7), Index(i)}).ok());
-      ASSERT_TRUE(writer->Sync().ok());
+      ASSERT_EQ(AppendAndSync(*writer, MakeEntry(1, i, std::string(1000, 'x')),
+                              raft::HardState{Term(1), MemberId(7), Index(i)}),
+                Status());
     }
     EXPECT_EQ(writer->Read(Index(20), Index(40), 1 << 20)->size(), 20u);
     EXPECT_EQ(writer->Read(Index(20), Index(40), 5000)->size(), 4u);
@@ -215,12 +222,10 @@ TEST_F(WalTest, ReadTouchesOnlyItsRangeAndSeesOverwrites) {
   };
   auto writer = Make({.segment_bytes = 2 << 20});
   for (uint64_t i = 1; i <= 1000; ++i) {
-    const raft::Entry entry = MakeEntry(1, i, text(1, i));
-    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+    ASSERT_EQ(AppendOne(*writer, MakeEntry(1, i, text(1, i))), Status());
   }
   for (uint64_t i = 700; i <= 1200; ++i) {  // A new leader overwrites the entries from 700 onward.
-    const raft::Entry entry = MakeEntry(2, i, text(2, i));
-    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+    ASSERT_EQ(AppendOne(*writer, MakeEntry(2, i, text(2, i))), Status());
   }
   ASSERT_TRUE(writer->Sync().ok());
   const auto check = [&](Writer& log) {
@@ -254,13 +259,11 @@ TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
   uint64_t begin = 0;
   {
     auto writer = Make();
-    const raft::Entry first = MakeEntry(1, 1, "acknowledged");
-    ASSERT_TRUE(writer->Append({&first, 1}, raft::HardState{Term(1), MemberId(7), Index(1)}).ok());
-    ASSERT_TRUE(writer->Sync().ok());
+    ASSERT_EQ(AppendAndSync(*writer, MakeEntry(1, 1, "acknowledged"),
+                            raft::HardState{Term(1), MemberId(7), Index(1)}),
+              Status());
     const std::string before = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
-    const raft::Entry second = MakeEntry(1, 2, std::string(1500, 'y'));
-    ASSERT_TRUE(writer->Append({&second, 1}, std::nullopt).ok());
-    ASSERT_TRUE(writer->Sync().ok());
+    ASSERT_EQ(AppendAndSync(*writer, MakeEntry(1, 2, std::string(1500, 'y'))), Status());
     whole = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
     while (before[begin] == whole[begin]) {
       ++begin;
@@ -274,9 +277,7 @@ TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
     ASSERT_TRUE(found.ok()) << cut << found.status().ToString();
     ASSERT_EQ(found->entries.size(), 1u) << cut;
     EXPECT_EQ(found->entries[0].data.view(), "acknowledged");
-    const raft::Entry next = MakeEntry(1, 2, "next");
-    ASSERT_TRUE(found->writer->Append({&next, 1}, std::nullopt).ok());
-    ASSERT_TRUE(found->writer->Sync().ok());
+    ASSERT_EQ(AppendAndSync(*found->writer, MakeEntry(1, 2, "next")), Status());
     found->writer = nullptr;
     ASSERT_EQ(Reopen()->entries.size(), 2u) << cut;
   }
@@ -285,9 +286,7 @@ TEST_F(WalTest, ATornTailIsCutOffAtEveryByte) {
 TEST_F(WalTest, ALostSectorIsATornTail) {
   {
     auto writer = Make();
-    const raft::Entry entry = MakeEntry(1, 1, std::string(3000, 'y'));
-    ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
-    ASSERT_TRUE(writer->Sync().ok());
+    ASSERT_EQ(AppendAndSync(*writer, MakeEntry(1, 1, std::string(3000, 'y'))), Status());
   }
   std::string bytes = ReadWholeFile(fs_, FirstSegmentPath(), 1 << 20).value();
   std::fill_n(bytes.begin() + 1024, 512, '\0');
@@ -301,8 +300,7 @@ TEST_F(WalTest, FlippedBitIsRejected) {
   {
     auto writer = Make();
     for (uint64_t i = 1; i <= 5; ++i) {
-      const raft::Entry entry = MakeEntry(1, i, "some payload");
-      ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+      ASSERT_EQ(AppendOne(*writer, MakeEntry(1, i, "some payload")), Status());
     }
     ASSERT_TRUE(writer->Sync().ok());
   }
@@ -319,9 +317,7 @@ TEST_F(WalTest, MissingSegmentIsRejected) {
   {
     auto writer = Make({.segment_bytes = 4 << 10});
     for (uint64_t i = 1; i <= 20; ++i) {
-      const raft::Entry entry = MakeEntry(1, i, std::string(1000, 'x'));
-      ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
-      ASSERT_TRUE(writer->Sync().ok());
+      ASSERT_EQ(AppendAndSync(*writer, MakeEntry(1, i, std::string(1000, 'x'))), Status());
     }
   }
   const auto names = fs_.List(dir_).value();
@@ -366,8 +362,7 @@ TEST_F(WalTest, NoSegmentIsRenamedOverAnother) {
   auto writer = Make({.segment_bytes = 4 << 10});
   const std::string next = dir_ + "/" + SegmentName(1, Index(2));
   ASSERT_TRUE(WriteFileAtomically(fs_, next, "of another process").ok());
-  const raft::Entry entry = MakeEntry(1, 1, std::string(5000, 'x'));
-  ASSERT_TRUE(writer->Append({&entry, 1}, std::nullopt).ok());
+  ASSERT_EQ(AppendOne(*writer, MakeEntry(1, 1, std::string(5000, 'x'))), Status());
   EXPECT_THAT(writer->Sync().ToString(), HasSubstr("exists already"));
   EXPECT_EQ(ReadWholeFile(fs_, next, 100).value(), "of another process");
 }
@@ -414,8 +409,9 @@ TEST_F(WalTest, RestartAbortsIfItWouldLowerTheTerm) {
 TEST_F(WalTest, RecoveryUsesTheLastCommittedSnapshotRecord) {
   {
     auto writer = Make();
-    const raft::Entry entry = MakeEntry(3, 1, "x");
-    ASSERT_TRUE(writer->Append({&entry, 1}, raft::HardState{Term(3), MemberId(7), Index(1)}).ok());
+    ASSERT_EQ(
+        AppendOne(*writer, MakeEntry(3, 1, "x"), raft::HardState{Term(3), MemberId(7), Index(1)}),
+        Status());
     raft::SnapshotMeta meta;
     meta.index = Index(1);
     meta.term = Term(3);

@@ -325,6 +325,12 @@ class HubFixture : public testing::Test {
     Run();
     EXPECT_TRUE(Next(stream).created());
   }
+  // Opens a stream with one watch.
+  TestStream& OpenWatch(CreateRequest request) {
+    TestStream& stream = Open();
+    CreateOk(stream, std::move(request));
+    return stream;
+  }
   double Metric(const std::string& name) {
     const std::string text = registry_->RenderText();
     const size_t at = text.find("\n" + name + " ");

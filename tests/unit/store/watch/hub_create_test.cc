@@ -125,8 +125,7 @@ TEST_F(HubCreateTest, NegativeStartIsRejectedAndOthersLoseNothing) {
 }
 
 TEST_F(HubCreateTest, CancelRespondsOnceAndIgnoresUnknownIds) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   Cancel(s, 5);
   Cancel(s, 0);
   Cancel(s, 0);

@@ -55,8 +55,7 @@ TEST_F(HubDeliveryTest, OnlyAFewEventsMayBeDeliveredInline) {
 }
 
 TEST_F(HubDeliveryTest, ARevisionIsOneMessageInOpOrder) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "", .range_end = ToEnd()});
+  TestStream& s = OpenWatch({.key = "", .range_end = ToEnd()});
   Write({{"c", "1"}, {"a", "1"}, {"b", "1"}});
   Run();
   EXPECT_THAT(Events(Next(s)), ElementsAre("PUT c@2", "PUT a@2", "PUT b@2"));
@@ -106,8 +105,7 @@ TEST_F(HubDeliveryTest, FiltersDropPutsOrDeletes) {
 }
 
 TEST_F(HubDeliveryTest, PrevKvIsThereForAllButCreations) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .prev_kv = true});
+  TestStream& s = OpenWatch({.key = "k", .prev_kv = true});
   Put("k", "one");
   Put("k", "two");
   Delete("k");
@@ -122,8 +120,7 @@ TEST_F(HubDeliveryTest, PrevKvIsThereForAllButCreations) {
 
 TEST_F(HubDeliveryTest, PrevKvComesFromHistoryWhenTheEventLogHasNone) {
   live_prev_ = false;
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .prev_kv = true});
+  TestStream& s = OpenWatch({.key = "k", .prev_kv = true});
   Write({{"j", "0"}, {"k", "one"}});
   Write({{"k", "two"}});
   Run();
@@ -140,8 +137,7 @@ TEST_F(HubDeliveryTest, PrevKvComesFromHistoryWhenTheEventLogHasNone) {
 }
 
 TEST_F(HubDeliveryTest, LargeValuesArriveIntact) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .prev_kv = true});
+  TestStream& s = OpenWatch({.key = "k", .prev_kv = true});
   Put("k", std::string(100'000, 'x'));
   Put("k", std::string(100'000, 'y'));
   Run();
@@ -221,8 +217,7 @@ TEST_F(HubDeliveryTest, WithoutStreamsTheEventLogIsEmptyAndNothingIsLost) {
 // revision is published can therefore miss that revision's events. Its watcher must then read the
 // events from the store, and wait if the store does not show the revision yet.
 TEST_F(HubDeliveryTest, RevisionMissingFromTheEventLogComesFromHistory) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   store_.set_visible(1);
   store_.Write({{"k", "v"}});
   // Advance watch::Hub to revision 2 without giving it that revision's event. The same happens in
@@ -302,8 +297,7 @@ TEST_F(HubDeliveryTest, OlderWatchIsCanceledWithTheStoresCompactRevision) {
   Put("k", "1");
   Put("k", "2");  // Revision 3.
   Put("k", "3");
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 3, .prev_kv = true});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 3, .prev_kv = true});
   store_.Compact(3);
   ASSERT_TRUE(pool.RunOne());
   Run();
@@ -459,8 +453,7 @@ TEST_F(HubDeliveryTest, UnreadStreamsAreBoundedTogether) {
   constexpr size_t kValue = 100'000;
   Start({.log_bytes_max = 0, .all_streams_bytes_max = kAllMax});
   PutTimes(100, "k", std::string(kValue, 'x'));
-  TestStream& quick = Open();
-  CreateOk(quick, {.key = "k"});
+  TestStream& quick = OpenWatch({.key = "k"});
   std::vector<TestStream*> unread;
   for (int i = 0; i < 50; ++i) {
     unread.push_back(&Open());
@@ -569,8 +562,7 @@ TEST_F(HubDeliveryTest, OneBigEventIsNotMarkedAsFragment) {
 }
 
 TEST_F(HubDeliveryTest, DivergedStoreThatWasAheadIsReplacedAndNoRevisionIsMissed) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   const FakeStore majority = store_;
   Put("k", "only here");
   Run();
@@ -648,8 +640,7 @@ TEST_F(HubDeliveryTest, WatchersAtDifferentRevisionsShareHistoryReads) {
 // Simulates the installation of a snapshot from the leader. Existing watches must continue without
 // a repeated or missing event.
 TEST_F(HubDeliveryTest, ResetContinuesWithoutRepeatOrGap) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   Create(s, {.key = "k", .start_revision = 5000});
   Put("k");
   Run();
@@ -679,8 +670,7 @@ TEST_F(HubDeliveryTest, HistoryIsReadOnThePoolWhileOtherWatchersContinue) {
   Start({.log_bytes_max = 0}, &pool);
   PutTimes(10, "k");
   TestStream& s = Open();
-  TestStream& live = Open();
-  CreateOk(live, {.key = "k"});
+  TestStream& live = OpenWatch({.key = "k"});
   pool.full = true;
   CreateOk(s, {.key = "k", .start_revision = 2});
   EXPECT_TRUE(Quiet(s));
@@ -703,16 +693,14 @@ TEST_F(HubDeliveryTest, HistoryReadMayOutliveItsWatcher) {
   Start({.log_bytes_max = 0}, &pool);
   Put("k");
   Put("k");
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 2});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 2});
   hub_->CloseStream(s.id);
   s.slow = true;
   Run();
   EXPECT_TRUE(pool.RunOne());
   Run();
   EXPECT_TRUE(Quiet(s));
-  TestStream& t = Open();
-  CreateOk(t, {.key = "k", .start_revision = 2});
+  OpenWatch({.key = "k", .start_revision = 2});
   hub_ = nullptr;
   EXPECT_TRUE(pool.RunOne()) << "and the hub may be gone too";
 }
@@ -722,8 +710,7 @@ TEST_F(HubDeliveryTest, ReadIsRetriedIfTheStoreIsBehind) {
   Put("k");
   Put("k");
   store_.set_visible(1);
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 2});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 2});
   EXPECT_TRUE(Quiet(s));
   store_.set_visible(INT64_MAX);
   RunAfter(std::chrono::milliseconds(10));
@@ -735,8 +722,7 @@ TEST_F(HubDeliveryTest, AWatcherContinuesWhenHistoryCanBeReadAgain) {
   Put("k");
   Put("k");
   store_.fail = Error::kInternal;
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 2});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 2});
   EXPECT_TRUE(Quiet(s));
   store_.fail = Error::kOk;
   RunAfter(std::chrono::seconds(1));
@@ -749,8 +735,7 @@ TEST_F(HubDeliveryTest, UnreadableHistoryEndsTheStream) {
   Put("k");
   store_.fail = Error::kCorrupt;
   TestStream& s = Open();
-  TestStream& other = Open();
-  CreateOk(other, {.key = "k"});
+  TestStream& other = OpenWatch({.key = "k"});
   Create(s, {.key = "k", .start_revision = 2});
   Run();
   EXPECT_EQ(s.sink->failed, Error::kCorrupt);

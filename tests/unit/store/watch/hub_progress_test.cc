@@ -15,8 +15,7 @@ class HubProgressTest : public HubFixture {
 
 TEST_F(HubProgressTest, ManualRequestGetsOneResponseForTheWholeStream) {
   Put("x");
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   CreateOk(s, {.key = "l"});
   Progress(s);
   Run();
@@ -96,8 +95,7 @@ TEST_F(HubProgressTest, ManualWaitsUntilAllAreSyncedThenRespondsOnce) {
   Start({.log_bytes_max = 0}, &pool);
   Put("k");
   Put("k");
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   CreateOk(s, {.key = "k", .start_revision = 2});
   Progress(s);
   Progress(s);
@@ -113,8 +111,7 @@ TEST_F(HubProgressTest, ManualWaitsUntilAllAreSyncedThenRespondsOnce) {
 
 TEST_F(HubProgressTest, FutureStartRevisionBlocksManualAndPeriodicProgress) {
   Start({.progress_interval = minutes(1)});
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 4, .progress_notify = true});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 4, .progress_notify = true});
   CreateOk(s, {.key = "k", .progress_notify = true});
   Progress(s);
   Run();
@@ -136,8 +133,7 @@ TEST_F(HubProgressTest, FutureStartRevisionBlocksManualAndPeriodicProgress) {
 }
 
 TEST_F(HubProgressTest, CancelingTheFutureWatcherUnblocks) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k"});
+  TestStream& s = OpenWatch({.key = "k"});
   CreateOk(s, {.key = "k", .start_revision = 100});
   Progress(s);
   Run();
@@ -155,8 +151,7 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
   FakePool pool;
   live_prev_ = false;
   Start({}, &pool);
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .prev_kv = true});
+  TestStream& s = OpenWatch({.key = "k", .prev_kv = true});
   Put("k");
   int64_t last = 1;
   int notifications = 0;
@@ -189,8 +184,7 @@ TEST_F(HubProgressTest, SteadyWritesDoNotStarveManualProgress) {
 TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
   PutTimes(10, "k");
   store_.Compact(8);
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .start_revision = 3});
+  TestStream& s = OpenWatch({.key = "k", .start_revision = 3});
   EXPECT_TRUE(Next(s).canceled());
   CreateOk(s, {.key = "k"});
   Progress(s);
@@ -245,10 +239,8 @@ TEST_F(HubFollowUpTest, ReportsOtherKeysWritesUntilTheApiServerMayRequestAgain) 
 }
 
 TEST_F(HubFollowUpTest, NeedsBothARequestAndProgressNotify) {
-  TestStream& never_asks = Open();
-  CreateOk(never_asks, {.key = "k", .progress_notify = true});
-  TestStream& asks = Open();
-  CreateOk(asks, {.key = "k", .progress_notify = true});
+  TestStream& never_asks = OpenWatch({.key = "k", .progress_notify = true});
+  TestStream& asks = OpenWatch({.key = "k", .progress_notify = true});
   CreateOk(asks, {.key = "k"});
   Request(asks);
   PutAfter(milliseconds(0), "other");
@@ -272,8 +264,7 @@ TEST_F(HubFollowUpTest, AnEventMakesTheNotificationUnnecessary) {
 }
 
 TEST_F(HubFollowUpTest, AFilteredEventIsReportedAsProgress) {
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .progress_notify = true, .no_put = true});
+  TestStream& s = OpenWatch({.key = "k", .progress_notify = true, .no_put = true});
   Request(s);
   PutAfter(milliseconds(0), "k");
   ExpectFollowUp(s);
@@ -349,8 +340,7 @@ TEST_F(HubFollowUpTest, WaitsWhileTheClientDoesNotRead) {
 
 TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Start({.progress_interval = minutes(10)});
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .progress_notify = true});
+  TestStream& s = OpenWatch({.key = "k", .progress_notify = true});
   CreateOk(s, {.key = "k"});
   Put("x");
   RunAfter(minutes(10) - milliseconds(1));
@@ -366,8 +356,7 @@ TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
 
 TEST_F(HubProgressTest, PeriodicIsSkippedAfterEventsSinceTheLastTick) {
   Start({.progress_interval = minutes(10)});
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .progress_notify = true});
+  TestStream& s = OpenWatch({.key = "k", .progress_notify = true});
   Put("k");
   Run();
   EXPECT_EQ(Next(s).events_size(), 1);
@@ -401,8 +390,7 @@ TEST_F(HubProgressTest, JitterSpreadsStreams) {
 
 TEST_F(HubProgressTest, ZeroIntervalIsTenMinutes) {
   Start({.progress_interval = milliseconds(0)});
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .progress_notify = true});
+  TestStream& s = OpenWatch({.key = "k", .progress_notify = true});
   RunAfter(minutes(10) - milliseconds(1));
   EXPECT_TRUE(Quiet(s));
   RunAfter(minutes(1) + milliseconds(1));
@@ -411,8 +399,7 @@ TEST_F(HubProgressTest, ZeroIntervalIsTenMinutes) {
 
 TEST_F(HubProgressTest, IntervalHasAFloor) {
   Start({.progress_interval = milliseconds(1)});
-  TestStream& s = Open();
-  CreateOk(s, {.key = "k", .progress_notify = true});
+  TestStream& s = OpenWatch({.key = "k", .progress_notify = true});
   RunAfter(milliseconds(99));
   EXPECT_TRUE(Quiet(s));
   EXPECT_GE(hub_->shard_task(0).NextWake(), clock_.now + milliseconds(1));
