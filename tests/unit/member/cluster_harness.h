@@ -242,14 +242,7 @@ class ClusterTest : public ::testing::Test {
   // Reads `key` directly from the store of member i. Returns "<none>" if the key does not exist.
   std::string Get(int i, const std::string& key) {
     const mvcc::ReadView view = At(i).View();
-    StatusOr<Buffer> record = view.Get(key, view.revision());
-    EXPECT_TRUE(record.ok()) << record.status();
-    mvcc::Record decoded;
-    if (record->empty()) {
-      return "<none>";
-    }
-    EXPECT_TRUE(mvcc::DecodeRecord(record->view(), &decoded));
-    return std::string(decoded.value);
+    return ValueAt(view, key, view.revision());
   }
 
   testing::TestDir test_dir_;

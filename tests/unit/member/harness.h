@@ -30,13 +30,23 @@ class TestSink : public ReplySink {
   void Deliver(uint64_t a, Reply&& reply) override {
     EXPECT_FALSE(replies.contains(a)) << "replied twice: " << a;
     replies[a] = std::move(reply);
-    order.push_back(a);
   }
   void Flush() override { ++flushes; }
   std::map<uint64_t, Reply> replies;
-  std::vector<uint64_t> order;
   int flushes = 0;
 };
+
+// Returns the value of `key` at `revision`, or "<none>" if the key does not exist.
+inline std::string ValueAt(const mvcc::ReadView& view, const std::string& key, int64_t revision) {
+  StatusOr<Buffer> record = view.Get(key, revision);
+  EXPECT_TRUE(record.ok()) << record.status();
+  if (record->empty()) {
+    return "<none>";
+  }
+  mvcc::Record decoded;
+  EXPECT_TRUE(mvcc::DecodeRecord(record->view(), &decoded));
+  return std::string(decoded.value);
+}
 
 // A member whose WAL and backend are in memory. The rest of its data directory is on the real disk.
 struct MemoryMember : testing::SteppedMember {
@@ -177,14 +187,7 @@ class MemberTest : public ::testing::Test {
   // Returns the value of `key` at revision `at` (0 for the current revision), or "<none>".
   std::string Get(const std::string& key, int64_t at = 0) {
     const mvcc::ReadView view = server_->View();
-    StatusOr<Buffer> record = view.Get(key, at == 0 ? view.revision() : at);
-    EXPECT_TRUE(record.ok()) << record.status();
-    mvcc::Record decoded;
-    if (record->empty()) {
-      return "<none>";
-    }
-    EXPECT_TRUE(mvcc::DecodeRecord(record->view(), &decoded));
-    return std::string(decoded.value);
+    return ValueAt(view, key, at == 0 ? view.revision() : at);
   }
   int64_t Revision() { return server_->View().revision(); }
   // Returns all keys in the store, in order.

@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "base/common/coding.h"
+#include "tests/support/metric_value.h"
 #include "tests/unit/member/harness.h"
 
 namespace mainstay::member {
@@ -551,9 +552,7 @@ TEST_F(MemberTest, ReportedSizesDoNotRevealTheExactSizeOfTheFiles) {
   };
   EXPECT_EQ(grow_files("padding1", 2 << 20), 2 << 20);
   EXPECT_EQ(grow_files("padding2", 1000), 2 << 20);
-  const std::string page = member_.metrics->RenderText();
-  const std::string name = "\nmainstay_store_disk_bytes ";
-  EXPECT_EQ(std::stod(page.substr(page.find(name) + name.size())), 3 << 20);
+  EXPECT_EQ(MetricValue(*member_.metrics, "mainstay_store_disk_bytes"), 3 << 20);
 }
 
 }  // namespace

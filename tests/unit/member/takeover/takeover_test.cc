@@ -27,11 +27,11 @@
 #include "proto/membershippb/membership.pb.h"
 #include "raft/codec.h"
 #include "store/snapshot/bolt_reader.h"
-#include "store/snapshot/bolt_writer.h"
 #include "store/snapshot/export.h"
 #include "store/wal/record.h"
 #include "tests/harness/cpp/stepped_member.h"
 #include "tests/sim/disk.h"
+#include "tests/support/bolt_database.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/file_backend.h"
 #include "tests/support/silent_peers.h"
@@ -136,17 +136,7 @@ class TakeoverTest : public ::testing::Test {
     ASSERT_EQ(snapshot::BoltReader::Open(*file)->Walk([](auto) { return Status(); }, add_entry),
               Status());
     edit(buckets);
-    std::string pages;
-    snapshot::BoltWriter writer(&pages);
-    for (const auto& [bucket, pairs] : buckets) {
-      writer.BeginBucket(bucket);
-      for (const auto& [key, value] : pairs) {
-        writer.Add(key, value);
-      }
-      writer.EndBucket();
-    }
-    const std::string first = snapshot::BoltWriter::MetaPages(writer.Finish());
-    disk_->SetContent(kDatabase, first + pages);
+    disk_->SetContent(kDatabase, snapshot::BoltDatabase(buckets));
   }
   void SetApplied(raft::EntryId id) {
     EditDatabase([&](snapshot::BucketEntries& buckets) {

@@ -19,6 +19,7 @@
 #include "member/transport/envelope.h"
 #include "member/transport/link_context.h"
 #include "raft/codec.h"
+#include "tests/support/metric_value.h"
 #include "tests/unit/member/transport/node.h"
 #include "tests/unit/member/transport/relay.h"
 
@@ -427,13 +428,6 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   EXPECT_EQ(a.host->CountOf(b.id, "sent"), 1u);
 }
 
-// Returns the number of bytes that `from` has sent to member 2 on its streams.
-double SentToSecond(Node& from) {
-  const std::string text = from.metrics.RenderText();
-  const std::string name = "etcd_network_peer_sent_bytes_total{To=\"2\"} ";
-  return std::stod(text.substr(text.find(name) + name.size()));
-}
-
 TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
   Node a(1), b(2);
   ASSERT_TRUE(StartAndConnect({&a, &b}));
@@ -444,7 +438,7 @@ TEST(NetworkTest, LargeEntriesAreCompressedOnBothStreams) {
     ASSERT_TRUE(b.host->WaitForMessages(1));
     EXPECT_TRUE(b.host->TakeMessages().at(0) == message);
   }
-  EXPECT_LT(SentToSecond(a), 250'000);
+  EXPECT_LT(MetricValue(a.metrics, "etcd_network_peer_sent_bytes_total{To=\"2\"}"), 250'000);
 }
 
 // etcd offers neither compression nor envelopes.

@@ -20,6 +20,7 @@
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/watch/history.h"
 #include "store/watch/hub.h"
+#include "tests/support/metric_value.h"
 
 namespace mainstay::watch {
 
@@ -331,11 +332,7 @@ class HubFixture : public testing::Test {
     CreateOk(stream, std::move(request));
     return stream;
   }
-  double Metric(const std::string& name) {
-    const std::string text = registry_->RenderText();
-    const size_t at = text.find("\n" + name + " ");
-    return at == std::string::npos ? -1e9 : std::stod(text.substr(at + name.size() + 2));
-  }
+  double Metric(const std::string& name) { return MetricValue(*registry_, name); }
 
   FakeClock clock_;
   FakeHeader header_;
