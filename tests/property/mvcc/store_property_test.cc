@@ -417,8 +417,7 @@ class Pair {
  private:
   void WriteIndexCheckpoint() {
     if (engine_ == Engine::kRocks) {
-      const Status saved = store_->WriteIndexCheckpoint();
-      ASSERT_TRUE(saved.ok()) << saved;
+      ASSERT_EQ(store_->WriteIndexCheckpoint(), Status());
     }
   }
   void OpenBackend(std::unique_ptr<backend::Backend> left) {

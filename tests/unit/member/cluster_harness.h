@@ -96,10 +96,7 @@ class ClusterTest : public ::testing::Test {
     return absl::OkStatus();
   }
   // Opens and starts member i, and fails the test on an error.
-  void Open(int i) {
-    const Status status = TryOpen(i);
-    ASSERT_TRUE(status.ok()) << status;
-  }
+  void Open(int i) { ASSERT_EQ(TryOpen(i), Status()); }
   // Shuts member i down gracefully, so that it loses no data.
   void Stop(int i) {
     Node& node = *nodes_.at(i);

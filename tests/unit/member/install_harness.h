@@ -320,10 +320,7 @@ class DiskClusterTest : public ::testing::Test {
     node.links = std::make_unique<TestNet::Links>(net_);
     return node.Start(clock_, node.disk, *node.links);
   }
-  void Start(size_t i) {
-    const Status status = TryStart(i);
-    ASSERT_TRUE(status.ok()) << status;
-  }
+  void Start(size_t i) { ASSERT_EQ(TryStart(i), Status()); }
   // Starts all members and waits for a leader.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) {
