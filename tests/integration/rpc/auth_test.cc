@@ -38,29 +38,24 @@ class AuthTest : public RpcTest {
       pb::AuthUserAddRequest add;
       add.set_name(name);
       add.set_password(name);
-      pb::AuthUserAddResponse added;
-      ASSERT_EQ(Call(*auth_, &Auth::UserAdd, add, &added), kOkOutcome);
+      ASSERT_EQ(Call(*auth_, &Auth::UserAdd, add), kOkOutcome);
     }
     pb::AuthRoleAddRequest role;
     role.set_name("r");
-    pb::AuthRoleAddResponse role_added;
-    ASSERT_EQ(Call(*auth_, &Auth::RoleAdd, role, &role_added), kOkOutcome);
+    ASSERT_EQ(Call(*auth_, &Auth::RoleAdd, role), kOkOutcome);
     pb::AuthRoleGrantPermissionRequest permission;
     permission.set_name("r");
     permission.mutable_perm()->set_permtype(authpb::Permission::READWRITE);
     permission.mutable_perm()->set_key("a");
     permission.mutable_perm()->set_range_end("c");
-    pb::AuthRoleGrantPermissionResponse permitted;
-    ASSERT_EQ(Call(*auth_, &Auth::RoleGrantPermission, permission, &permitted), kOkOutcome);
+    ASSERT_EQ(Call(*auth_, &Auth::RoleGrantPermission, permission), kOkOutcome);
     for (const auto& [user, granted_role] : {std::pair("root", "root"), std::pair("u", "r")}) {
       pb::AuthUserGrantRoleRequest grant;
       grant.set_user(user);
       grant.set_role(granted_role);
-      pb::AuthUserGrantRoleResponse granted;
-      ASSERT_EQ(Call(*auth_, &Auth::UserGrantRole, grant, &granted), kOkOutcome);
+      ASSERT_EQ(Call(*auth_, &Auth::UserGrantRole, grant), kOkOutcome);
     }
-    pb::AuthEnableResponse enabled;
-    ASSERT_EQ(Call(*auth_, &Auth::AuthEnable, pb::AuthEnableRequest(), &enabled), kOkOutcome);
+    ASSERT_EQ(Call(*auth_, &Auth::AuthEnable, pb::AuthEnableRequest()), kOkOutcome);
     user_token_ = LogIn("u");
     root_token_ = LogIn("root");
   }
@@ -68,14 +63,12 @@ class AuthTest : public RpcTest {
     pb::RangeRequest request;
     request.set_key(key);
     request.set_range_end(end);
-    pb::RangeResponse response;
-    return Call(*kv_, &pb::KV::Stub::Range, request, &response, token);
+    return Call(*kv_, &pb::KV::Stub::Range, request, nullptr, token);
   }
   Outcome Write(const std::string& token, const std::string& key) {
     pb::PutRequest request;
     request.set_key(key);
-    pb::PutResponse response;
-    return Call(*kv_, &pb::KV::Stub::Put, request, &response, token);
+    return Call(*kv_, &pb::KV::Stub::Put, request, nullptr, token);
   }
 
   std::string user_token_, root_token_;
@@ -110,9 +103,8 @@ TEST_F(AuthTest, TxnNeedsPermissionForBothBranches) {
   txn.add_success()->mutable_request_put()->set_key("a");
   txn.add_failure()->mutable_request_txn()->add_failure()->mutable_request_delete_range()->set_key(
       "foreign");
-  pb::TxnResponse response;
-  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, &response, user_token_), kDenied);
-  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, &response, root_token_), kOkOutcome);
+  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, nullptr, user_token_), kDenied);
+  EXPECT_EQ(Call(*kv_, &pb::KV::Stub::Txn, txn, nullptr, root_token_), kOkOutcome);
 }
 
 TEST_F(AuthTest, ARestartKeepsUsersAndForgetsTokens) {
@@ -138,8 +130,7 @@ TEST_F(AuthTest, LeasesExpireWhileAuthIsEnabled) {
   pb::PutRequest put;
   put.set_key("foreign");
   put.set_lease(lease.id());
-  pb::PutResponse done;
-  ASSERT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, &done, root_token_), kOkOutcome);
+  ASSERT_EQ(Call(*kv_, &pb::KV::Stub::Put, put, nullptr, root_token_), kOkOutcome);
   mvccpb::Event::EventType last = mvccpb::Event::PUT;
   pb::WatchResponse response;
   while (last == mvccpb::Event::PUT && watch->Read(&response)) {

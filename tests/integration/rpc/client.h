@@ -8,6 +8,7 @@
 
 #include <memory>
 #include <string>
+#include <type_traits>
 #include <utility>
 
 #include "base/common/coding.h"
@@ -67,15 +68,16 @@ class RpcTest : public ::testing::Test {
     auth_ = pb::Auth::NewStub(channel_);
   }
 
-  // Makes a unary call.
+  // Makes a unary call. If `response` is null, the response is discarded.
   template <class Stub, class Request, class Response>
   static Outcome Call(Stub& stub,
                       grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
                       const Request& request,
-                      Response* response,
+                      std::type_identity_t<Response>* response = nullptr,
                       const std::string& token = "") {
     CallContext context(token);
-    return Of((stub.*method)(&context, request, response));
+    Response discarded;
+    return Of((stub.*method)(&context, request, response != nullptr ? response : &discarded));
   }
   // Calls the method at `path` with an encoded request, which is given in hexadecimal.
   Outcome CallWithBytes(const std::string& path,
@@ -132,10 +134,9 @@ class RpcTest : public ::testing::Test {
     pb::CompactionRequest request;
     request.set_revision(revision);
     request.set_physical(physical);
-    pb::CompactionResponse response;
-    return Call(*kv_, &pb::KV::Stub::Compact, request, &response);
+    return Call(*kv_, &pb::KV::Stub::Compact, request);
   }
-  Outcome Grant(int64_t id, int64_t ttl, pb::LeaseGrantResponse* response) {
+  Outcome Grant(int64_t id, int64_t ttl, pb::LeaseGrantResponse* response = nullptr) {
     pb::LeaseGrantRequest request;
     request.set_id(id);
     request.set_ttl(ttl);
@@ -144,8 +145,7 @@ class RpcTest : public ::testing::Test {
   Outcome Revoke(int64_t id) {
     pb::LeaseRevokeRequest request;
     request.set_id(id);
-    pb::LeaseRevokeResponse response;
-    return Call(*lease_, &pb::Lease::Stub::LeaseRevoke, request, &response);
+    return Call(*lease_, &pb::Lease::Stub::LeaseRevoke, request);
   }
 
   ThreadedMember member_;

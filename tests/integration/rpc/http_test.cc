@@ -150,8 +150,7 @@ TEST_F(HttpTest, ANoSpaceAlarmFailsHealthButNotReadiness) {
   request.set_action(pb::AlarmRequest::ACTIVATE);
   request.set_alarm(pb::NOSPACE);
   request.set_memberid(1);
-  pb::AlarmResponse response;
-  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response), kOkOutcome);
+  ASSERT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request), kOkOutcome);
   Response reply = http_.RoundTrip("GET", "/health");
   EXPECT_EQ(reply.status, 503);
   EXPECT_EQ(reply.body, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
@@ -575,8 +574,7 @@ TEST_F(ResponseLimitTest, OversizedReadsAreRefusedAndOversizedWritesTimeOut) {
   for (const char* key : {"a", "b", "c", "d", "e", "f"}) {
     Put(key, value);
   }
-  pb::DeleteRangeResponse removed;
-  outcome = Call(*kv_, &pb::KV::Stub::DeleteRange, *remove, &removed);
+  outcome = Call(*kv_, &pb::KV::Stub::DeleteRange, *remove);
   EXPECT_EQ(outcome.text, "etcdserver: request timed out");
 }
 
@@ -639,9 +637,8 @@ class AbandonedRequestTest : public RpcTest {
     pb::PutRequest put;
     put.set_key("large");
     put.set_value(std::string(2000, 'v'));
-    pb::PutResponse response;
     for (int attempt = 0; attempt < 5000; ++attempt) {
-      if (Call(*kv_, &pb::KV::Stub::Put, put, &response) == wanted) {
+      if (Call(*kv_, &pb::KV::Stub::Put, put) == wanted) {
         return true;
       }
     }
@@ -677,8 +674,7 @@ TEST_F(AbandonedRequestTest, RequestsThatStillWaitAfterTheirClientHasGoneAreLimi
 using LeaseKeyListTest = RpcTest;
 
 TEST_F(LeaseKeyListTest, CallsBeyondTheConcurrencyLimitAreAllServed) {
-  pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 600, &granted), kOkOutcome);
+  ASSERT_EQ(Grant(7, 600), kOkOutcome);
   Put("leased", "v", 7);
   std::vector<std::jthread> clients;
   for (int i = 0; i < 16; ++i) {

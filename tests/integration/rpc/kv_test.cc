@@ -253,8 +253,7 @@ TEST_F(ServerIntegrationTest, ConcurrentWritesGetDistinctRevisions) {
 }
 
 TEST_F(KvTest, KeysOnlyKeepsTheLease) {
-  pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 3600, &granted), kOkOutcome);
+  ASSERT_EQ(Grant(7, 3600), kOkOutcome);
   Put("k", "v", 7);
   pb::TxnRequest txn;
   pb::RangeRequest& range = *txn.add_success()->mutable_request_range();

@@ -52,13 +52,9 @@ class LockTest : public RpcTest {
   void Unlock(const std::string& key) {
     v3lockpb::UnlockRequest request;
     request.set_key(key);
-    v3lockpb::UnlockResponse response;
-    EXPECT_EQ(Call(*locks_, &v3lockpb::Lock::Stub::Unlock, request, &response), kOkOutcome);
+    EXPECT_EQ(Call(*locks_, &v3lockpb::Lock::Stub::Unlock, request), kOkOutcome);
   }
-  void GrantMinute(int64_t id) {
-    pb::LeaseGrantResponse granted;
-    ASSERT_EQ(Grant(id, 60, &granted), kOkOutcome);
-  }
+  void GrantMinute(int64_t id) { ASSERT_EQ(Grant(id, 60), kOkOutcome); }
   // Waits until the lock has `count` keys, one for the holder and one for each waiter.
   void AwaitKeys(int64_t count) {
     WatchStream watch(*watch_);
@@ -159,16 +155,14 @@ TEST_F(LockTest, ObserverSeesEachLeaderAndProclamationOnce) {
     v3electionpb::ProclaimRequest proclaim;
     *proclaim.mutable_leader() = won.leader();
     proclaim.set_value(std::to_string(i));
-    v3electionpb::ProclaimResponse proclaimed;
-    ASSERT_EQ(Call(*elections, &Stub::Proclaim, proclaim, &proclaimed), kOkOutcome);
+    ASSERT_EQ(Call(*elections, &Stub::Proclaim, proclaim), kOkOutcome);
   }
   for (int i = 1; i <= 50; ++i) {
     EXPECT_EQ(next(), "e/1=" + std::to_string(i));
   }
   v3electionpb::ResignRequest resign;
   *resign.mutable_leader() = won.leader();
-  v3electionpb::ResignResponse resigned;
-  ASSERT_EQ(Call(*elections, &Stub::Resign, resign, &resigned), kOkOutcome);
+  ASSERT_EQ(Call(*elections, &Stub::Resign, resign), kOkOutcome);
   EXPECT_EQ(next(), "e/2=second");
   context.TryCancel();
   observed->Finish();

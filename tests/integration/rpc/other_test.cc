@@ -206,12 +206,11 @@ TEST_F(MaintenanceTest, ServesDefragmentHashMoveLeaderAndDowngrade) {
             (Outcome{StatusCode::FAILED_PRECONDITION, "etcdserver: bad leader transferee"}));
   pb::DowngradeRequest downgrade;
   downgrade.set_version("nonsense");
-  pb::DowngradeResponse downgraded;
   EXPECT_EQ(
-      Call(*maintenance_, &pb::Maintenance::Stub::Downgrade, downgrade, &downgraded),
+      Call(*maintenance_, &pb::Maintenance::Stub::Downgrade, downgrade),
       (Outcome{StatusCode::INVALID_ARGUMENT, "etcdserver: wrong downgrade target version format"}));
   downgrade.set_action(static_cast<pb::DowngradeRequest::DowngradeAction>(7));
-  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Downgrade, downgrade, &downgraded),
+  EXPECT_EQ(Call(*maintenance_, &pb::Maintenance::Stub::Downgrade, downgrade),
             (Outcome{StatusCode::UNKNOWN, "etcdserver: unknown method"}));
 }
 
@@ -258,8 +257,7 @@ TEST_F(MaintenanceTest, UnusualAlarmRequestsAreRefusedOrHarmless) {
   const auto alarm = [this](const std::string& wire) {
     pb::AlarmRequest request;
     EXPECT_TRUE(request.ParseFromString(wire));
-    pb::AlarmResponse response;
-    return Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request, &response);
+    return Call(*maintenance_, &pb::Maintenance::Stub::Alarm, request);
   };
   EXPECT_EQ(alarm({"\x08\x01\x18\x4d", 4}), unknown_enum);
   EXPECT_EQ(alarm({"\x08\x03", 2}), unknown_enum);
@@ -297,9 +295,8 @@ TEST_F(MaintenanceTest, AuthIsReportedAsDisabled) {
             kOkOutcome);
   EXPECT_FALSE(status.enabled());
   EXPECT_EQ(status.authrevision(), 1u);
-  pb::AuthenticateResponse token;
   EXPECT_EQ(
-      Call(*auth_, &pb::Auth::Stub::Authenticate, pb::AuthenticateRequest(), &token),
+      Call(*auth_, &pb::Auth::Stub::Authenticate, pb::AuthenticateRequest()),
       (Outcome{StatusCode::FAILED_PRECONDITION, "etcdserver: authentication is not enabled"}));
 }
 
@@ -377,9 +374,8 @@ TEST_F(MaintenanceTest, ARequestOfAMillionFieldsIsNotDecoded) {
   for (int i = 0; i < 1'000'000; ++i) {
     request.add_peerurls();
   }
-  pb::MemberAddResponse response;
   EXPECT_EQ(
-      Call(*cluster_, &pb::Cluster::Stub::MemberAdd, request, &response),
+      Call(*cluster_, &pb::Cluster::Stub::MemberAdd, request),
       (Outcome{StatusCode::INVALID_ARGUMENT, "etcdserver: too many operations in txn request"}));
 }
 

@@ -87,8 +87,7 @@ TEST_F(LeaseTest, GrantAttachTimeToLiveRevoke) {
 }
 
 TEST_F(LeaseTest, KeepAliveRespondsInOrderAndEndsWithTheClient) {
-  pb::LeaseGrantResponse granted;
-  ASSERT_EQ(Grant(7, 60, &granted), kOkOutcome);
+  ASSERT_EQ(Grant(7, 60), kOkOutcome);
   CallContext context;
   auto stream = lease_->LeaseKeepAlive(&context);
   for (int i = 0; i < 20; ++i) {
