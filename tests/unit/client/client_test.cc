@@ -147,11 +147,12 @@ std::vector<int64_t> Revisions(const std::optional<WatchResult>& result) {
   return out;
 }
 
-// Keeps a stream open until the client closes it.
-void Hold(WatchStream& stream) {
+// Keeps a stream open until the client closes it, and then returns OK.
+grpc::Status Hold(WatchStream& stream) {
   pb::WatchRequest request;
   while (stream.Read(&request)) {
   }
+  return grpc::Status::OK;
 }
 
 TEST_F(ClientTest, ReadsAreRetriedWhenUnavailable) {
@@ -263,8 +264,7 @@ TEST_F(ClientTest, CallsAndStreamsLogInAgain) {
     rejection.set_cancel_reason(
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
     stream.Write(logins < 3 ? rejection : Events({5}));
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   lease_.keep_alive = [&](LeaseStream&) {
     return grpc::Status(grpc::StatusCode::UNAUTHENTICATED,
@@ -310,8 +310,7 @@ TEST_F(ClientTest, WatchResumesAfterTheLastRevisionSeen) {
     }
     // The server repeats revision 6. The client must not deliver that event twice.
     stream.Write(Events({6, 7}));
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   const auto watch = Start().StartWatch({.key = "k"});
   EXPECT_EQ(Revisions(watch->Next()), (std::vector<int64_t>{5, 6}));
@@ -329,8 +328,7 @@ TEST_F(ClientTest, WatchFromNowResumesAtTheCreationRevision) {
     }
     second_start = request.create_request().start_revision();
     stream.Write(Events({9}));
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   const auto watch = Start().StartWatch({.key = "k"});
   EXPECT_EQ(Revisions(watch->Next()), (std::vector<int64_t>{9}));
@@ -344,8 +342,7 @@ TEST_F(ClientTest, FragmentsAreJoined) {
     part.set_fragment(true);
     stream.Write(part);
     stream.Write(Events({5}));
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   const auto watch = Start().StartWatch({.key = "k", .fragment = true});
   EXPECT_EQ(Revisions(watch->Next()), (std::vector<int64_t>{5, 5, 5}));
@@ -358,8 +355,7 @@ TEST_F(ClientTest, CompactionEndsAWatchWithOutOfRange) {
     end.set_canceled(true);
     end.set_compact_revision(3);
     stream.Write(end);
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   const auto watch = Start().StartWatch({.key = "k", .start_revision = 1});
   const std::optional<WatchResult> result = watch->Next();
@@ -399,8 +395,7 @@ TEST_F(ClientTest, ProgressIsRequestedAndDelivered) {
 TEST_F(ClientTest, CancelWakesAWaitingReader) {
   watch_.watch = [](int, const pb::WatchRequest&, WatchStream& stream) {
     stream.Write(Created(4));
-    Hold(stream);
-    return grpc::Status::OK;
+    return Hold(stream);
   };
   const auto watch = Start().StartWatch({.key = "k"});
   EXPECT_FALSE(watch->Next(1ms).has_value());
