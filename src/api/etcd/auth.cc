@@ -28,6 +28,12 @@ void ProposeChange(const CallPtr& call,
   ProposeFor(call, kind, wire::Serialize(request), ReplyWithHeader);
 }
 
+// The handler of each method that only proposes its request.
+template <RequestKind kKind, class Request>
+void ProposeUnchanged(const CallPtr& call, const Request& request) {
+  ProposeChange(call, kKind, request);
+}
+
 // Replaces the plaintext password with its bcrypt hash and then proposes the request, so that the
 // plaintext never reaches the Raft log.
 template <class Request>
@@ -210,14 +216,6 @@ void ReplacePermission(const CallPtr& call,
              });
 }
 
-void Enable(const CallPtr& call, const etcdserverpb::AuthEnableRequest& request) {
-  ProposeChange(call, RequestKind::kAuthEnable, request);
-}
-
-void Disable(const CallPtr& call, const etcdserverpb::AuthDisableRequest& request) {
-  ProposeChange(call, RequestKind::kAuthDisable, request);
-}
-
 void Status(const CallPtr& call, const etcdserverpb::AuthStatusRequest&) {
   AfterBarrier(call, [call] {
     // AuthStatus needs no permission, but a request with an invalid token still fails.
@@ -284,22 +282,6 @@ void UserList(const CallPtr& call, const etcdserverpb::AuthUserListRequest& requ
   });
 }
 
-void UserDelete(const CallPtr& call, const etcdserverpb::AuthUserDeleteRequest& request) {
-  ProposeChange(call, RequestKind::kAuthUserDelete, request);
-}
-
-void UserGrantRole(const CallPtr& call, const etcdserverpb::AuthUserGrantRoleRequest& request) {
-  ProposeChange(call, RequestKind::kAuthUserGrantRole, request);
-}
-
-void UserRevokeRole(const CallPtr& call, const etcdserverpb::AuthUserRevokeRoleRequest& request) {
-  ProposeChange(call, RequestKind::kAuthUserRevokeRole, request);
-}
-
-void RoleAdd(const CallPtr& call, const etcdserverpb::AuthRoleAddRequest& request) {
-  ProposeChange(call, RequestKind::kAuthRoleAdd, request);
-}
-
 void RoleGet(const CallPtr& call, const etcdserverpb::AuthRoleGetRequest& request) {
   Read(
       call, request,
@@ -330,10 +312,6 @@ void RoleList(const CallPtr& call, const etcdserverpb::AuthRoleListRequest& requ
   });
 }
 
-void RoleDelete(const CallPtr& call, const etcdserverpb::AuthRoleDeleteRequest& request) {
-  ProposeChange(call, RequestKind::kAuthRoleDelete, request);
-}
-
 // Applying a grant can leave an older permission for the same range in place (see
 // auth::Store::GrantPermission()). That must stay so, because etcd members apply the same entry.
 // Further entries therefore remove the older permission, on every kind of member.
@@ -348,44 +326,41 @@ void RoleGrantPermission(const CallPtr& call,
              });
 }
 
-void RoleRevokePermission(const CallPtr& call,
-                          const etcdserverpb::AuthRoleRevokePermissionRequest& request) {
-  ProposeChange(call, RequestKind::kAuthRoleRevokePermission, request);
-}
-
 }  // namespace
 
 void Register(MethodRegistry& registry) {
   ServiceBuilder service(registry, "Auth", etcdserverpb::AuthEnableRequest::descriptor(),
                          MetricsFrom::kStart);
-  service.Add("AuthEnable", Enable, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/enable"}});
-  service.Add("AuthDisable", Disable,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/disable"}});
-  service.Add("AuthStatus", Status, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/status"}});
+  const auto add = [&service](std::string_view name, std::string_view route, auto handler) {
+    service.Add(name, handler, {.who = Who::kHandlerDecides, .routes = {route}});
+  };
+  add("AuthEnable", "/v3/auth/enable",
+      ProposeUnchanged<RequestKind::kAuthEnable, etcdserverpb::AuthEnableRequest>);
+  add("AuthDisable", "/v3/auth/disable",
+      ProposeUnchanged<RequestKind::kAuthDisable, etcdserverpb::AuthDisableRequest>);
+  add("AuthStatus", "/v3/auth/status", Status);
   service.Add("Authenticate", Authenticate,
               {.who = Who::kHandlerDecides, .routes = {"/v3/auth/authenticate"}, .movable = true});
-  service.Add("UserAdd", UserAdd, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/add"}});
-  service.Add("UserGet", UserGet, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/get"}});
-  service.Add("UserList", UserList,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/list"}});
-  service.Add("UserDelete", UserDelete,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/delete"}});
-  service.Add("UserChangePassword", UserChangePassword,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/changepw"}});
-  service.Add("UserGrantRole", UserGrantRole,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/grant"}});
-  service.Add("UserRevokeRole", UserRevokeRole,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/user/revoke"}});
-  service.Add("RoleAdd", RoleAdd, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/add"}});
-  service.Add("RoleGet", RoleGet, {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/get"}});
-  service.Add("RoleList", RoleList,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/list"}});
-  service.Add("RoleDelete", RoleDelete,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/delete"}});
-  service.Add("RoleGrantPermission", RoleGrantPermission,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/grant"}});
-  service.Add("RoleRevokePermission", RoleRevokePermission,
-              {.who = Who::kHandlerDecides, .routes = {"/v3/auth/role/revoke"}});
+  add("UserAdd", "/v3/auth/user/add", UserAdd);
+  add("UserGet", "/v3/auth/user/get", UserGet);
+  add("UserList", "/v3/auth/user/list", UserList);
+  add("UserDelete", "/v3/auth/user/delete",
+      ProposeUnchanged<RequestKind::kAuthUserDelete, etcdserverpb::AuthUserDeleteRequest>);
+  add("UserChangePassword", "/v3/auth/user/changepw", UserChangePassword);
+  add("UserGrantRole", "/v3/auth/user/grant",
+      ProposeUnchanged<RequestKind::kAuthUserGrantRole, etcdserverpb::AuthUserGrantRoleRequest>);
+  add("UserRevokeRole", "/v3/auth/user/revoke",
+      ProposeUnchanged<RequestKind::kAuthUserRevokeRole, etcdserverpb::AuthUserRevokeRoleRequest>);
+  add("RoleAdd", "/v3/auth/role/add",
+      ProposeUnchanged<RequestKind::kAuthRoleAdd, etcdserverpb::AuthRoleAddRequest>);
+  add("RoleGet", "/v3/auth/role/get", RoleGet);
+  add("RoleList", "/v3/auth/role/list", RoleList);
+  add("RoleDelete", "/v3/auth/role/delete",
+      ProposeUnchanged<RequestKind::kAuthRoleDelete, etcdserverpb::AuthRoleDeleteRequest>);
+  add("RoleGrantPermission", "/v3/auth/role/grant", RoleGrantPermission);
+  add("RoleRevokePermission", "/v3/auth/role/revoke",
+      ProposeUnchanged<RequestKind::kAuthRoleRevokePermission,
+                       etcdserverpb::AuthRoleRevokePermissionRequest>);
 }
 
 }  // namespace mainstay::api::auth_service
