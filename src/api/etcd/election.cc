@@ -10,6 +10,7 @@
 #include "api/etcd/lock_queue.h"
 #include "api/rpc/protobuf.h"
 #include "api/rpc/service_builder.h"
+#include "base/common/keys.h"
 #include "proto/v3electionpb/v3election.pb.h"
 
 namespace mainstay::api::election {
@@ -112,8 +113,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
       SendLeader(MakeHeader(call_, lookup.revision), kv);
     } else {
       create.key = prefix_;
-      create.range_end = prefix_;
-      ++create.range_end.back();
+      create.range_end = RangeEndOfPrefix(prefix_);
       create.no_delete = true;
     }
     if (call_.ended()) {

@@ -97,9 +97,7 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
       }
       return;
     }
-    if (!item.body.empty()) {
-      stream_->undrained_ += item.body.size();
-    }
+    stream_->undrained_ += item.body.size();
     if (call_.ended()) {
       return;
     }

@@ -3,6 +3,7 @@
 #include <memory>
 
 #include "base/common/check.h"
+#include "base/common/keys.h"
 #include "store/mvcc/request.h"
 
 namespace mainstay::api {
@@ -28,8 +29,7 @@ std::optional<member::RequestInfo> InnerClient(const CallPtr& call) {
 }
 
 Error CheckQueuePermission(const Call& call, const std::string& prefix) {
-  std::string end = prefix;
-  ++end.back();
+  const std::string end = RangeEndOfPrefix(prefix);
   const member::Operation read{.access = member::Access::kRead, .key = prefix, .range_end = end};
   return CheckPermission(call, {&read, 1});
 }
@@ -48,11 +48,8 @@ void ProposeInner(Loop& loop,
                   member::RequestKind kind,
                   Buffer request,
                   Loop::ReplyFn then) {
-  member::Proposal proposal;
-  proposal.kind = kind;
-  proposal.request = std::move(request);
-  proposal.info = std::move(who);
-  loop.Propose(std::move(proposal), std::move(then), call);
+  loop.Propose({.kind = kind, .request = std::move(request), .info = std::move(who)},
+               std::move(then), call);
 }
 
 void ProposeTxn(Loop& loop,
@@ -98,8 +95,7 @@ void WithFreshView(const CallPtr& call, int64_t revision, ViewFn then) {
 StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
                                 const std::string& prefix,
                                 int64_t before) {
-  std::string end = prefix;
-  ++end.back();
+  const std::string end = RangeEndOfPrefix(prefix);
   mvcc::RangeRequest range;
   range.key = prefix;
   range.range_end = end;

@@ -31,20 +31,17 @@ void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
   if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
     return;
   }
-  etcdserverpb::DeleteRangeRequest erase;
-  erase.set_key(unlock.key());
-  Buffer bytes = Buffer::Copy(erase.SerializeAsString());
-  mvcc::DeleteRangeRequest checked;
-  MS_CHECK(mvcc::DecodeDeleteRange(bytes.view(), &checked));
-  if (const Error error = mvcc::CheckDeleteRange(checked); error != Error::kOk) {
+  if (const Error error = mvcc::CheckDeleteRange({.key = unlock.key()}); error != Error::kOk) {
     return FinishInner(call, error);
   }
   const std::optional<member::RequestInfo> who = InnerClient(call);
   if (!who.has_value()) {
     return;
   }
-  ProposeInner(call->loop(), call.get(), *who, member::RequestKind::kDeleteRange, std::move(bytes),
-               [call](member::Reply&& reply) {
+  etcdserverpb::DeleteRangeRequest erase;
+  erase.set_key(unlock.key());
+  ProposeInner(call->loop(), call.get(), *who, member::RequestKind::kDeleteRange,
+               wire::Serialize(erase), [call](member::Reply&& reply) {
                  if (reply.error != Error::kOk) {
                    return FinishInner(call, reply.error);
                  }

@@ -9,6 +9,7 @@
 #include "api/etcd/hub_stream.h"
 #include "api/etcd/internal_client.h"
 #include "base/common/coding.h"
+#include "base/common/keys.h"
 #include "base/wire/parse.h"
 
 namespace mainstay::api {
@@ -16,12 +17,6 @@ namespace {
 
 constexpr uint64_t kOwnLeaseTtlSeconds = 60;
 constexpr std::chrono::milliseconds kStorePollInterval(200);
-
-// Returns the end of the range of keys under `prefix`, which must end with a slash.
-std::string QueueEnd(std::string prefix) {
-  ++prefix.back();
-  return prefix;
-}
 
 // Builds the transaction that deletes a call's key, unless invariant I3 forbids that.
 etcdserverpb::TxnRequest Exit(const QueueEntry& position) {
@@ -39,7 +34,7 @@ etcdserverpb::TxnRequest Exit(const QueueEntry& position) {
     none_older->set_target(etcdserverpb::Compare::CREATE);
     none_older->set_result(etcdserverpb::Compare::GREATER);
     none_older->set_key(position.key.substr(0, position.key.rfind('/') + 1));
-    none_older->set_range_end(QueueEnd(none_older->key()));
+    none_older->set_range_end(RangeEndOfPrefix(none_older->key()));
     none_older->set_create_revision(position.created - 1);
     erase = inner->add_failure();
   }
@@ -49,7 +44,7 @@ etcdserverpb::TxnRequest Exit(const QueueEntry& position) {
 
 // Returns kOk if `caller` may still read the queue under `prefix` and write its own `key` there.
 Error MayQueue(const Caller& caller, const std::string& prefix, const std::string& key) {
-  const Error error = caller.Check({member::Access::kRead, prefix, QueueEnd(prefix)});
+  const Error error = caller.Check({member::Access::kRead, prefix, RangeEndOfPrefix(prefix)});
   return error != Error::kOk ? error : caller.Check({member::Access::kWrite, key});
 }
 
