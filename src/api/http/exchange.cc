@@ -14,26 +14,17 @@ net::FieldList Exchange::AllFields(const net::FieldList& own) const {
 }
 
 void Exchange::Respond(int status, const net::FieldList& fields, std::string_view body) {
-  RespondChain(status, fields, BufferChain(Buffer::Copy(body)));
-}
-
-void Exchange::RespondChain(int status, const net::FieldList& fields, BufferChain body) {
-  if (stream_ == nullptr) {
-    return;
+  if (net::Stream* const stream = std::exchange(stream_, nullptr)) {
+    stream->Respond(status, AllFields(fields), Buffer::Copy(body));
   }
-  net::Stream* const stream = std::exchange(stream_, nullptr);
-  stream->Respond(status, AllFields(fields), body.Flatten());
 }
 
 bool Exchange::RequireGet() {
   if (head().method == "GET") {
     return true;
   }
-  Respond(kHttpMethodNotAllowed,
-          {{"allow", "GET"},
-           {"content-type", "text/plain; charset=utf-8"},
-           {"x-content-type-options", "nosniff"}},
-          "Method Not Allowed\n");
+  AddField("allow", "GET");
+  Text(kHttpMethodNotAllowed, "Method Not Allowed");
   return false;
 }
 

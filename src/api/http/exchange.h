@@ -35,7 +35,6 @@ class Exchange {
 
   // Sends a complete response. Does nothing if alive() is false.
   void Respond(int status, const net::FieldList& fields, std::string_view body);
-  void RespondChain(int status, const net::FieldList& fields, BufferChain body);
   // Sends the status and the header fields of a response whose body follows with Write().
   void Start(int status, const net::FieldList& fields);
   // Sends the next part of the body of a response that Start() has begun.

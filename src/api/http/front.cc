@@ -37,10 +37,6 @@ bool Contains(const std::vector<std::string>& list, std::string_view value) {
   return std::find(list.begin(), list.end(), value) != list.end();
 }
 
-bool StartsWith(std::string_view text, std::string_view prefix) {
-  return text.substr(0, prefix.size()) == prefix;
-}
-
 // Returns the host part of an authority such as "host:port", "[::1]:port" or "host".
 std::string_view HostOf(std::string_view authority) {
   if (!authority.empty() && authority[0] == '[') {
@@ -151,7 +147,7 @@ bool HttpFront::NameWouldMislead(const net::Stream& stream) const {
   const std::string& path = stream.head().path;
   return services_.options().client_certificates && options_.gateway &&
          !stream.peer().common_name.empty() && services_.server().authorizer().enabled() &&
-         (StartsWith(path, kGatewayPrefix) || StartsWith(path, kOldPrefix));
+         (path.starts_with(kGatewayPrefix) || path.starts_with(kOldPrefix));
 }
 
 // Adds the CORS header fields if the origin is allowed. For a preflight (OPTIONS) request, also
@@ -187,13 +183,13 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
       return std::make_unique<EndpointSink>(exchange);
     }
     std::string path = stream.head().path;
-    if (options_.profiles && StartsWith(path, kProfilesPath)) {
+    if (options_.profiles && path.starts_with(kProfilesPath)) {
       return ServeProfile(loop, exchange);
     }
-    if (StartsWith(path, kOldPrefix)) {
+    if (path.starts_with(kOldPrefix)) {
       path = std::string(kGatewayPrefix) + path.substr(kOldPrefix.size());
     }
-    if (options_.gateway && StartsWith(path, kGatewayPrefix)) {
+    if (options_.gateway && path.starts_with(kGatewayPrefix)) {
       if (WantsWebSocket(stream.head())) {
         return StartGatewaySocket(services_, loop, stream, path);
       }

@@ -18,16 +18,11 @@ namespace {
 
 using Done = absl::AnyInvocable<void(std::string_view error)>;
 
-std::string_view HealthAlarmName(member::AlarmType type) {
-  switch (type) {
-    case member::AlarmType::kNoSpace:
-      return "NOSPACE";
-    case member::AlarmType::kCorrupt:
-      return "CORRUPT";
-    case member::AlarmType::kNone:
-      break;
+std::string HealthAlarmName(member::AlarmType type) {
+  if (type == member::AlarmType::kNoSpace) {
+    return "NOSPACE";
   }
-  return "UNKNOWN";
+  return type == member::AlarmType::kCorrupt ? "CORRUPT" : "UNKNOWN";
 }
 
 // Returns the reason why a linearizable read would fail, judging only by `health` and without
@@ -99,7 +94,7 @@ void ServeHealthEndpoint(api::Loop& loop,
   const std::vector<std::string> excluded = query.All("exclude");
   const member::HealthInfo health = loop.services().server().GetHealth();
   for (const member::AlarmMember& alarm : health.alarms) {
-    const std::string name(HealthAlarmName(alarm.type));
+    const std::string name = HealthAlarmName(alarm.type);
     if (std::find(excluded.begin(), excluded.end(), name) == excluded.end()) {
       return RespondHealth(metrics, *exchange, "ALARM " + name);
     }
@@ -252,12 +247,8 @@ bool ServeHealth(api::Loop& loop,
   }
   for (const auto& [root, type, all] :
        {std::tuple("/livez", "livez", &kLive), std::tuple("/readyz", "readyz", &kReady)}) {
-    const std::string_view prefix(root);
-    if (path.compare(0, prefix.size(), prefix) != 0) {
-      continue;
-    }
-    const std::vector<std::string_view> names = ChecksOf(path, prefix, *all);
-    if (names.empty()) {
+    const std::vector<std::string_view> names = ChecksOf(path, root, *all);
+    if (!path.starts_with(root) || names.empty()) {
       continue;
     }
     if (exchange->RequireGet()) {

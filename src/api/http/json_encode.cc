@@ -23,7 +23,6 @@ class Encoder {
  private:
   // Writes the value of `field`. For a repeated field, writes the element at `index`.
   void Value(const pb::Message& message, const FieldDescriptor& field, int index);
-  void Text(const std::string& text);
 
   JsonWriter out_;
   bool ok_ = true;
@@ -61,9 +60,11 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
       const std::string& text = many ? r.GetRepeatedStringReference(message, &field, index, &held)
                                      : r.GetStringReference(message, &field, &held);
       if (field.type() == FieldDescriptor::TYPE_STRING) {
-        return Text(text);
+        ok_ = ok_ && ValidUtf8(text);
+        out_.Value(text);
+      } else {
+        out_.Value(JsonBytes{text});
       }
-      out_.Value(JsonBytes{text});
       return;
     }
     case FieldDescriptor::CPPTYPE_BOOL:
@@ -98,11 +99,6 @@ void Encoder::Value(const pb::Message& message, const FieldDescriptor& field, in
       // No message of the API has a floating-point field.
       MS_CHECK_MSG(false, std::string(field.full_name()));
   }
-}
-
-void Encoder::Text(const std::string& text) {
-  ok_ = ok_ && ValidUtf8(text);
-  out_.Value(text);
 }
 
 }  // namespace

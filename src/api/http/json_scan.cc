@@ -60,17 +60,11 @@ JsonScanner::Step JsonScanner::Scan(char c) {
   }
   switch (state_) {
     case State::kFirstItem:
-      if (c == ']') {
-        return Close();
-      }
-      return ScanValue(c);
+      return c == ']' ? Close() : ScanValue(c);
     case State::kValue:
       return ScanValue(c);
     case State::kFirstKey:
-      if (c == '}') {
-        return Close();
-      }
-      return ScanKey(c);
+      return c == '}' ? Close() : ScanKey(c);
     case State::kKey:
       return ScanKey(c);
     case State::kString:

@@ -11,6 +11,7 @@
 #include "absl/strings/str_split.h"
 
 #include "base/common/coding.h"
+#include "base/common/go_text.h"
 #include "base/common/http_status.h"
 #include "base/common/status.h"
 
@@ -98,9 +99,7 @@ std::string AcceptKey(std::string_view key) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned length = 0;
   EVP_Digest(text.data(), text.size(), digest.data(), &length, EVP_sha1(), nullptr);
-  std::array<unsigned char, 64> encoded{};
-  const int size = EVP_EncodeBlock(encoded.data(), digest.data(), static_cast<int>(length));
-  return {reinterpret_cast<const char*>(encoded.data()), static_cast<size_t>(size)};
+  return ToBase64({reinterpret_cast<const char*>(digest.data()), length});
 }
 
 std::string FrameHead(SocketOpcode opcode, uint64_t payload_bytes, bool final) {
