@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <string>
+#include <vector>
 
 #include "fmt/format.h"
 
@@ -27,11 +28,7 @@ StatusOr<std::string> Sha256(const File& file, uint64_t end) {
 
 // Formats bytes the way Go prints a byte slice, for example "[185 13 67]".
 std::string GoBytes(std::string_view bytes) {
-  std::string out = "[";
-  for (const char c : bytes) {
-    out += fmt::format("{}{}", out.size() > 1 ? " " : "", static_cast<unsigned char>(c));
-  }
-  return out + "]";
+  return fmt::format("[{}]", fmt::join(std::vector<uint8_t>(bytes.begin(), bytes.end()), " "));
 }
 
 }  // namespace

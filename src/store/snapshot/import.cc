@@ -270,11 +270,8 @@ StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
   MS_RETURN_IF_ERROR(CheckDigest(*file, options.digest));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   Importer importer(to, options);
-  MS_RETURN_IF_ERROR(
-      reader.Walk([](std::string_view) { return absl::OkStatus(); },
-                  [&](std::string_view bucket, std::string_view key, std::string_view value) {
-                    return importer.ImportPair(bucket, key, value);
-                  }));
+  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); },
+                                 std::bind_front(&Importer::ImportPair, &importer)));
   return importer.Finish();
 }
 

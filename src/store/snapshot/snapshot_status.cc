@@ -6,6 +6,7 @@
 
 #include "base/common/crc32c.h"
 #include "base/common/error_table.h"
+#include "store/mvcc/entries.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/digest.h"
@@ -13,29 +14,15 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kRevisionBytes = 17;
-
-struct RevisionKey {
-  int64_t main = 0;
-  int64_t sub = 0;
-  bool tombstone = false;
-};
+using mvcc::RevisionEntryId;
 
 // Parses a key of etcd's `key` bucket: an 8-byte main revision, '_', and an 8-byte sub revision. A
 // tombstone has an additional 't' at the end.
-StatusOr<RevisionKey> ParseRevisionKey(std::string_view key) {
-  const bool tombstone = key.size() == kRevisionBytes + 1 && key.back() == 't';
-  if ((key.size() != kRevisionBytes && !tombstone) || key[8] != '_') {
-    return DataLoss("snapshot: a key of the bucket \"key\" is not a valid revision");
+StatusOr<RevisionEntryId> ParseRevisionKey(std::string_view key) {
+  if (const auto id = mvcc::ParseRevisionEntryKey("r" + std::string(key))) {
+    return *id;
   }
-  const auto number = [&](size_t at) {
-    uint64_t out = 0;
-    for (size_t i = at; i < at + 8; ++i) {
-      out = out << 8 | static_cast<uint8_t>(key[i]);
-    }
-    return static_cast<int64_t>(out);
-  };
-  return RevisionKey{number(0), number(9), tombstone};
+  return DataLoss("snapshot: a key of the bucket \"key\" is not a valid revision");
 }
 
 StatusOr<std::string_view> UserKey(std::string_view record) {
@@ -49,7 +36,7 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
 // The result of FindNewest().
 struct Newest {
   // The newest version of each key at or below the requested revision.
-  std::map<std::string, RevisionKey, std::less<>> entries;
+  std::map<std::string, RevisionEntryId, std::less<>> entries;
   int64_t revision = 0;    // The snapshot's current revision.
   int64_t compacted = -1;  // The snapshot's compacted revision, or -1 if there is none.
 };
@@ -60,13 +47,13 @@ StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
       [](std::string_view) { return absl::OkStatus(); },
       [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
         if (bucket == "meta" && (key == "finishedCompactRev" || key == "scheduledCompactRev")) {
-          MS_ASSIGN_OR_RETURN(const RevisionKey compaction, ParseRevisionKey(value));
-          out.compacted = std::max(out.compacted, compaction.main);
+          MS_ASSIGN_OR_RETURN(const RevisionEntryId compaction, ParseRevisionKey(value));
+          out.compacted = std::max(out.compacted, compaction.revision.main);
         } else if (bucket == "key") {
-          MS_ASSIGN_OR_RETURN(const RevisionKey id, ParseRevisionKey(key));
+          MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
           MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-          out.revision = std::max(out.revision, id.main);
-          if (at == 0 || id.main <= at) {
+          out.revision = std::max(out.revision, id.revision.main);
+          if (at == 0 || id.revision.main <= at) {
             out.entries.insert_or_assign(std::string(user_key), id);
           }
         }
@@ -97,9 +84,9 @@ StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std
         if (bucket == "meta" && key == "storageVersion") {
           out.version = value;
         } else if (bucket == "key") {
-          MS_ASSIGN_OR_RETURN(const RevisionKey id, ParseRevisionKey(key));
+          MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
           MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-          out.revision = id.main;
+          out.revision = id.revision.main;
           if (id.tombstone) {
             alive.erase(std::string(user_key));
           } else {
@@ -137,17 +124,18 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files,
         if (bucket != "key") {
           return absl::OkStatus();
         }
-        MS_ASSIGN_OR_RETURN(const RevisionKey id, ParseRevisionKey(key));
+        MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
         MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-        if (id.main > out.hash_revision || (id.main == newest.compacted && id.tombstone)) {
+        if (id.revision.main > out.hash_revision ||
+            (id.revision.main == newest.compacted && id.tombstone)) {
           return absl::OkStatus();
         }
-        if (id.main <= newest.compacted && any_alive) {
+        if (id.revision.main <= newest.compacted && any_alive) {
           // This entry is at or below the compacted revision. Like etcd's HashKV, include it only
           // if it is still the live version of its key at the requested revision.
           const auto entry = newest.entries.find(user_key);
           if (entry == newest.entries.end() || entry->second.tombstone ||
-              entry->second.main != id.main || entry->second.sub != id.sub) {
+              entry->second.revision != id.revision) {
             return absl::OkStatus();
           }
         }
