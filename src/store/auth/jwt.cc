@@ -9,10 +9,12 @@
 #include <openssl/rsa.h>
 #include <openssl/x509.h>
 
+#include <algorithm>
 #include <array>
 #include <functional>
 #include <utility>
 
+#include "base/common/crypto.h"
 #include "base/common/go_text.h"
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
@@ -45,15 +47,6 @@ constexpr std::array<Method, 13> kMethods = {{
     {"ES512", Family::kEcdsa, EVP_sha512, 521},
     {"EdDSA", Family::kEdDsa, nullptr},
 }};
-
-const Method* FindMethod(std::string_view name) {
-  for (const Method& method : kMethods) {
-    if (method.name == name) {
-      return &method;
-    }
-  }
-  return nullptr;
-}
 
 template <auto Free>
 struct Deleter {
@@ -253,24 +246,18 @@ class KeyedJwt : public Jwt {
   bool Signed(std::string_view text, std::string_view signature) const {
     if (method_.family == Family::kHmac) {
       const std::string mac = Mac(text);
-      return !mac.empty() && mac.size() == signature.size() &&
-             CRYPTO_memcmp(mac.data(), signature.data(), mac.size()) == 0;
+      return !mac.empty() && SameDigest(mac, signature);
     }
-    std::string der(signature);
-    if (method_.family == Family::kEcdsa) {
-      std::optional<std::string> converted = FromPair(signature, number_size());
-      if (!converted.has_value()) {
-        return false;
-      }
-      der = *std::move(converted);
-    }
+    const std::optional<std::string> der = method_.family == Family::kEcdsa
+                                               ? FromPair(signature, number_size())
+                                               : std::string(signature);
     const DigestContext context(EVP_MD_CTX_new());
     EVP_PKEY_CTX* key = nullptr;
-    return context != nullptr &&
+    return der.has_value() && context != nullptr &&
            EVP_DigestVerifyInit(context.get(), &key, digest(), nullptr, key_.get()) == 1 &&
            SetPadding(key, RSA_PSS_SALTLEN_AUTO) &&
-           EVP_DigestVerify(context.get(), reinterpret_cast<const unsigned char*>(der.data()),
-                            der.size(), reinterpret_cast<const unsigned char*>(text.data()),
+           EVP_DigestVerify(context.get(), reinterpret_cast<const unsigned char*>(der->data()),
+                            der->size(), reinterpret_cast<const unsigned char*>(text.data()),
                             text.size()) == 1;
   }
 
@@ -283,19 +270,16 @@ class KeyedJwt : public Jwt {
 }  // namespace
 
 StatusOr<std::unique_ptr<Jwt>> Jwt::Open(JwtOptions options) {
-  const Method* const method = FindMethod(options.method);
-  if (method == nullptr) {
+  const auto method = std::ranges::find(kMethods, options.method, &Method::name);
+  if (method == kMethods.end()) {
     return InvalidArgument("auth: invalid auth options");
   }
+  const bool is_hmac = method->family == Family::kHmac;
+  if (options.private_key.empty() && (is_hmac || options.public_key.empty())) {
+    return InvalidArgument("auth: missing key data");
+  }
   Key key;
-  if (method->family == Family::kHmac) {
-    if (options.private_key.empty()) {
-      return InvalidArgument("auth: missing key data");
-    }
-  } else {
-    if (options.private_key.empty() && options.public_key.empty()) {
-      return InvalidArgument("auth: missing key data");
-    }
+  if (!is_hmac) {
     Key given = options.public_key.empty() ? nullptr : ReadPublic(options.public_key);
     key = options.private_key.empty() ? nullptr : ReadPrivate(options.private_key);
     const bool unread = (!options.public_key.empty() && given == nullptr) ||

@@ -48,9 +48,11 @@ void SetUser(User user, View* view, uint64_t since = 0) {
   view->users[std::move(name)] = std::move(account);
 }
 
-void WriteUser(User user, View* view, backend::WriteBatch& batch) {
+// Adds `user` to `batch`, and returns `view` with that user added or replaced.
+View WithUser(View view, User user, backend::WriteBatch& batch) {
   backend::PutBucketEntry(batch, kUsers, user.name, Encode(user));
-  SetUser(std::move(user), view, view->revision);
+  SetUser(std::move(user), &view, view.revision);
+  return view;
 }
 
 bool Has(const User& user, std::string_view role) {
@@ -68,13 +70,15 @@ std::vector<User> UsersWithRole(const View& view, std::string_view role) {
   return out;
 }
 
-void SetRole(Role role, View* view, backend::WriteBatch& batch) {
+// Adds `role` to `batch`, and returns `view` with that role added or replaced.
+View WithRole(View view, Role role, backend::WriteBatch& batch) {
   backend::PutBucketEntry(batch, kRoles, role.name, Encode(role));
   const std::string name = role.name;
-  view->roles[name] = std::move(role);
-  for (User& user : UsersWithRole(*view, name)) {
-    SetUser(std::move(user), view);
+  view.roles[name] = std::move(role);
+  for (User& user : UsersWithRole(view, name)) {
+    SetUser(std::move(user), &view);
   }
+  return view;
 }
 
 bool IsValidRange(std::string_view key, std::string_view range_end) {
@@ -203,9 +207,7 @@ Error Store::AddUser(std::string_view name,
   if (!password.has_value()) {
     return Error::kNoPasswordUser;
   }
-  View next = Next(batch);
-  WriteUser({std::string(name), *std::move(password), {}, no_password}, &next, batch);
-  Publish(std::move(next));
+  Publish(WithUser(Next(batch), {std::string(name), *std::move(password), {}, no_password}, batch));
   MS_LOG(kInfo, "added a user").Str("user-name", name);
   return Error::kOk;
 }
@@ -242,9 +244,7 @@ Error Store::ChangePassword(std::string_view name,
     return Error::kNoPasswordUser;
   }
   user.password = *std::move(password);
-  View next = Next(batch);
-  WriteUser(std::move(user), &next, batch);
-  Publish(std::move(next));
+  Publish(WithUser(Next(batch), std::move(user), batch));
   MS_LOG(kInfo, "changed a password of a user").Str("user-name", name);
   return Error::kOk;
 }
@@ -266,9 +266,7 @@ Error Store::GrantRole(std::string_view user_name,
   User user = account->user;
   user.roles.insert(std::lower_bound(user.roles.begin(), user.roles.end(), role),
                     std::string(role));
-  View next = Next(batch);
-  WriteUser(std::move(user), &next, batch);
-  Publish(std::move(next));
+  Publish(WithUser(Next(batch), std::move(user), batch));
   MS_LOG(kInfo, "granted a role to a user")
       .Str("user-name", user_name)
       .Str("added-role-name", role);
@@ -290,9 +288,7 @@ Error Store::RevokeRole(std::string_view user_name,
   if (std::erase(user.roles, role) == 0) {
     return Error::kRoleNotGranted;
   }
-  View next = Next(batch);
-  WriteUser(std::move(user), &next, batch);
-  Publish(std::move(next));
+  Publish(WithUser(Next(batch), std::move(user), batch));
   MS_LOG(kInfo, "revoked a role from a user")
       .Str("user-name", user_name)
       .Str("revoked-role-name", role);
@@ -306,9 +302,7 @@ Error Store::AddRole(std::string_view name, backend::WriteBatch& batch) {
   if (view()->roles.contains(name)) {
     return Error::kRoleAlreadyExist;
   }
-  View next = Next(batch);
-  SetRole({std::string(name), {}}, &next, batch);
-  Publish(std::move(next));
+  Publish(WithRole(Next(batch), {std::string(name), {}}, batch));
   MS_LOG(kInfo, "created a role").Str("role-name", name);
   return Error::kOk;
 }
@@ -326,7 +320,7 @@ Error Store::DeleteRole(std::string_view name, backend::WriteBatch& batch) {
   next.roles.erase(next.roles.find(name));
   for (User& user : UsersWithRole(next, name)) {
     std::erase(user.roles, name);
-    WriteUser(std::move(user), &next, batch);
+    next = WithUser(std::move(next), std::move(user), batch);
   }
   Publish(std::move(next));
   MS_LOG(kInfo, "deleted a role").Str("role-name", name);
@@ -361,9 +355,7 @@ Error Store::GrantPermission(std::string_view role_name,
     role.permissions.push_back(*permission);
     std::stable_sort(role.permissions.begin(), role.permissions.end(), by_key);
   }
-  View next = Next(batch);
-  SetRole(std::move(role), &next, batch);
-  Publish(std::move(next));
+  Publish(WithRole(Next(batch), std::move(role), batch));
   MS_LOG(kInfo, "granted/updated a permission to a user")
       .Str("role-name", role_name)
       .Str("key", permission->key)
@@ -387,9 +379,7 @@ Error Store::RevokePermission(std::string_view role_name,
   if (revoked == 0) {
     return Error::kPermissionNotGranted;
   }
-  View next = Next(batch);
-  SetRole(std::move(role), &next, batch);
-  Publish(std::move(next));
+  Publish(WithRole(Next(batch), std::move(role), batch));
   MS_LOG(kInfo, "revoked a permission on range")
       .Str("role-name", role_name)
       .Str("key", key)
