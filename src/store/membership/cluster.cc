@@ -45,10 +45,8 @@ StatusOr<DowngradeInfo> DowngradeFromJson(std::string_view json) {
 
 bool SharesPeerUrl(const View& view, MemberId except, const std::vector<std::string>& urls) {
   for (const auto& [id, member] : view.members) {
-    for (const std::string& url : member.peer_urls) {
-      if (id != except && std::find(urls.begin(), urls.end(), url) != urls.end()) {
-        return true;
-      }
+    if (id != except && std::ranges::find_first_of(urls, member.peer_urls) != urls.end()) {
+      return true;
     }
   }
   return false;
@@ -83,6 +81,18 @@ size_t Started(const View& view, const std::vector<MemberId>& ids) {
       ids.begin(), ids.end(), [&](MemberId id) { return view.Find(id)->IsStarted(); }));
 }
 
+// Returns the IDs of the members for which `selects(id, member)` is true, in ascending order.
+template <class Selects>
+std::vector<MemberId> IdsWhere(const View& view, Selects selects) {
+  std::vector<MemberId> out;
+  for (const auto& [id, member] : view.members) {
+    if (selects(id, member)) {
+      out.push_back(id);
+    }
+  }
+  return out;
+}
+
 }  // namespace
 
 const Member* View::Find(MemberId id) const {
@@ -91,13 +101,7 @@ const Member* View::Find(MemberId id) const {
 }
 
 std::vector<MemberId> View::Voters() const {
-  std::vector<MemberId> out;
-  for (const auto& [id, member] : members) {
-    if (!member.is_learner) {
-      out.push_back(id);
-    }
-  }
-  return out;
+  return IdsWhere(*this, [](MemberId, const Member& member) { return !member.is_learner; });
 }
 
 size_t View::Quorum() const {
@@ -105,23 +109,11 @@ size_t View::Quorum() const {
 }
 
 std::vector<MemberId> View::Others(MemberId self) const {
-  std::vector<MemberId> out;
-  for (const auto& [id, member] : members) {
-    if (id != self) {
-      out.push_back(id);
-    }
-  }
-  return out;
+  return IdsWhere(*this, [self](MemberId id, const Member&) { return id != self; });
 }
 
 std::vector<MemberId> View::Learners() const {
-  std::vector<MemberId> out;
-  for (const auto& [id, member] : members) {
-    if (member.is_learner) {
-      out.push_back(id);
-    }
-  }
-  return out;
+  return IdsWhere(*this, [](MemberId, const Member& member) { return member.is_learner; });
 }
 
 bool View::ReadyToAddVoter() const {
