@@ -31,17 +31,15 @@ uint64_t LineageIdOfEntry(std::string_view entry) {
 }
 
 std::string LineageToJson(const Lineage& lineage) {
-  JsonWriter json = JsonObject(JsonEscapes::kMinimal);
-  json.Add("id", fmt::format("{:016x}", lineage.id))
+  return JsonObject(JsonEscapes::kMinimal)
+      .Add("id", fmt::format("{:016x}", lineage.id))
       .Add("parent", fmt::format("{:016x}", lineage.parent))
       .Add("start", NameOf(lineage.start))
       .Add("first_revision", lineage.first_revision)
       .Add("origin", lineage.origin)
-      .Add("began_ms", lineage.began_ms);
-  if (lineage.despite_quorum) {
-    json.Add("despite_quorum", true);
-  }
-  return json.Finish();
+      .Add("began_ms", lineage.began_ms)
+      .AddIfSet("despite_quorum", lineage.despite_quorum)
+      .Finish();
 }
 
 std::optional<Lineage> LineageFromJson(const Json& json) {
@@ -91,9 +89,7 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {
   JsonWriter json = JsonObject(JsonEscapes::kMinimal);
   json.Add("history", RawJson{LineageToJson(stored.lineage)}).Add("unused", stored.unused);
-  if (stored.outlived != 0) {
-    json.Add("outlived", stored.outlived);
-  }
+  json.AddIfSet("outlived", stored.outlived);
   if (stored.first_peers) {
     json.Key("first_peers").BeginArray();
     for (const MemberId peer : *stored.first_peers) {
