@@ -70,25 +70,34 @@ bool Core::MayChangeVotersTo(const Voters& voters) const {
     const bool has_responded = id == options_.id || progress_.at(id).catch_up_to;
     return has_responded ? is_displaced(id) : RecordedPlace(id).has_value();
   };
-  // The change would end the exception for two voters, and then could never commit.
-  if (config_.voters.size() == 2 && std::ranges::any_of(config_.voters, may_be_displaced)) {
+  // Such a change would end the exception for two voters, and then could never commit.
+  if (config_.voters.size() == 2 && voters != Voters{options_.id} &&
+      std::ranges::any_of(config_.voters, may_be_displaced)) {
     return false;
   }
-  // Only a majority of holders can give the other voters their places.
-  return 2 * std::ranges::count_if(voters, is_displaced) < std::ssize(voters);
+  // Only a majority of holders can give the other voters their places. A new voter may never start.
+  const auto holds = [&](MemberId id) { return progress_.contains(id) && !is_displaced(id); };
+  return std::ranges::none_of(voters, is_displaced) ||
+         2 * std::ranges::count_if(voters, holds) > std::ssize(voters);
 }
 
 // Each of two voters has every committed entry and takes part in every election. Its own directory
 // therefore keeps all promises for both. That does not begin with the change to two voters, because
 // the leader goes on committing with the former majority until it has applied that change. It begins
-// with the next entry of places. It ends as soon as the log has another change of the voters, which
-// the other voter may have applied already.
+// with the next entry of places. It ends as soon as the log has a change that gives the other voter
+// a majority without this member, because the other voter may have applied that change already.
 bool Core::IsOneOfTwoVoters() const {
-  const auto keeps_voters = [this](Index index) {
-    return index >= log_.memory_begin() && VotersAfter(log_.At(index)) == config_.voters;
+  const auto stays_needed = [this](Index index) {
+    if (index < log_.memory_begin()) {
+      return false;
+    }
+    const Voters voters = VotersAfter(log_.At(index));
+    // A member that only looks recovering while it replays its log may have committed entries alone.
+    return voters == config_.voters ||
+           (voters == Voters{options_.id} && OwnDirectory().standing != Standing::kRecovering);
   };
   return config_.places.paired && IsVoter(options_.id) &&
-         std::ranges::all_of(log_.conf_changes(), keeps_voters);
+         std::ranges::all_of(log_.conf_changes(), stays_needed);
 }
 
 bool Core::Counts(MemberId id, const Directory& directory) const {

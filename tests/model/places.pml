@@ -83,7 +83,7 @@
 #define PAIR_COUNTS_ANY 1   // One of two voters counts any directory of the other.
 #endif
 #ifndef PAIR_IS_SETTLED
-#define PAIR_IS_SETTLED 1   // It does so only if its log has no unapplied membership change.
+#define PAIR_IS_SETTLED 1   // It does so only if no unapplied change leaves it dispensable.
 #endif
 #ifndef YIELD_IF_SETTLED
 #define YIELD_IF_SETTLED 1  // The same condition holds for Yields().
@@ -198,7 +198,9 @@ inline FindStandings() {
 }
 
 // The rule for two voters, for `me` in configuration c (Core::IsOneOfTwoVoters()).
-#define IsSettled(me, c) (entry[log[me]].voters == entry[c].voters)
+#define IsSettled(me, c)                        \
+  (entry[log[me]].voters == entry[c].voters || \
+   entry[log[me]].voters == Bit(MemberOf(me)) && !Recovering(c, me))
 #define CountsAny(me, c) (PAIR_COUNTS_ANY && IsPair(c) && (IsSettled(me, c) || !PAIR_IS_SETTLED))
 
 // True if directory d with the given standing counts in configuration c (Core::HoldsPlace()).
@@ -469,7 +471,7 @@ inline Step(me, last) {
      }
   :: d_step {
        MayReconfigure && changes < CHANGES && me < MEMBERS &&
-           !(IsVoter(newest, me) && Size(entry[newest].voters) <= 2) ->
+           !(IsVoter(newest, me) && Size(entry[newest].voters) == 1) ->
        AppendConfig();
        changes++;
        entry[newest].voters = entry[newest].voters ^ Bit(me);

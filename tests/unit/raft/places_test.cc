@@ -63,9 +63,9 @@ class PlacesTest : public testing::Test {
     Receive(CoreHarness::Reply(kHeartbeat, 2, Term(1)), kSecond);
     return member_->Sent(kHeartbeatResp).at(0).directory.standing;
   }
-  void ProposeForThird(ConfChangeType type) {
+  void ProposeChange(ConfChangeType type, uint64_t id) {
     core().Propose(
-        {{EntryType::kConfChange, EncodeConfChange({.type = type, .node_id = MemberId(3)})}});
+        {{EntryType::kConfChange, EncodeConfChange({.type = type, .node_id = MemberId(id)})}});
     member_->Settle();
   }
 
@@ -204,13 +204,13 @@ TEST_F(PlacesTest, OneOfTwoVotersCountsAnyDirectoryUntilAMembershipChange) {
   EXPECT_TRUE(WinsPreVoteWith(kEmptied));
   member_->Lead();
   Acknowledge(2, kSecond);
-  ProposeForThird(kAddNode);
+  ProposeChange(kAddNode, 3);
   EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
 }
 
 TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnotherEntry) {
   Start(Placed()).Lead();
-  ProposeForThird(kRemoveNode);
+  ProposeChange(kRemoveNode, 3);
   Acknowledge(2, kSecond);
   ASSERT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
   EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
@@ -218,19 +218,28 @@ TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnothe
   EXPECT_TRUE(core().Counts(MemberId(2), kEmptied));
 }
 
-TEST_F(PlacesTest, AVoterIsNotRemovedIfTheRemainingHoldersAreNoMajority) {
-  Start(Placed()).Lead();
-  Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
-  ProposeForThird(kRemoveNode);
-  Acknowledge(3, kThird);
-  EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 3u);
+TEST_F(PlacesTest, TheVotersDoNotChangeIfTheHoldersWouldBeNoMajority) {
+  for (const auto& [type, id] : {std::pair(kRemoveNode, 3u), std::pair(kAddNode, 4u)}) {
+    Start(Placed()).Lead();
+    Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
+    ProposeChange(type, id);
+    Acknowledge(3, kThird);
+    EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 3u);
+  }
+}
+
+TEST_F(PlacesTest, ANewDirectoryCanCommitThePendingRemovalOfOneOfTwoVoters) {
+  Start(Placed({1, 2})).Lead();
+  ProposeChange(kRemoveNode, 2);
+  EXPECT_TRUE(Acknowledge(2, kEmptied));
+  EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 1u);
 }
 
 TEST_F(PlacesTest, TwoVotersChangeMembersOnlyIfBothHoldTheirPlaces) {
   Start(Placed({1, 2})).Lead();
-  ProposeForThird(kAddNode);
+  ProposeChange(kAddNode, 3);
   Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
-  ProposeForThird(kAddNode);
+  ProposeChange(kAddNode, 3);
   EXPECT_TRUE(Acknowledge(2, kEmptied));
   EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
 }
