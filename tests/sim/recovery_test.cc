@@ -193,6 +193,34 @@ void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   rig.Run(seconds(30));
 }
 
+// The follower does not know that the move is committed, so it still lists the old address.
+TEST(RecoveryTest, TheOldHostOfOneOfTwoVotersDoesNotServeAfterAMove) {
+  Rig rig(1, 2);
+  ASSERT_TRUE(rig.AllServeEverything());
+  const int leader = rig.cluster.Leader(), follower = 1 - leader;
+  Node& old_host = rig.node(static_cast<uint64_t>(leader));
+  member::JoinedCluster joined{old_host.cluster_id(), old_host.id(), {}, /*served_before=*/true};
+  for (const auto& node : rig.cluster.nodes) {
+    joined.members.push_back({node->id(), {Network::PeerUrlOf(node->number())}});
+  }
+  rig.cluster.network.Cut(follower, leader);
+  rig.cluster.client_network.ChangeMembers(
+      leader, {member::MemberChange::Kind::kUpdate, old_host.id(), {"http://moved:2380"}},
+      seconds(1), [](const Response&) {});
+  rig.Run(milliseconds(100));
+  old_host.Kill();
+  old_host.Replace(joined);
+  rig.cluster.network.Heal(follower, leader);
+  Status exit;
+  old_host.on_exit = [&exit](const Status& why) { exit = why; };
+  ASSERT_EQ(old_host.Start(), Status());
+  for (int i = 0; i < 3000 && exit.ok(); ++i) {
+    rig.Run(milliseconds(10));
+    ASSERT_FALSE(old_host.ready());
+  }
+  EXPECT_THAT(exit.ToString(), HasSubstr("has moved to http://moved:2380"));
+}
+
 TEST(RecoveryTest, AMemberThatLostItsWalDoesNotVote) {
   for (const char* lost : {"/m1/member/wal", "/m1"}) {
     SCOPED_TRACE(lost);

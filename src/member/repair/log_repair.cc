@@ -72,7 +72,10 @@ void LogRepair::Tick(MonoTime now) {
     MS_LOG(kWarn, "waiting for another member to become the leader")
         .Str("if-none-can", "run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md");
   }
-  if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running()) {
+  // The other one of two voters may have needed this member's help to learn that it has moved. The
+  // list that Admit() has seen was then outdated, but this member's own list is now current.
+  if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running() &&
+      !StopIfMoved(c_.cluster.view()->Find(c_.self))) {
     unmarking_ = RemoveMarker();
   }
 }
@@ -158,14 +161,21 @@ Round LogRepair::Inquire(MemberId peer) {
     }
     Begin(kEmptiedFault);
   }
-  // The marker keeps the old host from counting at its later starts.
-  const OwnSide own{Position::kEmpty, {.id = c_.self, .peer_urls = OwnPeerUrls(c_.options)}, {}};
-  if (served && !own.self.peer_urls.empty() && HasMoved(own.self, *place)) {
-    co_return c_.shared.fatal.Raise(FailedPrecondition(
-        ExplainRuling(Ruling::kRefuseMoved, own, {Contact::kListed, "", ClusterId(), *members})));
+  if (!served || !StopIfMoved(place)) {
+    MutexLock lock(mu_);
+    admitted_.insert(peer);
   }
-  MutexLock lock(mu_);
-  admitted_.insert(peer);
+}
+
+// The marker stays on disk, and keeps the old host from counting at its later starts.
+bool LogRepair::StopIfMoved(const membership::Member* place) {
+  const OwnSide own{Position::kEmpty, {.id = c_.self, .peer_urls = OwnPeerUrls(c_.options)}, {}};
+  if (place == nullptr || own.self.peer_urls.empty() || !HasMoved(own.self, *place)) {
+    return false;
+  }
+  c_.shared.fatal.Raise(FailedPrecondition(
+      ExplainRuling(Ruling::kRefuseMoved, own, {Contact::kListed, "", ClusterId(), {*place}})));
+  return true;
 }
 
 Status LogRepair::OnConflict(raft::Conflict conflict) {

@@ -52,6 +52,8 @@ class LogRepair {
   static constexpr Term kBootstrapTerm{1};
 
   Round Inquire(MemberId peer);
+  // Stops the member and returns true if `place`, its entry in a member list, has other peer URLs.
+  bool StopIfMoved(const membership::Member* place);
   Round RemoveMarker();
   void Begin(const std::string& fault);
 

@@ -264,7 +264,7 @@ void Components::RaiseCorruptAlarm(MemberId member) {
 
 bool Components::MayPublish() const {
   return corruption.start_checked() && !log_repair.looks_new() &&
-         shared.repair.log() != LogPhase::kMissing && split_guard.MayPublish();
+         shared.repair.log() == LogPhase::kComplete && split_guard.MayPublish();
 }
 
 bool Components::HoldsData() const {

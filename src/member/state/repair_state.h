@@ -17,7 +17,7 @@
 //    Log phase    Event              Raised by    Effect
 //    kComplete    kLogLost           LogRepair    The member does not count (raft/places.cc).
 //    kMissing     kLogCaughtUp       raft thread  The member holds its place again.
-//    kCaughtUp    kLogMarkerRemoved  LogRepair    None. The marker on disk has been removed.
+//    kCaughtUp    kLogMarkerRemoved  LogRepair    The member may serve clients.
 //
 // An ordinary Raft snapshot from the leader also replaces the store, so kStoreInstalled may occur
 // before kSwitched.
