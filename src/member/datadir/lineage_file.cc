@@ -83,7 +83,7 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
   if (!lineage) {
     return FailedPrecondition(member_dir + kLineageFile + " has an unknown format");
   }
-  return StoredLineage{*lineage, unused, std::move(first_peers), json["outlived"].Unsigned()};
+  return StoredLineage{*lineage, unused, std::move(first_peers), json["outlived"].Strings()};
 }
 
 Status WriteLineage(FileSystem& files, const std::string& member_dir, const StoredLineage& stored) {

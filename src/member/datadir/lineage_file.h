@@ -10,6 +10,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/common/json.h"
 #include "base/common/lineage.h"
@@ -33,7 +34,8 @@ struct StoredLineage {
   // were restored. These peers are trusted until it shows that a quorum has served clients. The set
   // is nullopt if the member was not restored, is still unused, or first ran an older version.
   std::optional<std::set<MemberId>> first_peers = std::nullopt;
-  uint64_t outlived = 0;  // The ID of a rival lineage that this member met while serving, or 0.
+  // The hexadecimal IDs of the rival lineages that this member has met while serving, oldest first.
+  std::vector<std::string> outlived{};
 
   friend bool operator==(const StoredLineage&, const StoredLineage&) = default;
 };

@@ -69,7 +69,7 @@ std::optional<LineageClaim> DecodeClaim(std::string_view text) {
                    .served = json["served"].Bool(),
                    .revision = json["revision"].Signed(),
                    .recovering = json["recovering"].Bool(),
-                   .outlived = json["outlived"].Unsigned()};
+                   .outlived = json["outlived"].Strings()};
   for (const Service service : {Service::kServed, Service::kNever}) {
     if (json["receiver"].String() == kServiceNames[static_cast<size_t>(service)]) {
       out.receiver = service;

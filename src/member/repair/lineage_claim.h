@@ -13,6 +13,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/common/lineage.h"
 
@@ -49,7 +50,7 @@ struct LineageClaim {
   int64_t revision = 0;
   // True if the sender has lost its store or a part of its WAL, and needs its peers to get it back.
   bool recovering = false;
-  uint64_t outlived = 0;  // The sender's StoredLineage::outlived.
+  std::vector<std::string> outlived{};  // The sender's StoredLineage::outlived.
 };
 
 // Encodes `claim` as one line of JSON.

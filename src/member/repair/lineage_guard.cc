@@ -18,6 +18,8 @@ constexpr std::chrono::seconds kLineageRound{1};
 constexpr std::chrono::seconds kLineageRequestTimeout{1};
 // A peer that is not in the member list is forgotten after it has sent nothing for this long.
 constexpr std::chrono::seconds kStrangerSilenceMax{60};
+// The IDs of this many outlived lineages still fit into a claim.
+constexpr size_t kOutlivedMax = 16;
 constexpr char kBeingChecked[] = "the lineage of the member is being checked";
 constexpr char kOlderStore[] =
     "the second sent a snapshot with a lower revision than the first has";
@@ -55,6 +57,28 @@ LineageClaim ClaimFromMembers(const std::vector<membership::Member>& members,
     }
   }
   return out;
+}
+
+// Returns what the operator should do about two members of different lineages.
+std::string_view AdviceOnMismatch(const Lineage& a, const Lineage& b) {
+  const auto is_unused_restore = [](const Lineage& lineage) {
+    return lineage.start == LineageStart::kRestored && lineage.id == 0;
+  };
+  if (is_unused_restore(a) && is_unused_restore(b)) {
+    return "To get a quorum, restore all members again, from one snapshot file or with one "
+           "`mainstayutl restore "
+           "--plan`";
+  }
+  if (is_unused_restore(a) || is_unused_restore(b)) {
+    return "The restored member has not served yet, so the other one may hold later writes. To "
+           "keep "
+           "those, move the restored directory away, and start that member with "
+           "--initial-cluster-state existing; if that gives no quorum, run `mainstayctl "
+           "recover-quorum`. To give them up, restore the other members too";
+  }
+  return "If the cluster was restored or forced, stop the member that was left out, move its data "
+         "directory away, and start it with --initial-cluster-state existing and the current "
+         "members in --initial-cluster (or with --join, if it is no longer a member)";
 }
 
 void WarnIfNotSaved(const Status& status) {
@@ -102,11 +126,19 @@ bool LineageGuard::IsUnused() const {
 
 bool LineageGuard::Outlives(uint64_t id, bool serving) {
   MutexLock lock(mu_);
-  const bool peer_has = std::ranges::any_of(peers_, [id](const auto& entry) {
-    return entry.second.verdict.ok() && entry.second.claim && entry.second.claim->outlived == id;
+  const std::string name = fmt::format("{:016x}", id);
+  const auto has = [&name](const auto& ids) { return std::ranges::count(ids, name) > 0; };
+  const bool peer_has = std::ranges::any_of(peers_, [&has](const auto& entry) {
+    return entry.second.verdict.ok() && entry.second.claim && has(entry.second.claim->outlived);
   });
-  stored_.outlived = serving || peer_has ? id : stored_.outlived;
-  return stored_.outlived == id;
+  std::vector<std::string>& outlived = stored_.outlived;
+  if ((serving || peer_has) && !has(outlived)) {
+    if (outlived.size() >= kOutlivedMax) {
+      outlived.erase(outlived.begin());
+    }
+    outlived.push_back(name);
+  }
+  return has(outlived);
 }
 
 bool LineageGuard::IsFoundingLocked() const {
@@ -550,25 +582,14 @@ Status LineageGuard::Refusal(MemberId id, const Peer& peer, std::string_view rea
                ? fmt::format("{} ({:x})", member->name, member_id.value())
                : fmt::format("{:x}", member_id.value());
   };
-  // Members that were restored differently may have no majority from which to copy the data.
-  const auto never_served = [](const Lineage& lineage) {
-    return lineage.start == LineageStart::kRestored && lineage.id == 0;
-  };
-  const bool both_new =
-      never_served(stored_.lineage) && peer.claim && never_served(peer.claim->lineage);
   return FailedPrecondition(fmt::format(
       "{}: members {} and {} belong to different lineages, because {}. The first has {}. The "
-      "second has {}. If the cluster was restored or forced, stop the member that was left out, "
-      "move its data directory away, and start it with --initial-cluster-state existing and the "
-      "current members in --initial-cluster (or with --join, if it is no longer a member){}",
+      "second has {}. {}",
       transport::kLineageMismatch, name(c_.self), name(id), reason,
       DescribeLineage(stored_.lineage),
       peer.sends_claims ? DescribeLineage(peer.claim->lineage)
                         : "no lineage ID, because it runs etcd",
-      both_new
-          ? ". If the cluster has no quorum, restore all members again, from one snapshot file "
-            "or with one `mainstayutl restore --plan`"
-          : ""));
+      AdviceOnMismatch(stored_.lineage, peer.claim ? peer.claim->lineage : Lineage())));
 }
 
 void LineageGuard::SetVerdict(MemberId id, Peer& peer, Status verdict) {

@@ -91,6 +91,9 @@ std::optional<SplitGuard::Leads> SplitGuard::BeginRound(MonoTime now) {
     return std::nullopt;
   }
   std::erase_if(leads_, [now](const auto& entry) { return entry.second.forget_at < now; });
+  for (auto& [lead, meeting] : leads_) {
+    meeting.was_serving = meeting.was_serving && c_.shared.leadership.has_leader();
+  }
   next_round_ = leads_.empty() ? kNever : now + kSurveyInterval;
   return leads_;
 }
@@ -139,9 +142,14 @@ Survey SplitGuard::AskAll(const Leads& leads) {
     if (rival == nullptr || rival->lineage.id == 0) {
       continue;
     }
-    rival->outlived = rival->has_quorum &&
-                      lineage_.Outlives(rival->lineage.id,
-                                        meeting.was_serving && c_.shared.leadership.has_leader());
+    // A member still believes in its leader for a moment after the quorum is lost. The meeting goes
+    // on record only once a read has proved that belief.
+    const uint64_t rival_id = rival->lineage.id;
+    const bool proved = rival->has_quorum && meeting.was_serving &&
+                        !lineage_.Outlives(rival_id, /*serving=*/false) &&
+                        survey.ReadsAt(own.self.peer_urls);
+    rival->outlived =
+        rival->has_quorum && (lineage_.Outlives(rival_id, proved) || meeting.was_serving);
     // A rival that does not list this member never dials it, so LineageGuard may not know of it.
     for (const auto& [id, member] : own.cluster.members) {
       if (contact == Contact::kRejected && rival->cluster_id == own.cluster.cluster_id &&

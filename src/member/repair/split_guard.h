@@ -61,7 +61,7 @@ class SplitGuard : public Task {
 
   struct Meeting {
     MonoTime forget_at;
-    bool was_serving;  // The value of IsServing() at the first contact.
+    bool was_serving;  // True if IsServing() held at the first contact, with a leader ever since.
   };
   using Leads = std::map<Lead, Meeting>;
 

@@ -81,15 +81,18 @@ bool Survey::HasVotingMajority(const Rival& rival) {
   return voting >= membership::QuorumOf(voters);
 }
 
+bool Survey::ReadsAt(const std::vector<std::string>& urls) const {
+  return std::ranges::any_of(urls, [this](const std::string& url) {
+    const StatusOr<PeerDocument> read = get_(url, transport::kDowngradeEnabledRoute.path);
+    return read.ok() && read->status == kHttpOk;
+  });
+}
+
 // A linearizable read on one server proves a quorum, whichever other servers this member can reach.
 bool Survey::HasWorkingLeader(const Rival& rival) {
   // Without a leader the request times out, which must not delay the first start of a cluster.
   if (std::ranges::all_of(rival.members, [](const auto& m) { return m.client_urls.empty(); }) ||
-      MS_FAULT(kQuorumNeedsAllLinks)) {
-    return false;
-  }
-  const StatusOr<PeerDocument> read = get_(rival.url, transport::kDowngradeEnabledRoute.path);
-  if (!read.ok() || read->status != kHttpOk) {
+      MS_FAULT(kQuorumNeedsAllLinks) || !ReadsAt({rival.url})) {
     return false;
   }
   // The server may have been catching up. Only a report from after the read is current.

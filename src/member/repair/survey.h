@@ -35,6 +35,9 @@ class Survey {
   // is valid until the next call.
   Rival* Ask(const std::string& url, Contact contact);
 
+  // Returns true if the server at one of the peer URLs `urls` completes a linearizable read.
+  bool ReadsAt(const std::vector<std::string>& urls) const;
+
   struct Decision {
     Ruling ruling = Ruling::kContinue;
     Rival rival{};  // The rival that caused the ruling, unless that is kContinue.
