@@ -61,6 +61,12 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
   if (says("connection refused")) {
     return "--join needs the client URL of a running member";
   }
+  if (says("etcdserver: no leader")) {
+    return "--join needs a quorum; if this member is one of two voters and has lost its data, "
+           "start it "
+           "without --join, with --initial-cluster-state existing and both voters in "
+           "--initial-cluster";
+  }
   if (!SplitUrl(endpoint).is_tls()) {
     return says("connection reset") || says(": EOF") || says("HTTPS server")
                ? "if the cluster uses TLS, write https:// in --join and set --certs-dir"

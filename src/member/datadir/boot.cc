@@ -222,11 +222,13 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
     return RecoverLog(boot, out);
   }
   if (!plan.has_other_voters || options.force_new_cluster) {
+    const char* const from_peers =
+        plan.has_other_voters ? "start the other voters and remove --force-new-cluster, " : "";
     return Annotate(absl::StatusCode::kDataLoss, damage, "",
                     fmt::format(". Check that {} is the right directory (--wal-dir), mounted and "
-                                "readable. If it is, restore a snapshot, or run `mainstayutl log "
+                                "readable. If it is, {}restore a snapshot, or run `mainstayutl log "
                                 "repair --data-dir {}{}` to continue without the lost entries",
-                                out.dir.wal, options.data_dir,
+                                out.dir.wal, from_peers, options.data_dir,
                                 options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
   out.log_fault = damage;

@@ -68,10 +68,9 @@ Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Mem
     if (HasMoved(own.self, *place)) {
       return Ruling::kRefuseMoved;
     }
-    // One of two voters has all the data, but has no quorum without the other.
-    const bool is_one_of_two =
-        std::ranges::count(rival.members, false, &membership::Member::is_learner) == 2;
-    return rival.has_quorum || is_one_of_two ? Ruling::kRejoin : Ruling::kAwaitQuorum;
+    // A peer without a quorum may be left over from before a recovery. That holds even for the other
+    // one of two voters, so only the operator may tell this member to join it.
+    return rival.has_quorum ? Ruling::kRejoin : Ruling::kAwaitQuorum;
   }
   if (has_partners) {
     return IsRecovery(rival.lineage) ? Ruling::kRefuseAsNew : Ruling::kContinue;

@@ -125,9 +125,12 @@ class SplitTest(SplitTestCase):
 
     def test_one_of_two_voters_returns_from_a_lost_disk(self):
         *members, written = self.grown(2)
+        members[0].lose_disk()
+        self.assertIn('has already been bootstrapped', members[0].startup_error())
+        self.assertIn('As one of two voters', members[0].log())
         for member in members:
             member.lose_disk()
-            member.start()
+            member.start(*initial_cluster(*members), '--initial-cluster-state=existing')
             self.assertEqual(member.contents(), written)
 
     def test_the_old_host_of_a_moved_member_is_refused_even_while_the_peers_are_silent(self):
@@ -221,6 +224,12 @@ class SplitTest(SplitTestCase):
             member.launch()
         self.assertTrue(others[0].wait_ready())
         self.assertEqual(others[0].contents(), written)
+
+    def test_a_leader_that_has_not_noticed_its_lost_quorum_gives_way_to_a_forced_member(self):
+        leader, forced, dead = self.cluster(3, '--election-timeout=4000').start()
+        dead.kill()
+        forced.restart(FORCE)
+        self.assertIn('restored or forced without this member', exit_error(leader))
 
     def test_a_leftover_flag_is_ignored_even_if_no_peer_can_be_reached(self):
         m1, m2, m3 = self.cluster(3).start()
