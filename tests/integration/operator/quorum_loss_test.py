@@ -4,7 +4,7 @@ import re
 import shutil
 import subprocess
 
-from tests.harness import TIMEOUT_S, FastTestCase, binary, encode, main, run, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, binary, check_output, encode, main, run, wait_until
 from tests.harness.backups import BackupCluster
 from tests.harness.docs import recovery_commands
 
@@ -88,6 +88,19 @@ class QuorumLossTest(FastTestCase):
         newest, = (member for member in members if f'Newest:  {member.name}' in plan)
         self.assertIn('acknowledged writes may be missing', self.follow(plan, newest))
         self.assertEqual(newest.contents(), WRITES)
+
+    def test_a_member_that_was_restored_beside_the_only_survivor_is_no_quorum(self):
+        sound, restored, dead = self.cluster(3).start()
+        snapshot = sound.cluster.work / 'snapshot.db'
+        restored.ctl('snapshot', 'save', snapshot)
+        sound.put(WRITES)
+        dead.kill()
+        restored.lose_disk()
+        check_output('mainstayutl', 'snapshot', 'restore', snapshot, *restored.identity_flags())
+        restored.launch()
+        sound.expect_log('the other one may hold later writes')
+        self.follow(self.plan([sound, restored]), sound)
+        self.assertEqual(sound.contents(), WRITES)
 
     def test_a_learner_that_remembers_a_leader_is_no_quorum(self):
         voter, learner = self.cluster(2).members

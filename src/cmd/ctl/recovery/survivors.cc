@@ -151,16 +151,22 @@ Status Survivors::CheckQuorumIsLost() const {
     }
   }
   int voters = 0, surviving = 0;
-  for (const auto& entry : Newest().members) {
-    const auto can_vote = [&entry](const Survivor& one) {
-      return !one.is_learner && !one.log_incomplete && one.identity.member == entry.first.value();
+  const Survivor& newest = Newest();
+  for (const auto& entry : newest.members) {
+    const auto can_vote = [&](const Survivor& one) {
+      // A member that has served knows the lineage, unless it has been emptied or restored since.
+      const bool was_replaced = !one.runs_etcd && one.identity.lineage == 0 &&
+                                newest.identity.lineage != 0 && !entry.second.client_urls.empty();
+      return !one.is_learner && !one.log_incomplete && !was_replaced &&
+             one.identity.member == entry.first.value();
     };
     if (!entry.second.is_learner) {
       ++voters;
       surviving += std::ranges::any_of(found, can_vote) ? 1 : 0;
     }
   }
-  if (surviving >= membership::QuorumOf(voters)) {
+  // Only the newest survivor can win an election, and it needs a store for that.
+  if (surviving >= membership::QuorumOf(voters) && !newest.store_faulty) {
     return FailedPrecondition(
         fmt::format("{} of {} voters have survived, which is a quorum. Start them and let them "
                     "reach each other, and no write is lost",
