@@ -13,6 +13,8 @@ namespace {
 constexpr Span kWriteInterval = std::chrono::milliseconds(100);
 // How long a member may serve after it has met a cluster to which it must give way.
 constexpr Span kGiveWayWithin = std::chrono::seconds(4);
+// How long a leader stays in office without a quorum. A member that returns sooner keeps it there.
+constexpr Span kStepDownWithin = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -35,7 +37,11 @@ void RecoveryChecker::Tick() {
     Node& node = *host.node;
     const bool paused = node.running() && node.process().paused_until() > world_.now();
     for (int other = 0; other < std::ssize(hosts_); ++other) {
-      if (paused || cluster_.network.IsCut(node.number(), other)) {
+      // A member that has missed a move does not dial the new address.
+      const bool unlisted =
+          host.state == DataState::kSound && node.running() &&
+          MemberAt(*node.server().Members(), *hosts_[static_cast<size_t>(other)].node) == nullptr;
+      if (paused || unlisted || cluster_.network.IsCut(node.number(), other)) {
         apart_at_[std::minmax(node.number(), other)] = world_.now() + kWriteInterval;
       }
     }
@@ -68,6 +74,13 @@ void RecoveryChecker::Write(RecoveryHost& host) {
                       number, response.revision, writes.rbegin()->first));
     }
     ++acknowledged_;
+    if (lineage.id == original_) {
+      if (const MonoTime last = std::exchange(original_served_at_, world_.now());
+          world_.now() - last > kStepDownWithin) {
+        outage_began_ = last;
+        outage_ended_ = world_.now();
+      }
+    }
     host.lineage = lineage;
     host.served_at = world_.now();
     host.serving_since = std::min(host.serving_since, world_.now());
@@ -104,8 +117,8 @@ void RecoveryChecker::CheckBothServe(const RecoveryHost& old, const RecoveryHost
     }
   } else if (lasts && recognized && newcomer.overrides) {
     fail("has overridden the quorum");
-  } else if (lasts && recognized && old.left_at < newcomer.changed_at &&
-             std::max(linked, newcomer.serving_since) < old.started_at) {
+  } else if (lasts && recognized && outage_began_ < newcomer.changed_at + kWriteInterval &&
+             std::max(linked, newcomer.serving_since) + kStepDownWithin < outage_ended_) {
     fail("had been recovered before the first returned");
   }
 }
@@ -116,7 +129,14 @@ void RecoveryChecker::CheckExit(const RecoveryHost& host, const Status& status) 
         host.serving_since < std::max(other.changed_at, world_.now() - kGiveWayWithin);
     return other.state == DataState::kRecovered && (other.overrides || !was_serving);
   };
-  if (host.state == DataState::kSound && std::ranges::none_of(hosts_, explains)) {
+  // The old host of a moved member and an emptied member can be a majority that starts empty.
+  const auto has = [this](DataState state) {
+    return std::ranges::count(hosts_, state, &RecoveryHost::state) > 0;
+  };
+  const bool outvoted =
+      has(DataState::kMovedAway) && has(DataState::kEmptied) &&
+      Message(status).find("a majority of the members has lost") != std::string::npos;
+  if (host.state == DataState::kSound && !outvoted && std::ranges::none_of(hosts_, explains)) {
     world_.Violation(
         fmt::format("the sound member on host {} stops: {}", host.node->number(), Message(status)));
   }

@@ -32,8 +32,6 @@ struct RecoveryHost {
   // The operator sets these fields.
   DataState state = DataState::kUnused;
   MonoTime changed_at{0};  // When the operator set `state`.
-  // When the member last started, and when it had last acknowledged a write before that.
-  MonoTime started_at{0}, left_at{0};
   MonoTime down_until{0};
   bool joins = false;         // True if the flags have --initial-cluster-state existing.
   bool overrides = false;     // True if the recovery had --force-new-cluster-despite-quorum.
@@ -72,9 +70,11 @@ class RecoveryChecker {
   std::vector<RecoveryHost>& hosts_;
   uint64_t original_ = 0;
   uint64_t sent_ = 0, acknowledged_ = 0;
+  // When the original last acknowledged a write, and the last long period in which it did not.
+  MonoTime original_served_at_{0}, outage_began_{0}, outage_ended_{0};
   // For each lineage ID, the key of the write that was acknowledged at each revision.
   std::map<uint64_t, std::map<int64_t, std::string>> writes_;
-  // When each pair of hosts was last kept apart by a broken link or a pause.
+  // When each pair of hosts was last kept apart by a broken link, a pause or a member list.
   std::map<std::pair<int, int>, MonoTime> apart_at_;
 };
 

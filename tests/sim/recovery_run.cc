@@ -107,8 +107,6 @@ class RecoveryRun {
   void Supervise(Host& host) {
     Node& node = *host.node;
     if (host.state != kUnused && !node.running() && world_.now() >= host.down_until) {
-      host.started_at = world_.now();
-      host.left_at = host.served_at;
       if (const Status status = Start(host); !status.ok()) {
         OnExit(host, status);
       }
@@ -158,7 +156,10 @@ class RecoveryRun {
   void OnExit(Host& host, const Status& status) {
     MS_LOG(kInfo, "simulator: exit").Num("host", host.node->number()).Error(Message(status));
     checker_.CheckExit(host, status);
-    host.state = host.state == kSound ? kGaveWay : host.state;
+    const bool left_out = Message(status).find("without this member") != std::string::npos;
+    if (host.state == kSound || (host.state == kEmptied && left_out)) {
+      host.state = kGaveWay;
+    }
     host.down_until = world_.now() + world_.Between(milliseconds(200), seconds(2));
   }
 
@@ -253,12 +254,16 @@ class RecoveryRun {
     const auto view = kept->node->server().Members();
     const uint64_t lineage = kept->node->server().lineage().id;
     for (Host& host : hosts_) {
-      // As in etcd, a host that joins can end up in a restored cluster that lists its address.
-      const bool joined_other = host.joins && host.node->running() &&
-                                host.node->server().Members()->cluster_id != view->cluster_id;
+      // As in etcd, a host that joins can end up in another cluster that serves at a peer's address.
+      const bool joined_other =
+          host.joins && host.node->running() &&
+          (host.node->server().Members()->cluster_id != view->cluster_id ||
+           (host.node->server().lineage().id != 0 && host.node->server().lineage().id != lineage));
       const bool strayed =
           joined_other || (host.served_at > host.changed_at && host.lineage.id != lineage);
-      const bool heals_itself = host.state == kSound || (host.state == kEmptied && !strayed);
+      const bool may_rejoin = host.joins || view->Voters().size() > 2;
+      const bool heals_itself =
+          host.state == kSound || (host.state == kEmptied && !strayed && may_rejoin);
       if (MemberAt(*view, *host.node) == nullptr) {
         SetState(host, kUnused);
       } else if (lineage == checker_.original() ? !heals_itself : host.lineage.id != lineage) {
@@ -350,6 +355,10 @@ class RecoveryRun {
     if (MayLose(host) || host.state == kMovedAway) {
       SetState(host, IsMember(host) ? kEmptied : kMovedAway);
       host.node->EraseDataDir();
+      // One of two voters rejoins only if the operator tells it to. After a move, its old flags would
+      // make it create a cluster together with the old host.
+      const bool is_one_of_two = options_.members == 2 && IsMember(host);
+      host.joins = host.joins || (is_one_of_two && (moving_ != nullptr || world_.Chance(60)));
     }
   }
 
@@ -411,6 +420,10 @@ class RecoveryRun {
     if (moving_ == nullptr || moving_->state != kSound || Leader() == nullptr ||
         MemberAt(*Leader()->node->server().Members(), target) == nullptr) {
       return;
+    }
+    // After a power loss, the member might not know that its own move is committed.
+    if (moving_->node->running()) {
+      moving_->node->Stop();
     }
     SetState(*moving_, kMovedAway);
     SetState(spare(), kSound);
