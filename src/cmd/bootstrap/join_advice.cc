@@ -63,8 +63,7 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
   }
   if (says("etcdserver: no leader")) {
     return "--join needs a quorum; if this member is one of two voters and has lost its data, "
-           "start it "
-           "without --join, with --initial-cluster-state existing and both voters in "
+           "start it without --join, with --initial-cluster-state existing and both voters in "
            "--initial-cluster";
   }
   if (!SplitUrl(endpoint).is_tls()) {

@@ -66,13 +66,11 @@ std::string_view AdviceOnMismatch(const Lineage& a, const Lineage& b) {
   };
   if (is_unused_restore(a) && is_unused_restore(b)) {
     return "To get a quorum, restore all members again, from one snapshot file or with one "
-           "`mainstayutl restore "
-           "--plan`";
+           "`mainstayutl restore --plan`";
   }
   if (is_unused_restore(a) || is_unused_restore(b)) {
     return "The restored member has not served yet, so the other one may hold later writes. To "
-           "keep "
-           "those, move the restored directory away, and start that member with "
+           "keep those, move the restored directory away, and start that member with "
            "--initial-cluster-state existing; if that gives no quorum, run `mainstayctl "
            "recover-quorum`. To give them up, restore the other members too";
   }
