@@ -737,10 +737,9 @@ int RunProcess(const Config& config, const std::vector<std::string>& command_lin
   if (const Status locked = config.memory_mlock ? LockMemory() : Status(); !locked.ok()) {
     MS_LOG(kError, "failed to lock memory; it may be swapped out").Error(Message(locked));
   }
-  Config next = config;
   for (int restarts = 0;;) {
     const MonoTime began = SystemClock().Now();
-    if (const std::optional<int> code = RunMember(next, command_line, restarts < kRestartsMax)) {
+    if (const std::optional<int> code = RunMember(config, command_line, restarts < kRestartsMax)) {
       return *code;
     }
     restarts = SystemClock().Now() - began < kStableRun ? restarts + 1 : 0;
