@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bufio"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -16,7 +17,6 @@ import (
 	"math/big"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"os"
 	"path/filepath"
 	"strings"
@@ -531,10 +531,14 @@ func keepAlive(c context.Context, leases pb.LeaseClient, id int64) error {
 func TestTokensOnTheGateway(t *testing.T) {
 	t.Parallel()
 	s := startAuthServer(t, []*authpb.Permission{readwrite("own", "")})
-	transport := &http.Transport{MaxConnsPerHost: 1}
-	defer transport.CloseIdleConnections()
+	// All requests use one connection, which must survive the errors. http.Transport would replace it under load.
+	conn, err := net.Dial("tcp", s.ClientAddr())
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	responses := bufio.NewReader(conn)
 	key := base64.StdEncoding.EncodeToString([]byte("own"))
-	for i, c := range []struct {
+	for _, c := range []struct {
 		header  string
 		status  int
 		code    float64
@@ -548,9 +552,8 @@ func TestTokensOnTheGateway(t *testing.T) {
 		if c.header != "" {
 			r.Header.Set("Authorization", c.header)
 		}
-		reused := false
-		trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { reused = i.Reused }}
-		got, err := transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx(t), trace)))
+		must(t, r.Write(conn))
+		got, err := http.ReadResponse(responses, r)
 		must(t, err)
 		text, _ := io.ReadAll(got.Body)
 		got.Body.Close()
@@ -563,7 +566,7 @@ func TestTokensOnTheGateway(t *testing.T) {
 			want(t, "code", response["code"].(float64), c.code)
 			want(t, "message", response["message"].(string), c.message)
 		}
-		want(t, "the connection stays", reused, i > 0)
+		want(t, "the server closes the connection", got.Close, false)
 	}
 	login := s.postJSON("/v3/auth/authenticate", `{"name":"u","password":"u-pw"}`)
 	want(t, "the login returns a token", login["token"] != nil, true)
