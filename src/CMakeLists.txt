@@ -5,8 +5,8 @@ foreach(directory
     net
     raft kube objstore
     store/wal store/backend store/mvcc store/lease store/auth store/membership store/snapshot store/watch
-    member/transport member/request member/state member/context member/space member/datadir member/takeover member/replication member/apply
-    member/repair member/server
+    member/control member/transport member/request member/state member/context member/space member/admission member/datadir
+    member/takeover member/replication member/apply member/repair member/server
     backup
     api/rpc api/etcd api/observe api/admin api/http
     cmd/config cmd/bootstrap cmd/main)

@@ -133,6 +133,13 @@ void WriteMessage(ChainWriter* out, const Message& message) {
                PlacesToJson(message.snapshot->meta.conf_state.places));
   }
   AppendVarintField(text, field::message::kAsOf, message.directory.as_of.value());
+  AppendVarintField(text, field::message::kCheckedAt, message.checked_at.value());
+  AppendData(text, field::message::kExtension, message.extension.view());
+  AppendVarintField(text, field::message::kChannel, message.channel);
+  if (!message.payload.empty()) {
+    AppendHead(text, field::message::kPayload, message.payload.size());
+    out->Payload(message.payload);
+  }
 }
 
 // ---- Decoding
@@ -241,8 +248,8 @@ bool ReadSnapshot(const Buffer& bytes, Snapshot* out) {
   return ok && r.ok();
 }
 
-// Reads the current field of `r` if it belongs to Mainstay's extension. Returns false if it is invalid.
-bool ReadExtension(const WireReader& r, Message* out) {
+// Reads the current field of `r` if it is one that only Mainstay has. Returns false if it is invalid.
+bool ReadOwnField(const Buffer& bytes, const WireReader& r, Message* out) {
   switch (r.tag()) {
     case VarintTag(field::message::kDirectory):
       out->directory.id = r.varint();
@@ -254,6 +261,18 @@ bool ReadExtension(const WireReader& r, Message* out) {
       return true;
     case VarintTag(field::message::kAsOf):
       out->directory.as_of = Index(r.varint());
+      return true;
+    case VarintTag(field::message::kCheckedAt):
+      out->checked_at = Index(r.varint());
+      return true;
+    case BytesTag(field::message::kExtension):
+      out->extension = bytes.Within(r.bytes());
+      return true;
+    case VarintTag(field::message::kChannel):
+      out->channel = static_cast<uint8_t>(r.varint());
+      return true;
+    case BytesTag(field::message::kPayload):
+      out->payload = bytes.Within(r.bytes());
       return true;
     case BytesTag(field::message::kPlaces):
       if (std::optional<Places> places = PlacesFromJson(r.bytes()); places && out->snapshot) {
@@ -311,7 +330,7 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
         out->context = bytes.Within(r.bytes());
         break;
       default:
-        ok = ReadExtension(r, out);
+        ok = ReadOwnField(bytes, r, out);
         break;
     }
   }

@@ -281,7 +281,7 @@ void Core::StepAsLeader(Message&& message) {
     case MessageType::kProp: {
       std::vector<Proposal> proposals;
       for (Entry& entry : message.entries) {
-        proposals.push_back({entry.type, std::move(entry.data), entry.index});
+        proposals.push_back({entry.type, std::move(entry.data), message.checked_at});
       }
       AppendProposals(std::move(proposals));
       break;

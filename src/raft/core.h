@@ -191,8 +191,6 @@ class Core {
   Role role() const { return role_; }
   // Returns the ID of the current leader, or kNoMember if no leader is known.
   MemberId leader() const { return leader_; }
-  // Returns true if a WAL sync has been pending for at least CoreOptions::disk_stall_ticks.
-  bool disk_stalled() const { return DiskStalled(); }
   // Returns the number of ticks for which the oldest pending WAL sync has waited, or 0.
   uint64_t sync_wait_ticks() const {
     return syncs_.empty() ? 0 : ticks_ - syncs_.front().since_tick;

@@ -18,6 +18,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "raft/types.h"
@@ -30,9 +31,18 @@ struct Proposal {
   Buffer data{};
   // For a configuration change, the applied index at which the proposer found it safe, or 0 if it
   // is unconditional. The leader drops the change if the configuration may have changed after that
-  // index. A forwarded proposal carries the value as its entry's index, which etcd ignores.
+  // index. An etcd leader ignores the value.
   Index checked_at{};
 };
+
+// Adds `proposal` to the kProp message `forward`.
+inline void AddProposal(Message& forward, Proposal proposal) {
+  forward.entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
+  if (proposal.checked_at != Index(0) &&
+      (forward.checked_at == Index(0) || proposal.checked_at < forward.checked_at)) {
+    forward.checked_at = proposal.checked_at;
+  }
+}
 
 // The result of Core::Propose(). Any value other than kAccepted and kForwarded means that the
 // proposals were dropped, and that the caller may retry.

@@ -113,8 +113,7 @@ ProposeResult Core::Propose(std::vector<Proposal> proposals) {
   }
   Message forward = Make(MessageType::kProp, leader_);
   for (Proposal& proposal : proposals) {
-    forward.entries.push_back(
-        {.index = proposal.checked_at, .type = proposal.type, .data = std::move(proposal.data)});
+    AddProposal(forward, std::move(proposal));
   }
   Send(std::move(forward));
   return {.outcome = ProposeOutcome::kForwarded};

@@ -20,6 +20,9 @@
 namespace mainstay::raft {
 
 inline constexpr MemberId kNoMember{0};
+// Upper bound on terms and indexes in peer messages. No real cluster reaches it, and it is far
+// enough below 2^64 that later increments cannot overflow.
+inline constexpr uint64_t kPeerCounterMax = 1'000'000'000'000'000'000;
 
 // Identifies a log entry. Two entries with the same index and term are identical, by the Log
 // Matching property (Raft paper 5.3).
@@ -185,6 +188,13 @@ struct Message {
   // The receiver's directory as the sender knows it: the one that a heartbeat's `commit` rests on,
   // the one that has asked for a vote, or, in a vote request, the one that holds the place.
   DirectoryId to_directory = 0;
+  Index checked_at{};  // In a kProp, the lowest Proposal::checked_at that is not 0.
+  // What the member around Core adds for other Mainstay members, as a mainstay.MessageExtension.
+  // etcd skips it. A kApp loses it if it continues its predecessor on a msgappv2 stream.
+  Buffer extension{};
+  // Only an envelope (member/transport/envelope.h) has these fields.
+  uint8_t channel = 0;
+  Buffer payload{};
   friend bool operator==(const Message&, const Message&) = default;
 };
 

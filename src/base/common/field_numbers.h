@@ -100,7 +100,8 @@ inline constexpr uint32_t kType = 1, kTo = 2, kFrom = 3, kTerm = 4, kLogTerm = 5
                           kContext = 12;
 // Mainstay's extension, which etcd ignores.
 inline constexpr uint32_t kDirectory = 100, kStanding = 101, kToDirectory = 102, kPlaces = 103,
-                          kAsOf = 104;
+                          kAsOf = 104, kCheckedAt = 105, kExtension = 106, kChannel = 107,
+                          kPayload = 108;
 }  // namespace message
 
 namespace hard_state {  // raftpb.HardState

@@ -31,7 +31,7 @@ ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::DeleteRangeRequest& ran
   if (range.range_end.empty()) {
     return {};
   }
-  return {.tombstones = TombstoneBytes(store_.View(), range, disk_.tombstone_bytes.load())};
+  return {.tombstones = TombstoneBytes(store_.View(), range, disk_.plan.Get().tombstone_bytes)};
 }
 
 ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::TxnRequest& txn) const {
@@ -59,7 +59,7 @@ ExpansionGuard::Expansion ExpansionGuard::Of(LeaseId lease) const {
   lessor_.Inspect(lease, [&](int64_t, const lease::KeySet& keys) {
     if (!keys.empty()) {
       out.tombstones =
-          TombstoneBytes(view, std::ssize(keys), *keys.begin(), disk_.tombstone_bytes.load());
+          TombstoneBytes(view, std::ssize(keys), *keys.begin(), disk_.plan.Get().tombstone_bytes);
     }
   });
   return out;
@@ -69,7 +69,7 @@ bool ExpansionGuard::Fits(Expansion expansion) {
   const int64_t unit = c_.options.disk_unit();
   // Ranges can overlap, and a third of the space for all tombstones is only for their compaction.
   const int64_t bytes =
-      expansion.values + std::min(expansion.tombstones, disk_.tombstone_bytes.load() / 3 * 2);
+      expansion.values + std::min(expansion.tombstones, disk_.plan.Get().tombstone_bytes / 3 * 2);
   if (!waiting() && unchecked_bytes_ + bytes < unit / 2) {
     unchecked_bytes_ += bytes;
     return true;
@@ -81,9 +81,7 @@ bool ExpansionGuard::Fits(Expansion expansion) {
   const auto unflushed = static_cast<int64_t>(stores_.backend()->unflushed_bytes());
   const int64_t missing = needed - FreeBytesOf(c_.files, c_.member_dir);
   if (missing + unflushed <= 0) {
-    for (auto* budget : {&disk_.budget, &disk_.entry_budget, &disk_.put_budget}) {
-      *budget -= bytes;  // The next measurement replaces this charge.
-    }
+    disk_.expanded += bytes;
     StopWaiting();
     return true;
   }
@@ -91,7 +89,7 @@ bool ExpansionGuard::Fits(Expansion expansion) {
   if (unflushed > 0) {
     stores_.backend()->RequestFlush();
   } else if (missing < kBallastUnits * unit) {
-    disk_.wanted.store(needed);
+    disk_.Want(needed);
     disk_.needs_ballast.store(true);
   }
   retry_at_ = c_.clock.Now() + c_.options.heartbeat;

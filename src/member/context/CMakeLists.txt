@@ -1,4 +1,4 @@
 mainstay_library(context
-  SRCS context.cc fan_out.cc peer_features.cc peer_routes.cc
+  SRCS context.cc fan_out.cc peer_routes.cc
   DEPS common env membership transport request state
   LIBS absl::any_invocable)

@@ -8,7 +8,6 @@
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/env/random.h"
-#include "member/state/disk_state.h"
 
 namespace mainstay::member {
 

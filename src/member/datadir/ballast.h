@@ -8,13 +8,12 @@
 #include <string>
 
 #include "base/env/file_system.h"
+#include "member/control/disk_plan.h"
 #include "member/state/options.h"
 
 namespace mainstay::member {
 
 inline constexpr char kBallastName[] = "ballast";
-// The full size of the ballast, in multiples of Options::disk_unit().
-inline constexpr int64_t kBallastUnits = 16;
 
 // Returns the free space of the disk that holds `dir`, or kUnlimitedDisk if it is unknown.
 int64_t FreeBytesOf(FileSystem& files, const std::string& dir);

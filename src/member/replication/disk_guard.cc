@@ -8,18 +8,17 @@ namespace mainstay::member {
 namespace {
 
 constexpr size_t kHeldTakenMax = 2048;
-constexpr int kDiskWaitMax = 3;  // In election timeouts.
 
 }  // namespace
 
 bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
   const int64_t cost = DiskCostOf(bytes);
   const int64_t unit = c_.options.disk_unit();
+  const DiskPlan plan = disk_.plan.Get();
   // Small entries, such as lease renewals, get the last space.
-  const int64_t budget =
-      cost <= unit / 16 ? disk_.budget.load() - unit : disk_.entry_budget.load() - kept;
-  if (disk_.logged.load() + admitted_ + cost > budget) {
-    disk_.wanted.store(std::max(disk_.wanted.load(), cost));
+  const int64_t budget = cost <= unit / 16 ? plan.budget - unit : plan.entry_budget - kept;
+  if (disk_.logged.load() + disk_.expanded.load() + admitted_ + cost > budget) {
+    disk_.Want(cost);
     return false;
   }
   admitted_ += cost;
@@ -38,30 +37,34 @@ bool DiskGuard::AdmitProposal(size_t bytes) {
   return false;
 }
 
-raft::Entry DiskGuard::PopHeld() {
-  raft::Entry entry = std::move(held_.front().entry);
+PendingProposal DiskGuard::PopHeld() {
+  PendingProposal proposal = std::move(held_.front());
   held_.pop_front();
-  held_bytes_ -= entry.cost_bytes() + sizeof(Held);
-  return entry;
+  held_bytes_ -= proposal.data.size() + sizeof proposal;
+  return proposal;
 }
 
-std::vector<raft::Entry> DiskGuard::TakeHeld() {
-  std::vector<raft::Entry> entries;
-  while (!held_.empty() && entries.size() < kHeldTakenMax &&
-         AdmitProposal(held_.front().entry.cost_bytes())) {
-    entries.push_back(PopHeld());
+std::vector<PendingProposal> DiskGuard::TakeHeld() {
+  std::vector<PendingProposal> taken;
+  while (!held_.empty() && taken.size() < kHeldTakenMax &&
+         AdmitProposal(held_.front().data.size() + raft::Entry::kOverheadBytes)) {
+    taken.push_back(PopHeld());
   }
-  return entries;
+  return taken;
 }
 
 bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
   if (message.type == raft::MessageType::kProp && !AdmitProposal(bytes)) {
     // Hold each entry by itself, because the whole batch may never fit.
-    for (raft::Entry& entry : message.entries) {
+    for (const raft::Entry& entry : message.entries) {
       if (held_bytes_ < c_.options.budgets.peer_queue_bytes) {
-        entry.data = Buffer::Copy(entry.data.view());  // Do not keep the network's buffer alive.
-        held_bytes_ += entry.cost_bytes() + sizeof(Held);
-        held_.push_back({std::move(entry), c_.clock.Now() + c_.options.request_timeout()});
+        held_bytes_ += entry.data.size() + sizeof(PendingProposal);
+        // The copy does not keep the network's buffer alive.
+        held_.push_back({.type = entry.type,
+                         .data = Buffer::Copy(entry.data.view()),
+                         .waiter = {.deadline = c_.clock.Now() + c_.options.request_timeout()},
+                         .only_term = message.term,
+                         .checked_at = message.checked_at});
       }
     }
     return false;
@@ -145,49 +148,9 @@ void DiskGuard::Tick(MonoTime now) {
   if (rejected_at_ <= long_ago && c_.core.commit_index() >= leader_commit_) {
     rejecting_since_ = kNever;  // No leader needs the rejected entries any more.
   }
-  disk_.full.store(rejecting_since_ <= long_ago || disk_.apply_wanted.load() > 0);
-  if (c_.core.role() == raft::Role::kLeader && disk_.exhausted.load()) {
-    disk_.needs_reports.store(true);
-  }
-  TrackCommit(now);
-  TrackFollowers(now);
-  while (!held_.empty() && held_.front().deadline <= now) {
+  while (!held_.empty() && held_.front().waiter.deadline <= now) {
     PopHeld();  // Its client gets a timeout.
   }
-}
-
-void DiskGuard::TrackCommit(MonoTime now) {
-  const Index commit = c_.core.commit_index();
-  if (std::exchange(commit_, commit) != commit || unapplied_.empty() ||
-      unapplied_.back().first <= commit) {
-    commit_moved_ = now;
-  }
-  const bool stalled = now - commit_moved_ >= c_.options.election_timeout / 2 &&
-                       disk_.logged.load() - disk_.applied.load() > c_.options.disk_unit();
-  disk_.commit_stalled.store(stalled);
-  if (stalled) {
-    disk_.needs_reports.store(true);
-  }
-}
-
-// A follower that loses the log needs a snapshot, for which a small disk may have no space.
-void DiskGuard::TrackFollowers(MonoTime now) {
-  uint64_t slowest = UINT64_MAX;
-  if (c_.core.role() == raft::Role::kLeader && disk_.short_of_space()) {
-    const raft::CoreStatus status = c_.core.GetStatus();
-    for (const raft::PeerStatus& peer : status.peers) {
-      auto& [index, moved] = followers_.try_emplace(peer.id, peer.match, now).first->second;
-      if (std::exchange(index, peer.match) != peer.match || index == status.last.index) {
-        moved = now;
-      }
-      if (peer.recent_active && now - moved < kDiskWaitMax * c_.options.election_timeout) {
-        slowest = std::min(slowest, index.value());
-      }
-    }
-  } else {
-    followers_.clear();
-  }
-  disk_.followers_index.store(slowest);
 }
 
 }  // namespace mainstay::member

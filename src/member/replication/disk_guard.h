@@ -1,5 +1,5 @@
 // DiskGuard keeps the entries of other members from filling this member's disk. It charges every
-// entry against the budgets in DiskState, and rejects the messages that exceed them. To Raft, such a
+// entry against the budgets of the DiskPlan, and rejects the messages that exceed them. To Raft, such a
 // message is lost. The leader sends it again, so the member catches up once there is space.
 // A forwarded proposal that has arrived is not sent again, so it is held until a leader can take it.
 //
@@ -9,7 +9,6 @@
 
 #include <cstdint>
 #include <deque>
-#include <map>
 #include <span>
 #include <utility>
 #include <vector>
@@ -27,7 +26,7 @@ class DiskGuard {
   // the entries. REQUIRES: the message has entries.
   bool Admit(raft::Message& message, size_t bytes);
   // Admits and returns the oldest held proposals that Raft can take now.
-  std::vector<raft::Entry> TakeHeld();
+  std::vector<PendingProposal> TakeHeld();
   size_t held() const { return held_.size(); }
   // Reports that all admitted messages have either reached OnLogged() or had no effect.
   void EndRound() { admitted_ = 0; }
@@ -35,17 +34,12 @@ class DiskGuard {
   void OnLogged(std::span<const raft::Entry> entries);
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index);
-  // Returns true if the leader's latest entries did not fit.
-  bool rejecting() const { return rejecting_since_ != kNever; }
-  // Updates DiskState. Call it on every Raft tick.
+  // Returns since when the leader's entries have not fit, or kNever.
+  MonoTime rejecting_since() const { return rejecting_since_; }
+  // Forgets the proposals and the rejections that are too old. Call it on every Raft tick.
   void Tick(MonoTime now);
 
  private:
-  struct Held {
-    raft::Entry entry;
-    MonoTime deadline;
-  };
-
   // Charges `bytes` of entries and returns true if they fit, with `kept` bytes to spare.
   bool TryCharge(size_t bytes, int64_t kept);
   bool AdmitProposal(size_t bytes);
@@ -53,27 +47,20 @@ class DiskGuard {
   // Returns the size of the entries of `append` that are not known to be in the log.
   size_t NewBytesOf(const raft::Message& append) const;
   void OnRejected(const raft::Message& append);
-  raft::Entry PopHeld();
-  void TrackCommit(MonoTime now);
-  void TrackFollowers(MonoTime now);
+  PendingProposal PopHeld();
 
   DriverContext& c_;
   DiskState& disk_;
   int64_t admitted_ = 0;  // The cost of the messages of this round.
   // The last index of each batch that is not applied yet, and DiskState::logged after that batch.
   std::deque<std::pair<Index, int64_t>> unapplied_;
-  // The log index of each follower, and when it last made progress or was up to date.
-  std::map<MemberId, std::pair<Index, MonoTime>> followers_;
-  std::deque<Held> held_;
+  std::deque<PendingProposal> held_;
   size_t held_bytes_ = 0;
   MonoTime rejecting_since_ = kNever;
   MonoTime rejected_at_{0};
   // The commit index of the last rejected append, and since when such appends have carried it.
   Index leader_commit_;
   MonoTime leader_commit_since_{0};
-  // This member's commit index, and when it last moved or covered the whole log.
-  Index commit_;
-  MonoTime commit_moved_{0};
   LogLimit warnings_{std::chrono::seconds(30)};
 };
 

@@ -6,22 +6,11 @@
 
 #include "base/common/status.h"
 #include "base/common/types.h"
+#include "member/control/health.h"
 #include "member/datadir/pinned_state.h"
 #include "raft/output.h"
 
 namespace mainstay::member {
-
-// How far replication has come at a Raft tick.
-struct ReplicationProgress {
-  bool seen_leader = false;   // A leader has been known at some time since startup.
-  bool hears_leader = false;  // This member leads, or has heard its leader since the last tick.
-  Index last{}, commit{};
-  Index leader_commit{};  // The commit index that the leader has last reported.
-  // Whether writes wait to reach the leader, and reads wait for their read index.
-  bool proposals_wait = false, reads_wait = false;
-  // These grow whenever a write of this member commits, and whenever a read index arrives.
-  uint64_t proposals_committed = 0, reads_confirmed = 0;
-};
 
 class ReplicationHost {
  public:
@@ -37,8 +26,8 @@ class ReplicationHost {
   virtual Status OnConflict(raft::Conflict conflict) = 0;
   // Reports that this member has transferred the leadership that it had in `term`. Must not block.
   virtual void OnHandedOver(Term term) = 0;
-  // Reports a Raft tick. Must not block.
-  virtual void OnTick(const ReplicationProgress&) {}
+  // Reports the verdict of a Raft tick. Must not block.
+  virtual void OnHealth(const HealthVerdict&) {}
 
   // ---- Called on the maintenance pool
   //

@@ -7,39 +7,14 @@
 // Limits      The log keeps 10 changes in memory, and is empty after a restart.
 #pragma once
 
-#include <cstdint>
-#include <string_view>
 #include <vector>
 
 #include "base/common/mutex.h"
 #include "base/common/types.h"
 #include "base/env/clock.h"
+#include "member/control/leader_change_cause.h"
 
 namespace mainstay::member {
-
-// Why a leadership ended. A later value is a more direct observation than an earlier one.
-// Members send these numbers to each other.
-enum class LeaderChangeCause : uint8_t {
-  kUnknown,
-  kStartup,
-  kNoHeartbeat,
-  kLeaderDown,
-  kHandedOver,
-  kLostQuorum,
-  kRequested,
-  kDiskStalled,
-  kStoreFaulty,
-  kSlowDisk,
-  kFullDisk,
-  kRelayed,
-  kDistant,
-  kLossy,
-  kCannotCommit,
-  kApplyStalled,
-  kLast = kApplyStalled,
-};
-// Returns a clause for operators, such as "the leader's disk was slow".
-std::string_view Describe(LeaderChangeCause cause);
 
 class LeaderLog {
  public:

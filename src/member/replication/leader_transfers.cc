@@ -23,9 +23,13 @@ bool LeaderTransfers::Run() {
   });
 }
 
-void LeaderTransfers::Start(LeaderPolicy::Decision decision) {
-  Transfer transfer{decision.successor, {}, c_.clock.Now() + 2 * c_.options.election_timeout};
-  Begin(transfer, decision.cause);
+void LeaderTransfers::Start(const Handover& handover) {
+  if (handover.abdicates) {
+    controller_.OnLeaving(handover.cause);
+    return c_.core.Abdicate(handover.successor);
+  }
+  Transfer transfer{handover.successor, {}, c_.clock.Now() + 2 * c_.options.election_timeout};
+  Begin(transfer, handover.cause);
 }
 
 void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
@@ -36,7 +40,7 @@ void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
   }
   if (transfer.to == raft::kNoMember) {
-    transfer.to = policy_.BestSuccessor();
+    transfer.to = BestSuccessor(controller_.sampler().Refresh());
   }
   if (transfer.to == raft::kNoMember) {
     return c_.replies.Add(transfer.responder, Error::kUnhealthy);
@@ -56,7 +60,7 @@ void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
       .Hex("transferee-member-id", transfer.to.value())
       .Bool("chosen-here", cause != LeaderChangeCause::kRequested);
   transfer.from = c_.core.leader();
-  policy_.OnLeaving(cause);
+  controller_.OnLeaving(cause);
   running_.push_back(std::move(transfer));
 }
 
@@ -87,18 +91,18 @@ bool LeaderTransfers::Settle(MonoTime now) {
 
 std::optional<Term> LeaderTransfers::PollHandedOver() {
   if (c_.core.role() == raft::Role::kLeader) {
-    if (policy_.leaving_urgently()) {
-      handover_.reset();
+    if (controller_.leaving_urgently()) {
+      succession_.reset();
     } else if (c_.core.transferee() != raft::kNoMember) {
-      handover_ = Handover{c_.core.transferee(), c_.shared.leadership.term(), c_.clock.Now()};
+      succession_ = Succession{c_.core.transferee(), c_.shared.leadership.term(), c_.clock.Now()};
     }
     return std::nullopt;
   }
-  if (!handover_ || c_.core.leader() == raft::kNoMember) {
+  if (!succession_ || c_.core.leader() == raft::kNoMember) {
     return std::nullopt;
   }
-  const Handover last = *handover_;
-  handover_.reset();
+  const Succession last = *succession_;
+  succession_.reset();
   const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
   return in_time && c_.core.leader() == last.to ? std::optional(last.term) : std::nullopt;
 }

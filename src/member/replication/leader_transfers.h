@@ -16,20 +16,21 @@
 #include <optional>
 #include <vector>
 
+#include "member/replication/controller.h"
 #include "member/replication/driver_context.h"
-#include "member/replication/leader_policy.h"
 
 namespace mainstay::member {
 
 class LeaderTransfers {
  public:
-  LeaderTransfers(DriverContext& context, LeaderPolicy& policy) : c_(context), policy_(policy) {}
+  LeaderTransfers(DriverContext& context, Controller& controller)
+      : c_(context), controller_(controller) {}
 
-  // Queues a request to transfer leadership to the member `to`. If `to` is kNoMember, LeaderPolicy
-  // chooses the member.
+  // Queues a request to transfer leadership to the member `to`. If `to` is kNoMember, the best
+  // successor is chosen.
   void Submit(MemberId to, std::chrono::nanoseconds timeout, Responder responder);
-  // Starts a transfer that LeaderPolicy has decided on.
-  void Start(LeaderPolicy::Decision decision);
+  // Starts the transfer or the abdication that PlaceLeader() has decided on.
+  void Start(const Handover& handover);
   // Starts the queued transfers. Returns true if there were any.
   bool Run();
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
@@ -52,16 +53,16 @@ class LeaderTransfers {
   void Begin(Transfer& transfer, LeaderChangeCause cause);
 
   DriverContext& c_;
-  LeaderPolicy& policy_;
+  Controller& controller_;
   Inbox<Transfer> inbox_{c_, 64};
   std::vector<Transfer> running_;
   // The Raft core's latest transfer from this member, until another member leads.
-  struct Handover {
+  struct Succession {
     MemberId to;
     Term term;
     MonoTime seen_at;
   };
-  std::optional<Handover> handover_;
+  std::optional<Succession> succession_;
 };
 
 }  // namespace mainstay::member

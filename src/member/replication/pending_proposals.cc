@@ -25,7 +25,7 @@ PendingProposals::PendingProposals(DriverContext& context,
     : c_(context),
       failed_total_(metrics.AddCounter("etcd_server_proposals_failed_total",
                                        "The total number of failed proposals seen.")),
-      scheduler_(context, metrics, gate, held_),
+      scheduler_(context.options, context.shared, context.replies, metrics, gate, held_),
       stamps_(context, metrics, waiters_, seed) {}
 
 void PendingProposals::Submit(std::span<PendingProposal> proposals) {
@@ -39,7 +39,7 @@ void PendingProposals::Submit(std::span<PendingProposal> proposals) {
   }
 }
 
-void PendingProposals::AddForwarded(std::vector<raft::Entry> entries) {
+void PendingProposals::AddForwarded(std::vector<PendingProposal> proposals) {
   const MonoTime deadline = c_.clock.Now() + c_.options.request_timeout();
   size_t count = 0;
   size_t bytes = 0;
@@ -48,14 +48,11 @@ void PendingProposals::AddForwarded(std::vector<raft::Entry> entries) {
     count += held.waiter.id == 0 ? 1 : 0;
     bytes += held.waiter.id == 0 ? held.data.size() : 0;
   }
-  for (raft::Entry& entry : entries) {
+  for (PendingProposal& proposal : proposals) {
     if (count++ < kForwardedHeldMax && bytes < c_.options.budgets.peer_queue_bytes) {
-      bytes += entry.data.size();
-      held_.push_back({.type = entry.type,
-                       .data = std::move(entry.data),
-                       .waiter = {.deadline = deadline},
-                       .only_term = entry.term,
-                       .checked_at = entry.index});
+      bytes += proposal.data.size();
+      proposal.waiter.deadline = deadline;
+      held_.push_back(std::move(proposal));
     }
   }
   Retry();

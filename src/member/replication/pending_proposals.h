@@ -25,9 +25,9 @@
 #include <vector>
 
 #include "base/common/metrics.h"
+#include "member/admission/write_scheduler.h"
 #include "member/replication/driver_context.h"
 #include "member/replication/proposal_stamps.h"
-#include "member/replication/write_scheduler.h"
 
 namespace mainstay::member {
 
@@ -42,8 +42,7 @@ class PendingProposals {
   void Submit(std::span<PendingProposal> proposals);
   // Buffers proposals that another member forwarded, until Run() can pass them to the Raft core.
   // DiskGuard must have admitted them. If the buffer is full, the new proposals are dropped.
-  // An entry that has a term is appended only by the leader of that term.
-  void AddForwarded(std::vector<raft::Entry> entries);
+  void AddForwarded(std::vector<PendingProposal> proposals);
   // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
   // `held_`. Returns true if there were any proposals to pass.
   bool Run();

@@ -1,15 +1,11 @@
-// Stamps use fields of raftpb.Message that etcd leaves unused in these types of message:
-//
-//               term       log_term   index                commit          reject_hint
-//   kProp       the term   session    sequence number      settled_below_
-//   kHeartbeat             session    closed_below                         commit index + 1
-//   kApp                                                                   commit index + 1
 #include "member/replication/proposal_stamps.h"
 
 #include <algorithm>
 
+#include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
+#include "member/replication/message_extension.h"
 
 namespace mainstay::member {
 namespace {
@@ -19,16 +15,6 @@ constexpr size_t kRepeatedBytesMax = 4 << 20;
 constexpr size_t kRepeatedBatchesMax = 1024;
 constexpr size_t kStampSessionsMax = 16'384;
 constexpr size_t kEarlyBatchesMax = 65'536;
-// A peer accepts only counters below 10^18 in a message.
-constexpr uint64_t kStampNumberMax = uint64_t{1} << 59;
-
-bool CarriesAnnouncement(const raft::Message& message) {
-  return message.type == raft::MessageType::kHeartbeat || message.type == raft::MessageType::kApp;
-}
-
-raft::Entry ForwardedEntry(raft::Proposal proposal) {
-  return {.index = proposal.checked_at, .type = proposal.type, .data = std::move(proposal.data)};
-}
 
 raft::Proposal ForRaft(const PendingProposal& pending) {
   return {pending.type, pending.data, pending.checked_at};
@@ -53,7 +39,7 @@ StampSender::StampSender(DriverContext& context,
       waiters_(waiters),
       resent_total_(RepeatCounter(metrics, "unacknowledged")),
       restamped_total_(RepeatCounter(metrics, "leader-change")),
-      session_(seed % kStampNumberMax + 1) {}
+      session_(seed | 1) {}
 
 bool StampSender::LeaderChecksStamps() const {
   return c_.core.role() == raft::Role::kFollower && c_.core.leader() != raft::kNoMember &&
@@ -65,13 +51,17 @@ bool StampSender::Undelivered(const Stamped& stamped) const {
 }
 
 raft::Message StampSender::NewBatch(uint64_t sequence) const {
+  MS_CHECK(LeaderChecksStamps() && settled_below_ <= sequence && sequence < next_sequence_);
+  MessageExtension stamp;
+  stamp.set_session(session_);
+  stamp.set_sequence(sequence);
+  stamp.set_settled_below(settled_below_);
+  // The term also makes a receiver drop the batch if it has been replaced by etcd or by 0.3.0.
   return {.type = raft::MessageType::kProp,
           .to = c_.core.leader(),
           .from = c_.self,
           .term = c_.core.term(),
-          .log_term = Term(session_),
-          .index = Index(sequence),
-          .commit = Index(settled_below_)};
+          .extension = wire::Serialize(stamp)};
 }
 
 bool StampSender::Propose(std::span<const PendingProposal> batch, MonoTime now) {
@@ -79,10 +69,10 @@ bool StampSender::Propose(std::span<const PendingProposal> batch, MonoTime now) 
   if (LeaderChecksStamps()) {
     sequence = next_sequence_++;
     std::vector<raft::Message> messages;
-    std::vector<raft::Entry>& entries = messages.emplace_back(NewBatch(sequence)).entries;
-    entries.reserve(batch.size());
+    raft::Message& forward = messages.emplace_back(NewBatch(sequence));
+    forward.entries.reserve(batch.size());
     for (const PendingProposal& pending : batch) {
-      entries.push_back(ForwardedEntry(ForRaft(pending)));
+      raft::AddProposal(forward, ForRaft(pending));
     }
     c_.peers.Send(std::move(messages));
   } else {
@@ -93,6 +83,8 @@ bool StampSender::Propose(std::span<const PendingProposal> batch, MonoTime now) 
       return outcome == raft::ProposeOutcome::kForwarded;
     }
   }
+  // TakeLost() relies on this order.
+  MS_CHECK(stamped_.empty() || stamped_.back().term <= c_.core.term());
   for (const PendingProposal& pending : batch) {
     stamped_.push_back(
         {pending.waiter.id, ForRaft(pending), pending.only_term, c_.core.term(), sequence, now});
@@ -100,16 +92,13 @@ bool StampSender::Propose(std::span<const PendingProposal> batch, MonoTime now) 
   return true;
 }
 
-void StampSender::OnMessage(const raft::Message& message) {
-  if (!CarriesAnnouncement(message) || message.reject_hint == Index(0) ||
-      message.term < c_.core.term()) {
-    return;
-  }
-  if (std::exchange(checking_term_, message.term) != message.term) {
+void StampSender::OnLeaderMessage(Term term, const MessageExtension& extension) {
+  if (std::exchange(checking_term_, term) != term) {
     settled_below_ = next_sequence_;
   }
-  if (message.type == raft::MessageType::kHeartbeat && message.log_term.value() == session_) {
-    settled_below_ = std::clamp(message.index.value(), settled_below_, next_sequence_);
+  MS_CHECK_LE(settled_below_, next_sequence_);
+  if (extension.acknowledged_session() == session_) {
+    settled_below_ = std::clamp(extension.acknowledged_below(), settled_below_, next_sequence_);
   }
 }
 
@@ -153,19 +142,21 @@ void StampSender::OnProbeResult(const raft::ReadResult& result) {
   std::erase_if(stamped_, [this](const Stamped& one) { return !waiters_.IsAwaited(one.id); });
   std::vector<raft::Message> messages;
   size_t bytes = 0;
+  uint64_t sequence = 0;
   for (const Stamped& stamped : stamped_) {
     if (!Undelivered(stamped) || stamped.sequence >= lost_below) {
       continue;
     }
     // The leader takes each number once, so a batch must not be split.
-    if (messages.empty() || messages.back().index.value() != stamped.sequence) {
+    MS_CHECK_LE(sequence, stamped.sequence);
+    if (std::exchange(sequence, stamped.sequence) != stamped.sequence) {
       if (bytes >= kRepeatedBytesMax || messages.size() >= kRepeatedBatchesMax) {
         break;
       }
       messages.push_back(NewBatch(stamped.sequence));
     }
     bytes += stamped.proposal.data.size();
-    messages.back().entries.push_back(ForwardedEntry(stamped.proposal));
+    raft::AddProposal(messages.back(), stamped.proposal);
     resent_total_.Add();
   }
   c_.peers.Send(std::move(messages));
@@ -178,6 +169,7 @@ void StampSender::OnEntriesSkipped(Term term) {
 }
 
 std::vector<StampSender::Stamped> StampSender::TakeLost(Term term) {
+  MS_CHECK(term <= c_.core.term());
   std::vector<Stamped> lost;
   for (; !stamped_.empty() && stamped_.front().term < term; stamped_.pop_front()) {
     if (!stamped_.front().obscured && waiters_.IsAwaited(stamped_.front().id)) {
@@ -196,26 +188,20 @@ void StampSender::Trim() {
 
 // ---- StampReceiver
 
-bool StampReceiver::Admit(raft::Message& batch) {
-  Term term = std::exchange(batch.term, Term(0));
-  if (term != Term(0)) {
-    if (c_.core.role() == raft::Role::kLeader && c_.core.term() == term) {
-      if (!Record(batch) && !MS_FAULT(kAppendDuplicate)) {
-        return false;
-      }
-    } else if (MS_FAULT(kIgnoreStampTerm)) {
-      term = Term(0);
-    } else {
-      return false;
-    }
+bool StampReceiver::Admit(raft::Message& batch, const MessageExtension& stamp) {
+  if (batch.term == Term(0)) {
+    return true;
   }
-  for (raft::Entry& entry : batch.entries) {
-    entry.term = term;
+  if (c_.core.role() == raft::Role::kLeader && c_.core.term() == batch.term) {
+    return (stamp.session() != 0 && Record(batch.from, stamp)) || MS_FAULT(kAppendDuplicate);
   }
-  return true;
+  batch.term = Term(0);
+  return MS_FAULT(kIgnoreStampTerm);
 }
 
-bool StampReceiver::Record(const raft::Message& batch) {
+bool StampReceiver::Record(MemberId from, const MessageExtension& stamp) {
+  // A leader that forgot the stamps of its term would append their batches again.
+  MS_CHECK(term_ <= c_.core.term());
   if (std::exchange(term_, c_.core.term()) != c_.core.term()) {
     sessions_.clear();
     latest_session_.clear();
@@ -226,22 +212,22 @@ bool StampReceiver::Record(const raft::Message& batch) {
     MS_LOG(kWarn,
            "starting a new term because other members have restarted too often; find out why they "
            "restart")
-        .Hex("remote-peer-id", batch.from.value());
+        .Hex("remote-peer-id", from.value());
     c_.core.StepDown();
     return false;
   }
-  latest_session_[batch.from] = batch.log_term.value();
-  Session& session = sessions_[{batch.from, batch.log_term.value()}];
+  latest_session_[from] = stamp.session();
+  Session& session = sessions_[{from, stamp.session()}];
   const auto close_below = [&](uint64_t number) {
     session.closed_below = std::max(session.closed_below, number);
     while (!session.early.empty() && *session.early.begin() <= session.closed_below) {
       session.closed_below = std::max(session.closed_below, *session.early.begin() + 1);
       session.early.erase(session.early.begin());
-      --early_count_;
+      MS_CHECK_GT(early_count_--, 0U);
     }
   };
-  close_below(batch.commit.value());
-  const uint64_t sequence = batch.index.value();
+  close_below(stamp.settled_below());
+  const uint64_t sequence = stamp.sequence();
   if (sequence == session.closed_below) {
     close_below(sequence + 1);
     return true;
@@ -254,19 +240,12 @@ bool StampReceiver::Record(const raft::Message& batch) {
   return true;
 }
 
-void StampReceiver::Annotate(std::vector<raft::Message>& messages) const {
-  for (raft::Message& message : messages) {
-    if (!CarriesAnnouncement(message)) {
-      continue;
-    }
-    message.reject_hint = c_.core.commit_index().Next();
-    if (message.type != raft::MessageType::kHeartbeat || message.term != term_) {
-      continue;
-    }
-    if (const auto latest = latest_session_.find(message.to); latest != latest_session_.end()) {
-      message.log_term = Term(latest->second);
-      message.index = Index(std::min(sessions_.at(*latest).closed_below, kStampNumberMax));
-    }
+void StampReceiver::Acknowledge(const raft::Message& message, MessageExtension& extension) const {
+  extension.set_checks_stamps(true);
+  if (const auto latest = latest_session_.find(message.to);
+      latest != latest_session_.end() && message.term == term_) {
+    extension.set_acknowledged_session(latest->second);
+    extension.set_acknowledged_below(sessions_.at(*latest).closed_below);
   }
 }
 

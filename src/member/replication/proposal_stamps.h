@@ -24,6 +24,10 @@
 #include "base/common/metrics.h"
 #include "member/replication/driver_context.h"
 
+namespace mainstay {
+class MessageExtension;
+}
+
 namespace mainstay::member {
 
 class StampSender {
@@ -49,8 +53,8 @@ class StampSender {
   // Appends `batch` to the log, or forwards it to the leader. It has no stamp if the leader does not
   // check stamps. Returns false if Raft takes no proposals now.
   bool Propose(std::span<const PendingProposal> batch, MonoTime now);
-  // Reads what a leader's heartbeat or append says about stamps. Ignores other messages.
-  void OnMessage(const raft::Message& message);
+  // Reports that the leader of `term` checks stamps, and reads its acknowledgment.
+  void OnLeaderMessage(Term term, const MessageExtension& extension);
   // Sends a probe if batches are unacknowledged, because the leader is reachable again.
   void OnReconnected();
   // Sends a probe if the leader has not acknowledged a batch in time. A probe is a ReadIndex request,
@@ -97,19 +101,19 @@ class StampReceiver {
  public:
   explicit StampReceiver(DriverContext& context) : c_(context) {}
 
-  // Returns false if the forwarded proposals in `batch` must be dropped. Otherwise moves the stamp's
-  // term, or 0 without a stamp, into each entry. An entry may be appended only in that term.
-  bool Admit(raft::Message& batch);
-  // Adds the announcement and the acknowledgments to a leader's outgoing `messages`.
-  void Annotate(std::vector<raft::Message>& messages) const;
+  // Returns false if the forwarded proposals in `batch` must be dropped. Otherwise they may be
+  // appended, but only in the term of `batch` unless that is 0.
+  bool Admit(raft::Message& batch, const MessageExtension& stamp);
+  // Adds the announcement and the acknowledgment to the extension of a leader's `message`.
+  void Acknowledge(const raft::Message& message, MessageExtension& extension) const;
 
  private:
   struct Session {
     uint64_t closed_below = 0;  // Batches with lower numbers were taken or given up.
     std::set<uint64_t> early;   // The other batches that were taken.
   };
-  // Records the stamp of `batch`. Returns false if it is known or cannot be recorded.
-  bool Record(const raft::Message& batch);
+  // Records a stamp of the member `from`. Returns false if it is known or cannot be recorded.
+  bool Record(MemberId from, const MessageExtension& stamp);
 
   DriverContext& c_;
   Term term_;  // The term that the other fields belong to.

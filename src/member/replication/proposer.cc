@@ -7,15 +7,12 @@
 
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
+#include "base/common/json.h"
 #include "base/common/limits.h"
 #include "base/common/log.h"
-#include "base/common/utf8.h"
 #include "base/wire/parse.h"
-#include "member/context/peer_features.h"
 #include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
-#include "member/request/etcd_limits.h"
-#include "member/request/quota.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "raft/codec.h"
 
@@ -24,22 +21,10 @@ namespace {
 
 constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 
-// Returns the client's request inside the Raft entry of `write`.
-std::string_view RequestOf(const PendingProposal& write) {
-  for (WireReader reader(write.data.view()); reader.Next();) {
-    if (reader.field() == write.waiter.kind) {
-      return reader.bytes();
-    }
-  }
-  return {};
-}
-
 }  // namespace
 
 Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
-  if (!space_.quota_raises_alarm() ||
-      !RequestOverQuota(c_.options.quota_bytes(), c_.shared.store_used_bytes.load(),
-                        static_cast<uint32_t>(kind), request)) {
+  if (!checks_.ExceedsEtcdQuota(kind, request)) {
     return Error::kOk;
   }
   RaiseNoSpace();
@@ -68,26 +53,12 @@ void Proposer::RaiseNoSpace() {
              EncodeAlarmRequest({c_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
 }
 
-Error Proposer::Serving() const {
-  if (!c_.shared.accepting.load(std::memory_order_acquire)) {
-    return Error::kStopped;
-  }
-  return c_.shared.repair.store_ok() ? Error::kOk : Error::kStoreFault;
-}
-
-Error Proposer::Admit(const Proposal& proposal) {
-  if (const Error error = Serving(); error != Error::kOk) {
-    return error;
-  }
-  return CheckQuota(proposal.kind, proposal.request.view());
-}
-
 void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal) {
   constexpr std::chrono::seconds kPeerTimeout{1};
   auto decide = [this, table = std::move(base),
                  change = std::move(proposal)](const MemberResponses& peers) mutable {
     for (const MemberResponse& peer : peers) {
-      if (QuotaVersionIn(peer) > table->version) {
+      if (Json(peer.body())["quota-version"].Unsigned() > table->version) {
         return change.responder.Send(Error::kCanceled);
       }
       // A proxy that blocks the route must not block all changes.
@@ -101,22 +72,13 @@ void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Propos
                              " does not report its quotas; try again when it is back or removed"}});
       }
     }
-    ErrorOr<PendingProposal> prepared = Prepare(change, c_.clock.Now());
-    prepared.ok() ? SubmitOwn(*std::move(prepared)) : change.responder.Send(prepared.error());
+    ProposeAtOnce(std::move(change), Term(0));
   };
-  FanOut(c_.peers, c_.Others(), CallOf(transport::kFeaturesRoute), kPeerTimeout, std::move(decide));
+  FanOut(c_.peers, c_.Others(), CallOf(transport::kQuotaVersionRoute), kPeerTimeout,
+         std::move(decide));
 }
 
-ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
-  // Reject a user name that is not valid UTF-8. No such user can exist. The name must also stay out
-  // of the Raft log, because an etcd member would crash when applying the entry.
-  if (!ValidUtf8(proposal.info.username)) {
-    return Error::kPermissionDenied;
-  }
-  if (const Error error = CheckEtcdLimits(proposal.kind, proposal.request.view());
-      error != Error::kOk) {
-    return error;
-  }
+PendingProposal Proposer::Encode(Proposal& proposal, MonoTime now) {
   if (proposal.kind == RequestKind::kLeaseGrant) {
     etcdserverpb::LeaseGrantRequest grant;
     MS_CHECK(wire::Parse(proposal.request.view(), &grant));
@@ -138,14 +100,6 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   header.id = out.waiter.id;
   header.username = proposal.info.username;
   header.auth_revision = proposal.info.auth_revision;
-  // Enforce --max-request-bytes before Mainstay's extra header fields are added, so that the limit
-  // admits the same requests as in etcd. The quota table is exempt, because it has limits of its
-  // own.
-  if (EncodedEntrySize(header, out.waiter.kind, proposal.request.view()) >
-          c_.options.max_request_bytes &&
-      proposal.kind != kQuotaRequestKind) {
-    return Error::kRequestTooLarge;
-  }
   header.client_address = proposal.info.client_address;
   header.certificate_name = proposal.info.certificate_name;
   header.wall_time_ns = c_.clock.WallNow().count();
@@ -155,38 +109,34 @@ ErrorOr<PendingProposal> Proposer::Prepare(Proposal& proposal, MonoTime now) {
   return out;
 }
 
-bool Proposer::Examine(const Proposal& proposal, PendingProposal& write, MonoTime now) {
-  Admission admission =
-      examiner_.Examine(proposal.kind, RequestOf(write), proposal.info.username, now, &write.claim);
-  if (admission.error != Error::kOk) {
-    write.waiter.responder.Send(
-        {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});
-  }
-  write.waiter.space_hold = std::move(admission.hold);
-  return admission.error == Error::kOk;
-}
-
 void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = c_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
   for (Proposal& proposal : batch) {
-    if (const Error refusal = Admit(proposal); refusal != Error::kOk) {
-      proposal.responder.Send(refusal);
-    } else if (proposal.kind == kQuotaRequestKind) {
+    if (proposal.kind == kQuotaRequestKind) {
       ProposeQuotaChange(space_.quota_table(), std::move(proposal));
-    } else if (ErrorOr<PendingProposal> prepared = Prepare(proposal, now); !prepared.ok()) {
-      proposal.responder.Send(prepared.error());
-    } else if (Examine(proposal, *prepared, now)) {
-      // Connections whose addresses have the same checksum merely share one turn.
-      prepared->connection = uint64_t{Crc32c(proposal.info.client_address)} + 1;
-      ready.push_back(*std::move(prepared));
+      continue;
     }
+    PendingProposal write = Encode(proposal, now);
+    Admission admission = checks_.Admit(proposal, write);
+    if (admission.raises_alarm) {
+      RaiseNoSpace();
+    }
+    if (admission.error != Error::kOk) {
+      write.waiter.responder.Send(
+          {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});
+      continue;
+    }
+    write.waiter.space_hold = std::move(admission.hold);
+    // Connections whose addresses have the same checksum merely share one turn.
+    write.connection = uint64_t{Crc32c(proposal.info.client_address)} + 1;
+    ready.push_back(std::move(write));
   }
   driver_.proposals().Submit({ready.data(), ready.size()});
 }
 
 void Proposer::ReadBarrier(Responder responder) {
-  if (const Error error = Serving(); error != Error::kOk) {
+  if (const Error error = checks_.CheckServing(); error != Error::kOk) {
     return responder.Send(error);
   }
   driver_.reads().Submit(std::move(responder));
@@ -198,12 +148,16 @@ void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Resp
     proposal.info.username = auth::kRoot;
     proposal.info.auth_revision = authorizer_.revision();
   }
-  ErrorOr<PendingProposal> prepared = Prepare(proposal, c_.clock.Now());
-  if (!prepared.ok()) {
-    return proposal.responder.Send(prepared.error());
+  ProposeAtOnce(std::move(proposal), only_term);
+}
+
+void Proposer::ProposeAtOnce(Proposal proposal, Term only_term) {
+  PendingProposal encoded = Encode(proposal, c_.clock.Now());
+  if (const Error error = checks_.CheckEntry(proposal, encoded.waiter.id); error != Error::kOk) {
+    return encoded.waiter.responder.Send(error);
   }
-  prepared->only_term = only_term;
-  SubmitOwn(*std::move(prepared));
+  encoded.only_term = only_term;
+  SubmitOwn(std::move(encoded));
 }
 
 void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) {

@@ -1,11 +1,9 @@
-// Proposer is the entry point for requests that go through Raft. It checks whether a request may be
-// admitted, assigns an ID and a deadline, encodes the Raft entry, and queues it for the raft
-// thread.
+// Proposer is the entry point for requests that go through Raft. It assigns an ID and a deadline,
+// encodes the Raft entry, and queues it for the raft thread.
 //
 // Threads     All methods are thread-safe.
-// Errors      These errors are sent immediately, and the request is never proposed: kStopped,
-//             kStoreFault, kNoSpace, kPrefixQuota, kRequestTooLarge, and kTooManyRequests if the
-//             raft thread's inbox is full.
+// Errors      These errors are sent immediately, and the request is never proposed: those of
+//             AdmissionChecks, and kTooManyRequests if the raft thread's inbox is full.
 #pragma once
 
 #include <atomic>
@@ -13,6 +11,7 @@
 #include <span>
 #include <string_view>
 
+#include "member/admission/admission.h"
 #include "member/context/context.h"
 #include "member/replication/consensus.h"
 #include "member/replication/raft_driver.h"
@@ -20,7 +19,6 @@
 #include "member/request/authorize.h"
 #include "member/request/proposal.h"
 #include "member/request/request_ids.h"
-#include "member/space/write_examiner.h"
 
 namespace mainstay::member {
 
@@ -37,7 +35,7 @@ class Proposer final : public Consensus {
         authorizer_(authorizer),
         alarms_(alarms),
         space_(space),
-        examiner_(examiner),
+        checks_(context.options, context.shared, space, examiner),
         ids_(c_.self, c_.clock.WallNow()) {}
 
   // Implements Server::Propose(). Each proposal gets its result through its responder.
@@ -57,18 +55,13 @@ class Proposer final : public Consensus {
                           Responder responder) override;
 
  private:
-  // Returns kOk if the member is serving clients, and otherwise kStopped or kStoreFault.
-  Error Serving() const;
-  Error Admit(const Proposal& proposal);
   // Proposes a change of the quota table `base`, after asking the other members for their versions.
   // Replies with kCanceled if `base` is outdated, and with kUnhealthy if that cannot be ruled out.
   void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
-  // Validates `proposal` and encodes its Raft entry. On success, `proposal.responder` is moved into
-  // the result. On failure, the caller must still send the reply.
-  ErrorOr<PendingProposal> Prepare(Proposal& proposal, MonoTime now);
-  // Fills in the claim of a client's write. Returns false if the write is refused,
-  // in which case this method sees to the reply.
-  bool Examine(const Proposal& proposal, PendingProposal& write, MonoTime now);
+  // Encodes the Raft entry of `proposal`, and moves `proposal.responder` into the result.
+  PendingProposal Encode(Proposal& proposal, MonoTime now);
+  // Proposes a request that waits behind no client's write. See PendingProposal::only_term.
+  void ProposeAtOnce(Proposal proposal, Term only_term);
   void SubmitOwn(PendingProposal proposal);
 
   const Context& c_;
@@ -76,7 +69,7 @@ class Proposer final : public Consensus {
   const Authorizer& authorizer_;
   const Alarms& alarms_;
   const SpaceState& space_;
-  WriteExaminer& examiner_;
+  AdmissionChecks checks_;
   RequestIds ids_;
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };

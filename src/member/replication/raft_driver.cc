@@ -7,6 +7,7 @@
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
+#include "member/replication/message_extension.h"
 #include "member/request/entry_codec.h"
 
 namespace mainstay::member {
@@ -64,7 +65,7 @@ RaftDriver::RaftDriver(const Context& context,
          .conf_state = initial.conf_state},
       proposals_(c_, context.metrics, space_gate, core.seed),
       reads_(c_, context.metrics),
-      policy_(c_, context.metrics),
+      controller_(c_, host, context.metrics),
       snapshots_(c_, [this] { HandleAllOutput(); }),
       next_tick_(context.clock.Now()),
       last_applied_(initial.applied.value()),
@@ -104,11 +105,11 @@ bool RaftDriver::Step(raft::Message message) {
   return false;
 }
 
-void RaftDriver::Report(PeerReport report) {
-  if (report.kind == PeerReport::Kind::kUnreachable) {
-    reports_.TryPost(std::move(report));
+void RaftDriver::Notify(PeerEvent event) {
+  if (event.kind == PeerEvent::Kind::kUnreachable) {
+    events_.TryPost(std::move(event));
   } else {
-    reports_.Post(std::move(report));
+    events_.Post(std::move(event));
   }
 }
 
@@ -127,18 +128,20 @@ bool RaftDriver::RunOnce() {
   PollLostLog();
   const MonoTime now = c_.clock.Now();
   read_pacer_.BeginRound(now);
-  bool any = Tick(now);
+  const bool ticked = Tick(now);
+  bool any = ticked;
   any |= PollPersisted();
   any |= snapshots_.FinishSwitch();
   any |= PollApplied();
-  any |= reports_.Drain([this](const PeerReport& report) { OnReport(report); });
+  any |= events_.Drain([this](const PeerEvent& event) { OnEvent(event); });
   any |= ProposeHeld();  // They get free space before newer proposals do.
   any |= messages_.Drain([this](raft::Message& message) { OnMessage(message); });
   any |= snapshots_.RunIncoming();
   any |= snapshots_.RunOutgoing(Index(last_applied_));
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
-  if (const auto decision = policy_.Run(last_persisted_seq_)) {
-    transfers_.Start(*decision);
+  controller_.sampler().FollowWrite(last_persisted_seq_);
+  if (ticked) {
+    Control(now);
   }
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
@@ -179,12 +182,6 @@ bool RaftDriver::Tick(MonoTime now) {
     c_.leader_log.OnLeaderAlive(now - 2 * c_.options.election_timeout);
   }
   c_.core.Tick();
-  c_.peers.Tick();
-  for (const raft::Voters* members : {&c_.conf_state.voters, &c_.conf_state.learners}) {
-    for (const MemberId id : *members) {
-      c_.core.ReportRelayed(id, c_.peers.PathTo(id).via != raft::kNoMember);
-    }
-  }
   if (std::exchange(wal_is_behind_, false)) {
     c_.shared.wal.Wake();
   }
@@ -197,24 +194,21 @@ bool RaftDriver::Tick(MonoTime now) {
   // try another member. Use 0 until the first leader is seen, because having no leader is normal at
   // startup.
   const auto leaderless =
-      seen_leader_ ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
+      progress_.seen_leader ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
   proposals_.Tick(now, leaderless);
   reads_.Tick(now, leaderless);
-  ReportProgress();
   snapshots_.Tick(now);
   disk_guard_.Tick(now);
-  policy_.Tick(now, disk_guard_.rejecting());
   return true;
 }
 
-void RaftDriver::ReportProgress() {
-  progress_.seen_leader = seen_leader_;
-  progress_.hears_leader |= c_.core.role() == raft::Role::kLeader;
-  progress_.commit = c_.core.commit_index();
+void RaftDriver::Control(MonoTime now) {
   progress_.proposals_wait = proposals_.undelivered_since() != kNever;
   progress_.reads_wait = reads_.waiting();
-  host_.OnTick(progress_);
-  progress_.hears_leader = false;
+  progress_.rejecting_since = disk_guard_.rejecting_since();
+  if (const std::optional<Handover> handover = controller_.Tick(progress_, now)) {
+    transfers_.Start(*handover);
+  }
 }
 
 bool RaftDriver::SoleVoter() const {
@@ -234,7 +228,7 @@ void RaftDriver::CampaignIfAlone() {
 // the voters is connected. This does not disrupt an existing leader, because its heartbeat arrives
 // before the shortened timeout expires.
 void RaftDriver::MaybeShortenElectionTimeout() {
-  if (c_.options.initial_election_tick_advance && !seen_leader_ &&
+  if (c_.options.initial_election_tick_advance && !progress_.seen_leader &&
       c_.QuorumConnectedSince(c_.clock.Now())) {
     c_.core.ShortenElectionTimeout();
   }
@@ -305,13 +299,9 @@ bool RaftDriver::PollApplied() {
 
 void RaftDriver::OnMessage(raft::Message& message) {
   PollLostLog();  // LogRepair may have let this message pass because it has just found the loss.
-  if ((message.type == raft::MessageType::kHeartbeat || message.type == raft::MessageType::kApp) &&
-      message.term >= c_.core.term()) {
-    progress_.hears_leader = true;
-    // Only a Mainstay leader reveals its commit index to a follower that lacks the entries.
-    if (message.reject_hint != Index(0)) {
-      progress_.leader_commit = message.reject_hint.Prev();
-    }
+  const MessageExtension extension = ExtensionOf(message);
+  if (message.term >= c_.core.term()) {
+    ObserveMessage(message, extension);
   }
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
@@ -323,14 +313,13 @@ void RaftDriver::OnMessage(raft::Message& message) {
     }
     // A follower repeats a proposal only if it is dropped before its stamp is recorded.
     if ((message.type == raft::MessageType::kProp &&
-         (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message))) ||
+         (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message, extension))) ||
         !disk_guard_.Admit(message, bytes)) {
       return;
     }
   }
-  if (message.type == raft::MessageType::kHeartbeatResp && message.term == c_.core.term() &&
-      c_.core.Counts(message.from, message.directory)) {
-    NoteFollowerHeard(message.from);
+  if (message.type == raft::MessageType::kProp) {
+    message.term = Term(0);  // The stamp has been checked, and Raft takes no proposal with a term.
   }
   if (message.type == raft::MessageType::kPreVoteResp &&
       !c_.core.Counts(message.from, message.directory) && vote_warnings_.Allow(c_.clock.Now())) {
@@ -338,12 +327,37 @@ void RaftDriver::OnMessage(raft::Message& message) {
         .Hex("remote-peer-id", message.from.value())
         .Str("advice", "start the other members, or see docs/operations/quorum-loss.md");
   }
-  proposals_.stamps().OnMessage(message);
-  policy_.OnMessage(message);
-  if (message.type == raft::MessageType::kVote && !seen_leader_) {
+  if (message.type == raft::MessageType::kVote && !progress_.seen_leader) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
   }
   c_.core.Step(std::move(message));
+}
+
+// Notes what a message of the current or a later term says about its sender.
+void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExtension& extension) {
+  switch (message.type) {
+    case raft::MessageType::kHeartbeat:
+    case raft::MessageType::kApp:
+      progress_.heard_leader = true;
+      if (extension.checks_stamps()) {
+        progress_.leader_commit = Index(extension.leader_commit());
+        proposals_.stamps().OnLeaderMessage(message.term, extension);
+      }
+      break;
+    case raft::MessageType::kHeartbeatResp:
+      if (c_.core.role() == raft::Role::kLeader) {
+        progress_.responded.insert(message.from);
+      }
+      if (message.term == c_.core.term() && c_.core.Counts(message.from, message.directory)) {
+        NoteFollowerHeard(message.from);
+      }
+      break;
+    case raft::MessageType::kTimeoutNow:
+      controller_.OnTimeoutNow(message.term, extension.handover_cause());
+      break;
+    default:
+      break;
+  }
 }
 
 void RaftDriver::NoteFollowerHeard(MemberId follower) {
@@ -362,36 +376,36 @@ void RaftDriver::NoteFollowerHeard(MemberId follower) {
 }
 
 bool RaftDriver::ProposeHeld() {
-  std::vector<raft::Entry> entries = disk_guard_.TakeHeld();
-  if (entries.empty()) {
+  std::vector<PendingProposal> held = disk_guard_.TakeHeld();
+  if (held.empty()) {
     return false;
   }
-  proposals_.AddForwarded(std::move(entries));
+  proposals_.AddForwarded(std::move(held));
   return true;
 }
 
-void RaftDriver::OnReport(const PeerReport& report) {
-  using enum PeerReport::Kind;
-  switch (report.kind) {
+void RaftDriver::OnEvent(const PeerEvent& event) {
+  using enum PeerEvent::Kind;
+  switch (event.kind) {
     case kUnreachable:
-      c_.core.ReportUnreachable(report.peer);
+      c_.core.ReportUnreachable(event.peer);
       break;
     case kConnected:
-      c_.core.ReportConnected(report.peer);
-      if (report.peer == c_.core.leader()) {
+      c_.core.ReportConnected(event.peer);
+      if (event.peer == c_.core.leader()) {
         proposals_.stamps().OnReconnected();
       }
       MaybeShortenElectionTimeout();
       break;
     case kDisconnected:
-      if (report.peer == c_.core.leader()) {
+      if (event.peer == c_.core.leader()) {
         c_.leader_log.Note(LeaderChangeCause::kLeaderDown, c_.clock.Now());
       }
-      c_.core.ReportDisconnected(report.peer);
+      c_.core.ReportDisconnected(event.peer);
       break;
     case kSnapshotSent:
     case kSnapshotFailed:
-      c_.core.ReportSnapshot(report.peer, report.kind == kSnapshotSent);
+      c_.core.ReportSnapshot(event.peer, event.kind == kSnapshotSent);
       break;
   }
 }
@@ -447,8 +461,9 @@ void RaftDriver::HandleOutput(raft::Output output) {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
   snapshots_.SendSnapshots(&output.messages);
-  policy_.Annotate(output.messages);
-  stamp_receiver_.Annotate(output.messages);
+  for (raft::Message& message : output.messages) {
+    AddExtension(message);
+  }
   if (!output.messages.empty()) {
     c_.peers.Send(std::move(output.messages));
   }
@@ -478,6 +493,21 @@ void RaftDriver::HandleOutput(raft::Output output) {
   FlushToApply();
 }
 
+void RaftDriver::AddExtension(raft::Message& message) {
+  // A follower learns of a new leader from an append, before the first heartbeat. A msgappv2 stream
+  // would drop the extension of the later appends.
+  const bool opens_term =
+      message.type == raft::MessageType::kApp && message.log_term != message.term;
+  if (message.type == raft::MessageType::kHeartbeat || opens_term) {
+    MessageExtension extension;
+    extension.set_leader_commit(c_.core.commit_index().value());
+    stamp_receiver_.Acknowledge(message, extension);
+    message.extension = wire::Serialize(extension);
+  } else if (message.type == raft::MessageType::kTimeoutNow) {
+    controller_.AddCause(message);
+  }
+}
+
 void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   Leadership& leadership = c_.shared.leadership;
   const MonoTime now = c_.clock.Now();
@@ -493,7 +523,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
         .Hex("leader", state.leader.value())
         .Unsigned("term", state.term.value());
     if (has_leader) {
-      seen_leader_ = true;
+      progress_.seen_leader = true;
       metrics_.leader_changes.Add();
     }
   }
@@ -510,7 +540,6 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
     item.term = state.term;
   }
   leadership.Set(state.leader, state.term, leads, now);
-  policy_.OnRoleChange();
   metrics_.has_leader.Set(has_leader ? 1 : 0);
   metrics_.is_leader.Set(leads ? 1 : 0);
   c_.shared.timer.Wake();
@@ -524,9 +553,9 @@ void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) 
   const Leadership& before = c_.shared.leadership;
   if (before.leads() && state.role != raft::Role::kLeader && state.term == before.term()) {
     // The leader has stepped down by itself, and not because of a higher term.
-    policy_.OnSteppedDown();
+    controller_.OnSteppedDown();
   } else if (state.role != raft::Role::kFollower && !before.leads()) {
-    c_.leader_log.Note(seen_leader_ ? kNoHeartbeat : kStartup, now);
+    c_.leader_log.Note(progress_.seen_leader ? kNoHeartbeat : kStartup, now);
   }
   if (state.leader != raft::kNoMember) {
     c_.leader_log.OnLeader(state.leader, state.term, c_.clock.WallNow());
@@ -562,7 +591,7 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
   }
   if (!item.entries.empty() && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
-    policy_.OnWrite(item.seq, item.entries.back().index);
+    controller_.sampler().OnWrite(item.seq, item.entries.back().index);
   }
   c_.shared.wal_queue.Push(std::move(item));
   // Wake the wal thread only if the write needs a sync. Any other write stays in the queue until

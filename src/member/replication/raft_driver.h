@@ -1,7 +1,8 @@
 // RaftDriver connects the pure Raft state machine (raft::Core) to the rest of the member. In each
 // round it feeds the core with ticks, peer messages and the progress of the wal and apply threads,
 // and then carries out the core's output. Waiting requests are kept in the helper classes
-// PendingProposals, PendingReads, LeaderTransfers and SnapshotTraffic.
+// PendingProposals, PendingReads, LeaderTransfers and SnapshotTraffic. All policy is in member/control,
+// which the Controller consults.
 //
 // Role        Input comes from Proposer, WalTask (persisted writes), Applier (applied index and
 //             configuration changes) and the transport. Output goes to WalTask, Applier and the
@@ -28,10 +29,10 @@
 #include "base/env/executor.h"
 #include "member/context/context.h"
 #include "member/datadir/durable_log.h"
+#include "member/replication/controller.h"
 #include "member/replication/disk_guard.h"
 #include "member/replication/driver_context.h"
 #include "member/replication/host.h"
-#include "member/replication/leader_policy.h"
 #include "member/replication/leader_transfers.h"
 #include "member/replication/pending_proposals.h"
 #include "member/replication/pending_reads.h"
@@ -41,7 +42,7 @@
 namespace mainstay::member {
 
 // An event that the transport reports about a peer.
-struct PeerReport {
+struct PeerEvent {
   enum class Kind : uint8_t {
     kUnreachable,
     kConnected,
@@ -84,9 +85,9 @@ class RaftDriver : public Task {
   // Queues a message from another member, which the transport has authenticated. Returns false if
   // the inbox is full.
   bool Step(raft::Message message);
-  // Queues a report about a peer. If the queue is full, a kUnreachable report is dropped. Dropping
-  // it is harmless, because the transport sends such reports repeatedly.
-  void Report(PeerReport report);
+  // Queues an event. If the queue is full, a kUnreachable event is dropped. Dropping it is harmless,
+  // because the transport sends such events repeatedly.
+  void Notify(PeerEvent event);
   // Fails all waiting requests with `error`. REQUIRES: the raft thread has stopped, and RunOnce()
   // is no longer called.
   void FailAll(Error error);
@@ -115,14 +116,15 @@ class RaftDriver : public Task {
 
   // ---- Input to the Raft core. The bool methods return true if there was any input.
   bool Tick(MonoTime now);
-  void ReportProgress();
+  void Control(MonoTime now);
   bool PollPersisted();
   void PollLostLog();
   bool PollApplied();
   void OnMessage(raft::Message& message);
+  void ObserveMessage(const raft::Message& message, const MessageExtension& extension);
   void NoteFollowerHeard(MemberId follower);
   bool ProposeHeld();
-  void OnReport(const PeerReport& report);
+  void OnEvent(const PeerEvent& event);
   void OnLogRead(LogRead& read);
   void CampaignIfAlone();
   void MaybeShortenElectionTimeout();
@@ -130,6 +132,7 @@ class RaftDriver : public Task {
   // ---- Output of the Raft core
   bool HandleAllOutput();
   void HandleOutput(raft::Output output);
+  void AddExtension(raft::Message& message);
   void HandleSoftState(const raft::SoftState& state);
   void RecordLeaderChange(const raft::SoftState& state, MonoTime now);
   void HandlePersist(raft::Output& output);
@@ -150,14 +153,14 @@ class RaftDriver : public Task {
   PendingProposals proposals_;
   PendingReads reads_;
   ReadPacer read_pacer_{c_.core, c_.options.heartbeat};
-  LeaderPolicy policy_;
-  LeaderTransfers transfers_{c_, policy_};
+  Controller controller_;
+  LeaderTransfers transfers_{c_, controller_};
   SnapshotTraffic snapshots_;
 
   // ---- Shared with other threads
   Inbox<raft::Message> messages_{c_, kMessagesPendingMax};
   std::atomic<size_t> message_bytes_{0};  // Total size of the entries in `messages_`.
-  Inbox<PeerReport> reports_{c_, kMessagesPendingMax};
+  Inbox<PeerEvent> events_{c_, kMessagesPendingMax};
   // Results of WAL reads that ran on the worker pool. The queue needs no limit, because at most one
   // read is outstanding for each member.
   Inbox<LogRead> log_reads_{c_};
@@ -180,7 +183,6 @@ class RaftDriver : public Task {
   // need no sync are left in the queue until the next tick.
   bool wal_is_behind_ = false;
   LogLimit vote_warnings_{std::chrono::seconds(30)};
-  bool seen_leader_ = false;  // True once any leader has been known since startup.
   // WAL reads that could not start because the worker pool was full. They are retried at the next
   // tick.
   std::vector<raft::LogRequest> log_reads_refused_;

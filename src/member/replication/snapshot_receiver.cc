@@ -171,7 +171,7 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
                kSnapshotReserveBytesMax);
   const Status space = CheckFreeSpace(prepare_.files, member_dir, bytes, reserve);
   if (!space.ok()) {
-    c_.shared.disk.wanted.store(static_cast<int64_t>(bytes + reserve));
+    c_.shared.disk.Want(static_cast<int64_t>(bytes + reserve));
     c_.shared.disk.needs_ballast.store(true);
   }
   return space;

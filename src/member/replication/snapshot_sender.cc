@@ -69,7 +69,7 @@ void SnapshotSender::Refuse(const std::vector<SnapshotJob>& orders) {
   for (const SnapshotJob& order : orders) {
     if (!order.store_only) {
       // Report the snapshot as failed, so that the Raft core requests it again later.
-      driver_.Report({PeerReport::Kind::kSnapshotFailed, order.peer});
+      driver_.Notify({PeerEvent::Kind::kSnapshotFailed, order.peer});
     }
   }
 }

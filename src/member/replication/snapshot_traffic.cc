@@ -5,6 +5,7 @@
 #include "base/common/check.h"
 #include "base/common/failpoint.h"
 #include "base/common/log.h"
+#include "member/replication/message_extension.h"
 #include "member/replication/snapshot_file.h"
 
 namespace mainstay::member {
@@ -40,8 +41,10 @@ void SnapshotTraffic::SendOutsideRaft(OutgoingSnapshot snapshot) {
   message.type = raft::MessageType::kSnap;
   message.to = snapshot.peer;
   // Leave `message.term` at 0. This message is not part of the Raft protocol, and its sender need
-  // not be the leader. The sender's term travels in `log_term` instead.
-  message.log_term = c_.core.term();
+  // not be the leader. The sender's term travels in the extension instead.
+  MessageExtension extension;
+  extension.set_sender_term(c_.core.term().value());
+  message.extension = wire::Serialize(extension);
   message.from = c_.self;
   message.snapshot = raft::Snapshot{.meta = snapshot.meta};
   MS_LOG(kInfo, "sending a snapshot to replace the faulty store of another member")
@@ -125,8 +128,9 @@ void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
     message.term = c_.core.term();
     message.from = c_.core.leader();
   }
-  if (message.term == Term(0) && message.log_term != Term(0) && c_.shared.repair.apply_stopped()) {
-    c_.core.ReportApplied(message.snapshot->meta.id(), message.log_term);
+  if (const Term sender_term(ExtensionOf(message).sender_term());
+      message.term == Term(0) && sender_term != Term(0) && c_.shared.repair.apply_stopped()) {
+    c_.core.ReportApplied(message.snapshot->meta.id(), sender_term);
   }
   offered_ = std::move(incoming.prepared);
   c_.core.Step(std::move(message));

@@ -3,5 +3,5 @@ mainstay_library(server
        health_monitor.cc leader_calls.cc lease_handover.cc lease_router.cc member_metrics.cc
        membership_changes.cc peer_calls.cc peer_host.cc peer_messages.cc server.cc space_monitor.cc
        quota_repeater.cc store_jobs.cc flush_scheduler.cc version_monitor.cc
-  DEPS common wire env raft backend mvcc lease membership transport watch request state context space datadir replication apply repair
+  DEPS common wire env raft backend mvcc lease membership transport watch control request state context space admission datadir replication apply repair
   LIBS absl::any_invocable absl::flat_hash_map absl::inlined_vector)

@@ -89,7 +89,6 @@ Components::Components(Options settings, Environment environment, BootResult rec
       health_monitor(context, boot.dir.wal),
       logins(options, *boot.users, env.clock, env.random),
       authorizer(*boot.users, *boot.lessor),
-      features(context),
       routes([this] { return CheckStoreForPeers(); }),
       lineage_guard(context, boot.lineage, boot.initial.hard_state.commit),
       store_history([this] { return boot.store->View(); }),
@@ -121,9 +120,9 @@ Components::Components(Options settings, Environment environment, BootResult rec
       housekeeper(context, *this, proposer, *boot.lessor, leader_calls, lineage_guard),
       jobs(context, stores, *boot.store),
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
-      space_monitor(context, space, *boot.store, *boot.alarms, features),
+      space_monitor(context, space, *boot.store, *boot.alarms),
       emergency_compactor(context, space, *boot.store, proposer),
-      quota_repeater(context, space, features, proposer),
+      quota_repeater(context, space, proposer),
       leases(context, *boot.lessor, proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
@@ -203,7 +202,6 @@ void Components::Maintain() {
     snapshot_sender.CancelSnapshots();
   }
   FreeSpace();
-  features.Tick(now);
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
   if (IsReady()) {

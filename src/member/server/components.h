@@ -14,7 +14,6 @@
 
 #include "member/apply/applier.h"
 #include "member/context/context.h"
-#include "member/context/peer_features.h"
 #include "member/context/peer_routes.h"
 #include "member/datadir/boot.h"
 #include "member/datadir/store_registry.h"
@@ -86,9 +85,7 @@ class Components final : public watch::HeaderSource,
   void OnHandedOver(Term term) override {
     lease_handover.Send(term, [] {});
   }
-  void OnTick(const ReplicationProgress& progress) override {
-    health_monitor.Tick(progress, env.clock.Now());
-  }
+  void OnHealth(const HealthVerdict& verdict) override { health_monitor.Publish(verdict); }
   PinnedState PinState() override { return applier.Pin(); }
   Status AdmitSnapshot(MemberId from, Index index, int64_t revision) override {
     return lineage_guard.AdmitSnapshot(from, index, revision);
@@ -145,7 +142,6 @@ class Components final : public watch::HeaderSource,
   HealthMonitor health_monitor;
   Logins logins;
   const Authorizer authorizer;
-  PeerFeatures features;
   PeerRoutes routes;
   LineageGuard lineage_guard;
   watch::StoreHistory store_history;

@@ -100,7 +100,7 @@ uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       c_.options.max_wals == 0 ? kSegmentsMax : std::min(c_.options.max_wals, kSegmentsMax);
   return std::min(std::max(CatchUpBytesMin(), segments * c_.options.wal_segment_bytes / 2),
-                  static_cast<uint64_t>(c_.shared.disk.catch_up_bytes_max.load()));
+                  static_cast<uint64_t>(c_.shared.disk.plan.Get().catch_up_bytes_max));
 }
 
 void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
@@ -116,7 +116,7 @@ void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
     long_replay_end_.reset();
   }
   // Each flush adds a table file, which RocksDB may have no space to merge.
-  const bool frees_space = (c_.shared.disk.has_old_wal.load() && released_ >= flushed) ||
+  const bool frees_space = (c_.shared.disk.plan.Get().has_old_wal && released_ >= flushed) ||
                            std::cmp_greater(backend->unflushed_bytes(), c_.options.disk_unit() / 4);
   // Flush if the store has many unflushed bytes, or if the WAL has grown by a whole segment since
   // the last flush. The second test is needed because rejected and no-op requests fill the WAL
@@ -141,10 +141,10 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
   // because the follower will need them next.
   const DiskState& disk = c_.shared.disk;
-  const Index releasable = disk.critical.load()
+  const Index releasable = disk.plan.Get().critical
                                ? flushed
                                : std::min({flushed, host_.HoldFrom().value_or(flushed),
-                                           Index(disk.followers_index.load())});
+                                           disk.verdict.Get().followers_index});
   const Index by_bytes =
       CatchUpBytesMax() == 0 ? releasable : std::min(releasable, IndexBefore(CatchUpBytesMax()));
   const bool due = forced || flushed >= snapshot_record_index_ + options.snapshot_count ||

@@ -232,13 +232,10 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
   member.ReadBarrier(RespondWith(std::move(call.respond), write));
 }
 
-void ServeSpace(Components& member, PeerCall call) {
-  call.respond({kHttpOk, transport::kProtobufBody, OwnSpaceReport(member.context)});
-}
-
-void ServeFeatures(Components& member, PeerCall call) {
-  const auto table = member.space.quota_table();
-  call.respond({kHttpOk, transport::kJsonBody, OwnFeatures(table->version)});
+void ServeQuotaVersion(Components& member, PeerCall call) {
+  const uint64_t version = member.space.quota_table()->version;
+  call.respond(
+      {kHttpOk, transport::kJsonBody, JsonObject().Add("quota-version", version).Finish()});
 }
 
 void ServeLineage(Components& member, PeerCall call) {
@@ -281,8 +278,7 @@ void AddPeerCalls(Components& member) {
   add(transport::kLeaseTimeToLiveRoute, kNothing, ServeTimeToLive);
   add(transport::kVersionRoute, kNothing, ServeVersion);
   add(transport::kDowngradeEnabledRoute, kNothing, ServeDowngradeEnabled);
-  add(transport::kFeaturesRoute, kNothing, ServeFeatures);
-  add(transport::kSpaceRoute, kNothing, ServeSpace);
+  add(transport::kQuotaVersionRoute, kNothing, ServeQuotaVersion);
   add(transport::kLineageRoute, kNothing, ServeLineage);
   add(transport::kStateHashRoute, kHealthyStore, ServeStateHash);
   add(transport::kStoreRoute, kHealthyStore, ServeStore);

@@ -50,19 +50,19 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> PeerHost::OnSnapshot(
 
 void PeerHost::OnSnapshotSent(MemberId to, bool ok) {
   p_.snapshots_out.Sent(to, ok);
-  p_.driver.Report({ok ? PeerReport::Kind::kSnapshotSent : PeerReport::Kind::kSnapshotFailed, to});
+  p_.driver.Notify({ok ? PeerEvent::Kind::kSnapshotSent : PeerEvent::Kind::kSnapshotFailed, to});
 }
 
 void PeerHost::OnUnreachable(MemberId peer) {
-  p_.driver.Report({PeerReport::Kind::kUnreachable, peer});
+  p_.driver.Notify({PeerEvent::Kind::kUnreachable, peer});
 }
 
 void PeerHost::OnConnected(MemberId peer) {
-  p_.driver.Report({PeerReport::Kind::kConnected, peer});
+  p_.driver.Notify({PeerEvent::Kind::kConnected, peer});
 }
 
 void PeerHost::OnDisconnected(MemberId peer) {
-  p_.driver.Report({PeerReport::Kind::kDisconnected, peer});
+  p_.driver.Notify({PeerEvent::Kind::kDisconnected, peer});
 }
 
 // Handles a peer's report that this member was removed from the cluster. One report is not proof,

@@ -99,7 +99,7 @@ Status CheckPeerMessage(const raft::Message& message) {
   const raft::EntryId snapshot = message.snapshot ? message.snapshot->meta.id() : raft::EntryId{};
   if (std::max({message.term.value(), message.log_term.value(), message.index.value(),
                 message.commit.value(), message.reject_hint.value(), snapshot.term.value(),
-                snapshot.index.value()}) >= kPeerCounterMax) {
+                snapshot.index.value()}) >= raft::kPeerCounterMax) {
     return InvalidArgument("a term or an index is out of range");
   }
   // Reject a snapshot with a later term than the message that carries it, because no correct leader
@@ -110,7 +110,7 @@ Status CheckPeerMessage(const raft::Message& message) {
   }
   const bool forwarded =
       message.type == raft::MessageType::kProp || message.type == raft::MessageType::kReadIndex;
-  const bool stamped = message.type == raft::MessageType::kProp && message.log_term != Term(0);
+  const bool stamped = message.type == raft::MessageType::kProp && !message.extension.empty();
   if (forwarded && (message.entries.empty() || (message.term != Term(0) && !stamped))) {
     return InvalidArgument("a forwarded request has a term without a stamp, or no entry");
   }

@@ -7,7 +7,6 @@
 #pragma once
 
 #include <cstddef>
-#include <cstdint>
 
 #include "base/common/status.h"
 #include "raft/types.h"
@@ -15,9 +14,6 @@
 
 namespace mainstay::member {
 
-// Upper bound on terms and indexes in peer messages. No real cluster reaches it, and it is far
-// enough below 2^64 that later increments cannot overflow.
-inline constexpr uint64_t kPeerCounterMax = 1'000'000'000'000'000'000;
 // Maximum size of an entry's data. The entry must fit in a WAL record and in a peer transport
 // frame, both of which are limited to 512 MiB.
 inline constexpr size_t kPeerEntryBytesMax = 511 << 20;

@@ -11,11 +11,19 @@ namespace mainstay::member {
 
 QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
   Readers readers{{c_.self, MonoTime(0)}};
+  bool all_read = true;
   for (const MemberId id : c_.Others()) {
     const MonoTime since = c_.peers.ActiveSince(id);
-    if (since != kNever && features_.Of(id, Feature::kQuotaTable) == Support::kYes) {
+    const bool reads = c_.peers.ReportOf(id).report.has_value();
+    all_read = all_read && reads;
+    if (since != kNever && reads) {
       readers[id] = since;
     }
+  }
+  // A reader can miss a repetition if it gets a snapshot from etcd. The table is
+  // therefore also repeated when the last such member has gone, which this entry stands for.
+  if (all_read) {
+    readers[raft::kNoMember] = MonoTime(0);
   }
   return readers;
 }
@@ -25,12 +33,7 @@ void QuotaRepeater::Tick() {
   if (busy_ || !c_.shared.repair.store_ok() || table->version == 0) {
     return;
   }
-  // A reader can miss a repetition if it gets a snapshot from etcd. The table is
-  // therefore also repeated when the last such member has gone, which this entry stands for.
-  Readers readers = ConnectedReaders();
-  if (features_.OfAll(Feature::kQuotaTable) == Support::kYes) {
-    readers[raft::kNoMember] = MonoTime(0);
-  }
+  const Readers readers = ConnectedReaders();
   // A table that was kept across a snapshot is in no log yet, and the sender lacks it.
   if (const uint64_t installs = c_.shared.installs.load();
       std::exchange(installs_, installs) != installs) {

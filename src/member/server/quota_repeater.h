@@ -12,7 +12,6 @@
 
 #include "base/common/log_limit.h"
 #include "member/context/context.h"
-#include "member/context/peer_features.h"
 #include "member/replication/proposer.h"
 #include "member/space/space_state.h"
 
@@ -20,11 +19,8 @@ namespace mainstay::member {
 
 class QuotaRepeater {
  public:
-  QuotaRepeater(const Context& context,
-                const SpaceState& space,
-                const PeerFeatures& features,
-                Proposer& proposer)
-      : c_(context), space_(space), features_(features), proposer_(proposer) {}
+  QuotaRepeater(const Context& context, const SpaceState& space, Proposer& proposer)
+      : c_(context), space_(space), proposer_(proposer) {}
 
   // Proposes the table if a member may lack it. REQUIRES: the member is ready.
   void Tick();
@@ -39,7 +35,6 @@ class QuotaRepeater {
 
   const Context& c_;
   const SpaceState& space_;
-  const PeerFeatures& features_;
   Proposer& proposer_;
   bool busy_ = false;
   uint64_t installs_ = 0;  // How many snapshots this member had installed at the last tick.

@@ -149,7 +149,7 @@ HealthInfo Server::GetHealth() const {
   health.fatal = parts_->shared.fatal.raised();
   health.stopping = parts_->shared.stopping.load();
   health.disk_stalled = parts_->shared.health.Stalled(Stage::kWal);
-  health.disk_full = parts_->shared.disk.full.load();
+  health.disk_full = parts_->shared.disk.verdict.Get().full;
   health.store_faulty = !store_ok();
   health.log_incomplete = parts_->shared.repair.log() != LogPhase::kComplete;
   health.serving = parts_->health_monitor.serving();

@@ -22,13 +22,11 @@ constexpr size_t kPrefixesInWarning = 3;
 SpaceMonitor::SpaceMonitor(const Context& context,
                            SpaceState& space,
                            const mvcc::Store& store,
-                           const Alarms& alarms,
-                           const PeerFeatures& features)
+                           const Alarms& alarms)
     : c_(context),
       space_(space),
       store_(store),
       alarms_(alarms),
-      features_(features),
       live_bytes_(c_.metrics.AddGauge("mainstay_store_live_bytes",
                                       "Size of the current versions of all keys.")),
       history_bytes_(c_.metrics.AddGauge(
@@ -73,7 +71,8 @@ void SpaceMonitor::Tick(MonoTime now) {
 // Those checks need no support from the others, because they never affect how an entry is applied.
 void SpaceMonitor::NoticeUnsupportedMembers() {
   const std::vector<MemberId> before = space_.unsupported_members();
-  std::vector<MemberId> unsupported = features_.Lacking(Feature::kSpaceRules);
+  std::vector<MemberId> unsupported = c_.Others();
+  std::erase_if(unsupported, [this](MemberId id) { return !c_.peers.ReportOf(id).runs_etcd; });
   if (before.empty() && !unsupported.empty()) {
     MS_LOG(kInfo, "the reserve and prefix quotas are off until all members support them")
         .Hex("unsupported-member-id", unsupported.front().value());

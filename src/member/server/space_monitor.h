@@ -11,7 +11,6 @@
 
 #include "base/common/log_limit.h"
 #include "member/context/context.h"
-#include "member/context/peer_features.h"
 #include "member/request/alarms.h"
 #include "member/space/space_state.h"
 
@@ -22,8 +21,7 @@ class SpaceMonitor {
   SpaceMonitor(const Context& context,
                SpaceState& space,
                const mvcc::Store& store,
-               const Alarms& alarms,
-               const PeerFeatures& features);
+               const Alarms& alarms);
 
   // Does the work that is due at `now`.
   void Tick(MonoTime now);
@@ -39,7 +37,6 @@ class SpaceMonitor {
   SpaceState& space_;
   const mvcc::Store& store_;
   const Alarms& alarms_;
-  const PeerFeatures& features_;
   Gauge& live_bytes_;
   Gauge& history_bytes_;
   Gauge& used_ratio_;

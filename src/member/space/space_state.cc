@@ -12,12 +12,37 @@ constexpr int64_t kLimitToReserveRatio = 16;
 constexpr int64_t kReserveBytesMax = 512 << 20;
 constexpr int64_t kLimitToSideBudgetRatio = 8;
 
+std::string_view ObjectionOf(const Options& options) {
+  if (!options.emergency_compaction) {
+    return "has --emergency-compaction=false";
+  }
+  if (options.quota_bytes() >= 0 && !options.manages_space()) {
+    return "has a quota below 16 MiB";
+  }
+  const bool has_retention =
+      options.auto_compaction_retention.count() > 0 || options.auto_compaction_revisions > 0;
+  return has_retention && !options.emergency_compaction_explicit
+             ? "has --auto-compaction-retention without --emergency-compaction=true"
+             : "";
+}
+
 }  // namespace
+
+SpaceLimits OwnSpaceLimits(const Options& options, const DiskState& disk) {
+  const DiskPlan plan = disk.plan.Get();
+  return {.quota_bytes = options.quota_bytes() < 0 ? kNoLimit : options.quota_bytes(),
+          .disk_limit = plan.disk_limit,
+          .current_disk_limit = disk.verdict.Get().full ? 0 : plan.current_disk_limit,
+          .put_cost_max = plan.put_cost_max,
+          .retention = options.emergency_retention,
+          .objection = std::string(ObjectionOf(options))};
+}
 
 Fill SpaceState::fill() const {
   return {.bytes = shared_.store_used_bytes.load() + lease_bytes_.load() + auth_bytes_.load(),
           .limit = std::min({quota_raises_alarm() ? kNoLimit : options_.quota_bytes(),
-                             shared_.disk_limit_bytes.load(), quorum_disk_limit_.load()})};
+                             shared_.disk.plan.Get().disk_limit,
+                             shared_.disk.verdict.Get().quorum_disk_limit})};
 }
 
 Fill SpaceState::fill_within_quota() const {

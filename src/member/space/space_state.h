@@ -9,7 +9,6 @@
 #pragma once
 
 #include <atomic>
-#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -17,6 +16,7 @@
 
 #include "base/common/mutex.h"
 #include "base/common/types.h"
+#include "member/control/compaction_plan.h"
 #include "member/space/quota_table.h"
 #include "member/state/options.h"
 #include "member/state/shared_state.h"
@@ -24,49 +24,11 @@
 
 namespace mainstay::member {
 
-// The limit of a store that has neither a quota nor a known disk size.
-inline constexpr int64_t kNoLimit = INT64_MAX;
 // The space that one lease takes, as in an etcd database.
 inline constexpr int64_t kLeaseBytes = 40;
-// Below this share of its limit, a store has no margins and no emergency compactions.
-inline constexpr int64_t kAlmostFullPercent = 80;
 
-// Returns `percent` percent of `bytes`, without overflow.
-constexpr int64_t PercentOf(int64_t bytes, int64_t percent) {
-  return bytes / 100 * percent;
-}
-
-// A measurement of how full the store is, in logical bytes (see mvcc::Usage).
-struct Fill {
-  int64_t bytes = 0;         // The size of all key versions, leases, users and roles.
-  int64_t limit = kNoLimit;  // The quota or what the disks can hold, whichever is less.
-
-  int64_t free() const { return limit - bytes; }
-  bool full() const { return bytes >= limit; }
-  bool almost_full() const { return bytes >= PercentOf(limit, kAlmostFullPercent); }
-  // Returns true if compacting all history would make room for ordinary writes, and would free at
-  // least 1% of the limit. `total` is the usage of all keys.
-  bool HistoryMatters(const mvcc::Usage& total) const {
-    return total.history_bytes >= PercentOf(limit, 1) && bytes - total.history_bytes < limit;
-  }
-};
-
-// What the recent writes of this member's clients need from an emergency compaction.
-struct SpaceDemand {
-  int64_t free_bytes = 0;    // The free space that ordinary writes need, or 0.
-  int64_t revision = 0;      // The revision whose compaction refills the reserve, or 0.
-  int64_t revision_min = 0;  // The lowest revision that refills some of it.
-  bool operator==(const SpaceDemand&) const = default;
-};
-
-// The settings of all members for emergency compactions, taken together.
-struct CompactionPolicy {
-  std::chrono::nanoseconds retention{0};
-  std::string objection;  // Why this member must not compact, or empty if it may.
-  // True if the member has started with an almost full store, and does not know yet which history is
-  // older than the retention.
-  bool starting = false;
-};
+// Returns this member's part of its report. Thread-safe.
+SpaceLimits OwnSpaceLimits(const Options& options, const DiskState& disk);
 
 class SpaceState {
  public:
@@ -89,8 +51,6 @@ class SpaceState {
   int64_t lease_bytes() const { return lease_bytes_.load(); }
   // Records the size of the state other than keys.
   void SetSideBytes(size_t leases, int64_t auth_bytes);
-  // Records the largest store for which enough other voters have the disk space to form a quorum.
-  void SetQuorumDiskLimit(int64_t bytes) { quorum_disk_limit_.store(bytes); }
 
   // ---- Emergency compaction
   CompactionPolicy compaction_policy() const;
@@ -126,7 +86,6 @@ class SpaceState {
   const Options& options_;
   const SharedState& shared_;
   std::atomic<int64_t> lease_bytes_{0}, auth_bytes_{0};
-  std::atomic<int64_t> quorum_disk_limit_{kNoLimit};
   std::atomic<bool> supported_{true};
   std::atomic<bool> has_quotas_{false};
   std::string stored_table_;

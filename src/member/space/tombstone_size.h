@@ -1,5 +1,5 @@
 // Estimates of the disk space for deleting and compacting keys. `all_bytes` is that space for all
-// keys, from DiskState::tombstone_bytes. The functions are thread-safe and do not use the disk.
+// keys, from DiskPlan::tombstone_bytes. The functions are thread-safe and do not use the disk.
 #pragma once
 
 #include <algorithm>

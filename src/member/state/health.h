@@ -1,5 +1,5 @@
-// Health holds the member's one verdict on whether it makes progress. HealthMonitor
-// (member/server/health_monitor.h) sets it.
+// Health holds the member's one verdict on whether it makes progress (member/control/health.h), and
+// the work that the verdict is about. HealthMonitor publishes the verdict here.
 //
 // Threads     All methods are thread-safe.
 // Sources     docs/internals/health.md.
@@ -7,26 +7,12 @@
 
 #include <array>
 #include <atomic>
-#include <cstdint>
 
 #include "base/env/activity.h"
 #include "base/env/clock.h"
+#include "member/control/health.h"
 
 namespace mainstay::member {
-
-// A part of the member that can stop making progress while the process stays alive. kWatches stands
-// for all reads from the store's disk, on which ranges depend too.
-enum class Stage : uint8_t { kWal, kReplication, kApplier, kWatches };
-inline constexpr std::array kStages = {Stage::kWal, Stage::kReplication, Stage::kApplier,
-                                       Stage::kWatches};
-
-// What the stalls mean for clients, in ascending order of severity.
-enum class Condition : uint8_t {
-  kHealthy,
-  kSuspect,   // A stall has just begun, or stalls keep returning.
-  kDegraded,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
-  kBlocked,   // A stall has lasted for as long, and no write completes before it ends.
-};
 
 class Health {
  public:
@@ -40,6 +26,7 @@ class Health {
 
   // The work of the stages that use the disk.
   Activity wal, applier, reads;
+  std::atomic<int> queued_reads{0};  // The jobs of `reads` that no thread has begun.
   // True while the applier installs a snapshot, for which it may wait long for other threads.
   std::atomic<bool> installing{false};
 

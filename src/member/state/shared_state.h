@@ -129,9 +129,6 @@ struct SharedState {
   // See MemberActivity in member/server/server.h.
   std::atomic<int64_t> compactions{0}, emergency_compactions{0};
   std::atomic<MonoTime> last_compaction{MonoTime(0)};
-  // ---- Written by the disk thread
-  // The largest store that this member's disk can hold once old WAL entries and garbage are freed.
-  std::atomic<int64_t> disk_limit_bytes{INT64_MAX};
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops

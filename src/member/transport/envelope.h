@@ -2,8 +2,8 @@
 // of a Raft message, so that it shares the queues and the framing of those:
 //
 // - `type` is kEnvelopeType.
-// - `from` and `to` are the ends of one hop, and `index` is the Channel of that hop.
-// - `context` is a mainstay.EnvelopeHeader, and the only entry, if there is one, is the payload.
+// - `from` and `to` are the ends of one hop, and `channel` is the Channel of that hop.
+// - `extension` is a mainstay.EnvelopeHeader, which says what `payload` holds.
 #pragma once
 
 #include "member/transport/peers.h"
@@ -23,7 +23,7 @@ inline Channel ChannelOf(uint64_t number) {
                                                          : Channel::kPosts;
 }
 inline Channel ChannelOf(const raft::Message& envelope) {
-  return ChannelOf(envelope.index.value());
+  return ChannelOf(envelope.channel);
 }
 
 }  // namespace mainstay::transport

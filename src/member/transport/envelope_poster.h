@@ -18,7 +18,7 @@
 
 namespace mainstay::transport {
 
-inline constexpr char kEnvelopesPath[] = "/mainstay/envelopes";
+inline constexpr char kEnvelopesPath[] = "/mainstay/v2/envelopes";
 
 class EnvelopePoster : private net::ResponseSink {
  public:

@@ -42,7 +42,7 @@ void PathSelector::OnData(Path path) {
   }
 }
 
-void PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
+bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
   OnData(path);
   heard_at_ = *tick_;
   Incoming& incoming = incoming_[path];
@@ -54,7 +54,8 @@ void PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
   if (!path.is_stream()) {
     detour_heard_since_ = std::min(detour_heard_since_, now);
   }
-  if (ping.tick > newest_tick_) {
+  const bool is_newest = ping.tick > newest_tick_;
+  if (is_newest) {
     const auto interval = (ping.sent - newest_sent_) / (ping.tick - newest_tick_);
     for (const Channel channel : kStreamChannels) {
       MonoTime& due = incoming_[Path::Direct(channel)].due;
@@ -65,6 +66,7 @@ void PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
     newest_arrived_ = now;
   }
   incoming.due = kNever;
+  return is_newest;
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
@@ -148,7 +150,7 @@ void PathSelector::Tick() {
 
 // ---- From this member to the peer
 
-void PathSelector::OnReport(const Ping& ping, MonoTime now) {
+void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
   if (ping.tick <= report_tick_) {
     return;
   }
@@ -204,7 +206,7 @@ bool PathSelector::InDoubt() const {
          !working_.contains(chosen_[0]) || !working_.contains(chosen_[1]);
 }
 
-// The search outlasts the doubt, because the first report on a detour may predate the peer's
+// The search outlasts the doubt, because the first ping on a detour may predate the peer's
 // verdict.
 bool PathSelector::Searches() const {
   return Since(doubted_at_) <= patience_ &&

@@ -59,10 +59,10 @@ class PathSelector {
   void Tick();
   // Records that something from the peer has arrived on `path`.
   void OnData(Path path);
-  // Records that a ping has arrived on `path`.
-  void OnPing(Path path, const Ping& ping, MonoTime now);
-  // Takes in the report of a ping that is meant for this process, and may choose other paths.
-  void OnReport(const Ping& ping, MonoTime now);
+  // Records that a ping has arrived on `path`. Returns true if it is the peer's newest one.
+  bool OnPing(Path path, const Ping& ping, MonoTime now);
+  // Reads what a ping says about this process's pings, and may choose other paths.
+  void OnEcho(const Ping& ping, MonoTime now);
   // Records that this member has relayed a message or a call of the peer.
   void OnRelayed() { relayed_at_ = *tick_; }
   // Records that a connection was lost or replaced.
@@ -92,7 +92,7 @@ class PathSelector {
   bool detoured() const { return !chosen_[0].is_stream() || !chosen_[1].is_stream(); }
   // Returns the channel for one hop of relayed traffic, or nullopt if no direct channel works.
   std::optional<Channel> HopChannel() const;
-  // Returns true if the peer's reports are arriving right now.
+  // Returns true if the peer's pings are arriving right now.
   bool Responds() const { return Since(reported_at_) <= PatienceFor(peer_rests_); }
   // Returns true if the peer's router has not been heard for an election timeout.
   bool Silent() const { return Since(heard_at_) > election_; }

@@ -21,7 +21,6 @@
 #include <chrono>
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -35,6 +34,7 @@
 #include "base/common/types.h"
 #include "base/env/byte_stream.h"
 #include "base/env/clock.h"
+#include "member/control/readings.h"
 #include "member/transport/routes.h"
 #include "raft/types.h"
 
@@ -130,6 +130,8 @@ class Host {
   virtual bool OnMessage(raft::Message message) = 0;
   // Reports that bytes from a peer have arrived on a channel, even if they complete no message.
   virtual void OnData(MemberId, Channel) {}
+  // Reports, again and again, that a peer's stream is open without Mainstay's extension.
+  virtual void OnEtcdStream(MemberId) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.
   virtual StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
@@ -169,19 +171,7 @@ struct Members {
   std::vector<MemberId> removed;
 };
 
-// What a member knows about the path to one peer.
-struct PathStatus {
-  // The recent round-trip time, or nullopt if it is unknown or the peer is unreachable.
-  std::optional<std::chrono::nanoseconds> round_trip{};
-  bool lossy = false;  // Messages on the direct link have repeatedly been late or lost.
-  MemberId via{};      // The member that relays the messages, or kNoMember for the direct link.
-  // True if the messages are relayed, or if Channel::kPosts has replaced a stream for some time.
-  bool bypassed = false;
-  // True if even one message from the peer was late just now. That alone is no fault.
-  bool unsteady = false;
-  bool busy = false;  // The peer's appends are queued on the link, and their bytes keep arriving.
-  bool dependent = false;  // This member has recently relayed the peer's messages or calls.
-};
+using member::PathStatus;
 
 // The interface through which a member sends Raft messages, snapshots and HTTP requests to the
 // other members. Only the owner of this object calls Start() and Stop(). All other methods are
@@ -209,7 +199,8 @@ class Peers {
   // not understand envelopes. By default, all are dropped.
   virtual void SendEnvelopes(std::vector<raft::Message>&&) {}
   // Must be called once in each heartbeat interval. Calls that a pause has prevented are skipped.
-  virtual void Tick() {}
+  // The argument is the report that this member's pings carry from now on.
+  virtual void Tick(const member::Report&) {}
   // Sends a kSnap message together with the snapshot's data. Host::OnSnapshotSent() reports the
   // result once. The result is a failure if message.to is not a known member.
   virtual void SendSnapshot(raft::Message message, SnapshotSource snapshot) = 0;
@@ -235,6 +226,8 @@ class Peers {
   virtual MonoTime ActiveSince(MemberId peer) const = 0;
   // Returns what is known about the path to the peer. By default, nothing is known.
   virtual PathStatus PathTo(MemberId) const { return {}; }
+  // Returns what the peer has last said about itself. By default, nothing is known.
+  virtual member::LatestReport ReportOf(MemberId) const { return {}; }
 };
 
 }  // namespace mainstay::transport

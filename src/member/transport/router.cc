@@ -30,16 +30,55 @@ constexpr size_t kSmallBodyBytesMax = 1024;
 constexpr int64_t kRepeatTicks = 2;
 // A member is idle after it has sent nothing but heartbeats for this many election timeouts.
 constexpr int64_t kIdleElectionTimeouts = 2;
+// A report counts as recent for this many election timeouts, which outlasts a detour's search.
+constexpr int64_t kRecentElectionTimeouts = 3;
+constexpr member::Span kReportedSpanMax = std::chrono::hours(1);
 
 Channel StreamForBody(const Buffer& body) {
   return body.size() <= kSmallBodyBytesMax ? Channel::kMessages : Channel::kAppends;
 }
 
-Buffer PayloadIn(const raft::Message& envelope) {
-  return envelope.entries.empty() ? Buffer() : envelope.entries.front().data;
+void WriteReport(const member::Report& report, PeerReport& out) {
+  const auto& [fitness, space] = report;
+  out.set_unfit(fitness.unfit);
+  out.set_recently_faulty(fitness.recently_faulty);
+  out.set_clean_quorum(fitness.clean_quorum);
+  out.set_relayed(fitness.relayed);
+  out.set_quorum_without_leader(fitness.quorum_without_leader);
+  out.set_delay_ns(static_cast<uint64_t>(fitness.delay.count()));
+  if (fitness.round_trip) {
+    out.set_round_trip_ns(static_cast<uint64_t>(fitness.round_trip->count()));
+  }
+  out.set_quota_bytes(space.quota_bytes);
+  out.set_disk_limit(space.disk_limit);
+  out.set_current_disk_limit(space.current_disk_limit);
+  out.set_put_cost_max(space.put_cost_max);
+  out.set_retention_ns(static_cast<uint64_t>(space.retention.count()));
+  out.set_objection(space.objection);
 }
 
-EnvelopeHeader HeaderOf(const Ping& ping) {
+// Limits the peer's numbers, so that calculations with them cannot overflow.
+member::Report ReadReport(const PeerReport& in) {
+  const auto span = [](uint64_t ns) {
+    return member::Span(std::min<uint64_t>(ns, kReportedSpanMax.count()));
+  };
+  return {.fitness = {.unfit = in.unfit(),
+                      .recently_faulty = in.recently_faulty(),
+                      .clean_quorum = in.clean_quorum(),
+                      .relayed = in.relayed(),
+                      .quorum_without_leader = in.quorum_without_leader(),
+                      .delay = span(in.delay_ns()),
+                      .round_trip = in.has_round_trip_ns() ? std::optional(span(in.round_trip_ns()))
+                                                           : std::nullopt},
+          .space = {.quota_bytes = in.quota_bytes(),
+                    .disk_limit = std::max<int64_t>(in.disk_limit(), 0),
+                    .current_disk_limit = in.current_disk_limit(),
+                    .put_cost_max = in.put_cost_max(),
+                    .retention = span(in.retention_ns()),
+                    .objection = in.objection()}};
+}
+
+EnvelopeHeader HeaderOf(const Ping& ping, const member::Report& report) {
   EnvelopeHeader header;
   EnvelopeHeader::Ping& out = *header.mutable_ping();
   out.set_tick(ping.tick);
@@ -48,6 +87,7 @@ EnvelopeHeader HeaderOf(const Ping& ping) {
   out.set_held_ns(ping.held.count());
   out.set_lossy(ping.lossy);
   out.set_resting(ping.resting);
+  WriteReport(report, *out.mutable_report());
   for (const Path path : ping.working) {
     EnvelopeHeader::Path& added = *out.add_working();
     added.set_via(path.via.value());
@@ -82,7 +122,7 @@ class Router final : public Peers, private Host {
   void Start(Host& host, ClusterId cluster, MemberId self, Members members) override;
   void Stop() override;
   void SetMembers(Members members) override;
-  void Tick() override;
+  void Tick(const member::Report& report) override;
   void Send(std::vector<raft::Message> messages) override;
   void SendSnapshot(raft::Message message, SnapshotSource snapshot) override {
     p_.network.SendSnapshot(std::move(message), std::move(snapshot));
@@ -90,6 +130,7 @@ class Router final : public Peers, private Host {
   void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
   MonoTime ActiveSince(MemberId id) const override;
   PathStatus PathTo(MemberId id) const override;
+  member::LatestReport ReportOf(MemberId id) const override;
 
  private:
   struct Peer {
@@ -99,6 +140,8 @@ class Router final : public Peers, private Host {
     // The paths of the two streams' traffic, as the host and the log know them.
     std::array<Path, 2> announced{Path::Direct(Channel::kMessages),
                                   Path::Direct(Channel::kAppends)};
+    member::LatestReport latest{};
+    int64_t reported_at = 0;  // A tick.
   };
   struct OpenCall {
     MemberId to;
@@ -119,6 +162,12 @@ class Router final : public Peers, private Host {
   bool OnMessage(raft::Message message) override;
   void OnData(MemberId id, Channel channel) override {
     WithPaths(id, [channel](PathSelector& paths) { paths.OnData(Path::Direct(channel)); });
+  }
+  void OnEtcdStream(MemberId id) override {
+    MutexLock lock(mu_);
+    if (Peer* const peer = Find(id)) {
+      peer->latest = {.runs_etcd = true};
+    }
   }
   void OnUnreachable(MemberId id) override {
     WithPaths(id, [](PathSelector& paths) { paths.OnInterrupted(); });
@@ -169,7 +218,7 @@ class Router final : public Peers, private Host {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Emit(Output out);
-  void Search(MemberId id, MonoTime now, Output& out);
+  void Search(MemberId id, const member::Report& report, MonoTime now, Output& out);
   void TickCalls(MonoTime now, Output& out);
   void Forward(raft::Message envelope, const EnvelopeHeader& header);
   bool Admit(const EnvelopeHeader& header, Path path);
@@ -254,6 +303,12 @@ PathStatus Router::PathTo(MemberId id) const {
   return peer != peers_.end() ? peer->second.paths.status() : PathStatus();
 }
 
+member::LatestReport Router::ReportOf(MemberId id) const {
+  MutexLock lock(mu_);
+  const auto peer = peers_.find(id);
+  return peer != peers_.end() ? peer->second.latest : member::LatestReport();
+}
+
 // ---- Sending
 
 // Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach.
@@ -273,11 +328,9 @@ void Router::Pack(const Peer& to, Path path, EnvelopeHeader& header, Buffer payl
   out.envelopes.push_back({.type = kEnvelopeType,
                            .to = hop->id,
                            .from = self_,
-                           .index = Index(static_cast<uint64_t>(*channel)),
-                           .context = wire::Serialize(header)});
-  if (!payload.empty()) {
-    out.envelopes.back().entries.push_back({.data = std::move(payload)});
-  }
+                           .extension = wire::Serialize(header),
+                           .channel = static_cast<uint8_t>(*channel),
+                           .payload = std::move(payload)});
 }
 
 void Router::Emit(Output out) {
@@ -319,7 +372,7 @@ void Router::Send(std::vector<raft::Message> messages) {
 
 // ---- Pings
 
-void Router::Tick() {
+void Router::Tick(const member::Report& report) {
   const MonoTime now = p_.clock.Now();
   Output out;
   std::vector<MemberId> sought;
@@ -334,6 +387,7 @@ void Router::Tick() {
     for (auto& [id, peer] : peers_) {
       peer.paths.Tick();
       Announce(peer, out);
+      peer.latest.recent &= tick_ - peer.reported_at <= kRecentElectionTimeouts * p_.election_ticks;
       bypassed += peer.paths.status().bypassed ? 1 : 0;
       resting = resting && peer.paths.Calm();
     }
@@ -341,7 +395,7 @@ void Router::Tick() {
       if (!peer.paths.PlanPing(resting)) {
         continue;
       }
-      EnvelopeHeader header = HeaderOf(peer.paths.NextPing(now));
+      EnvelopeHeader header = HeaderOf(peer.paths.NextPing(now), report);
       for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
         if (channel != Channel::kPosts || peer.paths.Searches()) {
           const size_t padding = peer.paths.Pads(channel) ? kPingPadding.size() : 0;
@@ -356,21 +410,21 @@ void Router::Tick() {
     bypassed_.Set(bypassed);
   }
   for (const MemberId id : sought) {
-    Search(id, now, out);
+    Search(id, report, now, out);
   }
   TickCalls(now, out);
   Emit(std::move(out));
 }
 
 // Sends a ping to the member `id` through each other member.
-void Router::Search(MemberId id, MonoTime now, Output& out) {
+void Router::Search(MemberId id, const member::Report& report, MonoTime now, Output& out) {
   std::string claim = host_->LineageClaimFor(id);
   MutexLock lock(mu_);
   const Peer* const peer = Find(id);
   if (peer == nullptr) {
     return;
   }
-  EnvelopeHeader header = HeaderOf(peer->paths.NextPing(now));
+  EnvelopeHeader header = HeaderOf(peer->paths.NextPing(now), report);
   header.mutable_ping()->set_lineage_claim(std::move(claim));
   for (const auto& [relay, unused] : peers_) {
     if (relay != id) {
@@ -405,9 +459,12 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
     if (std::exchange(peer->process, header.origin_process()) != header.origin_process()) {
       peer->paths = PathSelector(tick_, p_.election_ticks);
     }
-    peer->paths.OnPing(path, ping, now);
+    if (peer->paths.OnPing(path, ping, now)) {
+      peer->latest = {.report = ReadReport(in.report()), .recent = true};
+      peer->reported_at = tick_;
+    }
     if (header.target_process() == process_) {
-      peer->paths.OnReport(ping, now);
+      peer->paths.OnEcho(ping, now);
     }
     Announce(*peer, out);
   }
@@ -445,8 +502,8 @@ bool Router::OnMessage(raft::Message message) {
     return host_->OnMessage(std::move(message));
   }
   EnvelopeHeader header;
-  if (message.context.size() > kEnvelopeHeaderBytesMax ||
-      !wire::Parse(message.context.view(), &header)) {
+  if (message.extension.size() > kEnvelopeHeaderBytesMax ||
+      !wire::Parse(message.extension.view(), &header)) {
     MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", message.from.value());
     return true;
   }
@@ -463,7 +520,7 @@ bool Router::OnMessage(raft::Message message) {
   if (!Admit(header, path)) {
     return true;
   }
-  const Buffer payload = PayloadIn(message);
+  const Buffer& payload = message.payload;
   if (header.has_ping()) {
     OnPing(header, path);
   } else if (header.has_request()) {
@@ -489,13 +546,13 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
     if (!channel || MemberId(header.origin()) != envelope.from || !peers_.contains(envelope.from)) {
       return;
     }
-    relayed_bytes_.Add(static_cast<double>(PayloadIn(envelope).size()));
+    relayed_bytes_.Add(static_cast<double>(envelope.payload.size()));
     if (!header.has_ping()) {
       Find(envelope.from)->paths.OnRelayed();
     }
     envelope.from = self_;
     envelope.to = target->id;
-    envelope.index = Index(static_cast<uint64_t>(*channel));
+    envelope.channel = static_cast<uint8_t>(*channel);
     out.envelopes.push_back(std::move(envelope));
   }
   Emit(std::move(out));
@@ -678,12 +735,12 @@ std::unique_ptr<Peers> NewRouter(RouterParams params) {
 
 std::optional<raft::Message> MessageSentIn(const raft::Message& envelope) {
   EnvelopeHeader header;
-  if (envelope.entries.empty() || !wire::Parse(envelope.context.view(), &header) ||
+  if (envelope.payload.empty() || !wire::Parse(envelope.extension.view(), &header) ||
       header.content_case() != EnvelopeHeader::CONTENT_NOT_SET ||
       MemberId(header.origin()) != envelope.from) {
     return std::nullopt;
   }
-  StatusOr<raft::Message> message = raft::DecodeMessage(PayloadIn(envelope));
+  StatusOr<raft::Message> message = raft::DecodeMessage(envelope.payload);
   return message.ok() ? std::optional(*std::move(message)) : std::nullopt;
 }
 

@@ -1,7 +1,7 @@
 // The router lies between a member and its network, and bypasses broken links. While a stream to a
 // peer delivers nothing, Raft messages and calls travel in envelopes (envelope.h): on a connection
 // that this member dials, or through a third member. PathSelector (path_selector.h) makes that
-// choice for each peer.
+// choice for each peer. Its pings also carry the members' reports (member/control/report.h).
 //
 // Invariants  I1 A Raft message is sent on one path only, so the router never duplicates it.
 //             I2 An envelope passes at most one relay.

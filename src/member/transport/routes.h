@@ -40,10 +40,8 @@ inline constexpr Route kDowngradeEnabledRoute{"GET", "/downgrade/enabled"};
 
 // ---- Mainstay's routes
 
-// Lists the features that a member has beyond etcd's (member/context/peer_features.h).
-inline constexpr Route kFeaturesRoute{"GET", "/mainstay/features"};
-// Returns a member's limits and settings (member/server/emergency_compactor.h).
-inline constexpr Route kSpaceRoute{"GET", "/mainstay/space"};
+// Returns the version of a member's quota table. Mainstay 0.3.0 expects that under this path.
+inline constexpr Route kQuotaVersionRoute{"GET", "/mainstay/features"};
 // Returns a member's lineage claim (member/repair/lineage_guard.h).
 inline constexpr Route kLineageRoute{"GET", "/mainstay/history"};
 // Returns the hashes of a member's recent state (member/apply/state_hash.h).

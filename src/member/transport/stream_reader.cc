@@ -45,8 +45,9 @@ struct StreamReader::Request : net::ResponseSink {
   std::chrono::nanoseconds silence_max;
   std::chrono::nanoseconds silence{};
   bool sent = false;
-  int status = 0;                          // HTTP status of the response, or 0 before it arrives.
-  std::string refusal;                     // The body of an error response.
+  bool from_etcd = false;  // True if the stream is open without Mainstay's extension.
+  int status = 0;          // HTTP status of the response, or 0 before it arrives.
+  std::string refusal;     // The body of an error response.
   std::unique_ptr<StreamDecoder> decoder;  // Null until the stream is open.
   std::unique_ptr<net::Exchange> exchange;
 };
@@ -88,7 +89,7 @@ void StreamReader::Dial() {
   request.headers = context_.HeadersFor(remote_);
   request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
   request.headers.emplace_back(kCompressionHeader, kZstd);
-  request.headers.emplace_back(kEnvelopesHeader, "1");
+  request.headers.emplace_back(kExtensionHeader, "1");
   current_->exchange = context_.streams.Start(current_->url, std::move(request), *current_);
 }
 
@@ -158,6 +159,10 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   if (AgreesToCompress(headers)) {
     request.decoder = context_.compressor.Wrap(std::move(request.decoder));
   }
+  request.from_etcd = headers.Get(kExtensionHeader).empty();
+  if (request.from_etcd) {
+    context_.host.OnEtcdStream(remote_);
+  }
   up_since_ = context_.loop.now();
   logged_.clear();
   refusals_.Reset();
@@ -169,6 +174,9 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
   if (request.decoder == nullptr) {
     request.refusal.append(bytes.substr(0, kRefusalBytesMax - request.refusal.size()));
     return;
+  }
+  if (request.from_etcd) {
+    context_.host.OnEtcdStream(remote_);  // A late ping of its predecessor may have hidden that.
   }
   // Return to a stream that has recovered, unless the peer may already be writing to its successor.
   if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {

@@ -20,7 +20,8 @@ constexpr int kIdleIntervalsWithPings = 4;
 }  // namespace
 
 size_t CostOf(const raft::Message& message) {
-  size_t bytes = sizeof message + message.context.size();
+  size_t bytes =
+      sizeof message + message.context.size() + message.extension.size() + message.payload.size();
   for (const raft::Entry& entry : message.entries) {
     bytes += entry.cost_bytes();
   }
@@ -72,7 +73,7 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
     // The peer keeps reading the old stream for a while, so let TCP deliver what it has accepted.
     stream_->unsent_bytes() == 0 ? stream_->End() : stream_->Reset(net::kHttp2Cancel);
   }
-  takes_envelopes_ = !stream.head().headers.Get(kEnvelopesHeader).empty();
+  takes_envelopes_ = !stream.head().headers.Get(kExtensionHeader).empty();
   if (!takes_envelopes_) {
     // The previous reader may have been another program.
     std::erase_if(queue_, [this](const raft::Message& message) {
@@ -91,7 +92,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   net::FieldList fields{{"X-Server-Version", context_.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
                         {kLineageHeader, claim},
-                        {kHeartbeatHeader, beat}};
+                        {kHeartbeatHeader, beat},
+                        {kExtensionHeader, "1"}};
   encoder_ = NewStreamEncoder(type_);
   if (AgreesToCompress(stream.head().headers)) {
     fields.emplace_back(kCompressionHeader, kZstd);

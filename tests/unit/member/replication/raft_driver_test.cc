@@ -50,7 +50,7 @@ class ConnectedPeers : public testing::SilentPeers {
 class RaftDriverTest : public ContextFixture<ConnectedPeers>, public ReplicationHost {
  protected:
   void OnSnapshotNeeded(MemberId peer) override {
-    driver_->Report({PeerReport::Kind::kSnapshotFailed, peer});
+    driver_->Notify({PeerEvent::Kind::kSnapshotFailed, peer});
   }
   Status OnConflict(raft::Conflict) override { return DataLoss("conflict"); }
   void OnHandedOver(Term) override {}

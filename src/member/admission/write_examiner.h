@@ -1,8 +1,7 @@
 // WriteExaminer does the part of the space rules whose cost depends on the request. It summarizes a
 // client's write as a SpaceClaim, and checks the prefix quotas and the budgets for leases and users.
 //
-// Role        Proposer calls it before a write is queued for the raft thread. The RPC layer has
-//             checked the client's permission by then.
+// Role        It is one of the checks in admission.h.
 // Threads     All methods are thread-safe, and never read the disk.
 // Sources     docs/operations/space-rules.md.
 #pragma once
@@ -13,9 +12,9 @@
 #include <string_view>
 
 #include "base/common/metrics.h"
+#include "member/admission/quota_checker.h"
 #include "member/request/request_kinds.h"
 #include "member/request/space_claim.h"
-#include "member/space/quota_checker.h"
 #include "member/space/space_state.h"
 #include "store/auth/store.h"
 

@@ -1,4 +1,4 @@
-#include "member/replication/write_scheduler.h"
+#include "member/admission/write_scheduler.h"
 
 #include <algorithm>
 #include <utility>
@@ -37,11 +37,15 @@ size_t SizeWithWork(const PendingProposal& write) {
 
 }  // namespace
 
-WriteScheduler::WriteScheduler(DriverContext& context,
+WriteScheduler::WriteScheduler(const Options& options,
+                               const SharedState& shared,
+                               ReplyBatch& replies,
                                MetricRegistry& metrics,
                                SpaceGate* gate,
                                std::vector<PendingProposal>& ready)
-    : c_(context),
+    : options_(options),
+      shared_(shared),
+      replies_(replies),
       gate_(gate),
       ready_(ready),
       delayed_total_(
@@ -59,14 +63,14 @@ WriteScheduler::WriteScheduler(DriverContext& context,
           "Current limit on the writes that this member has proposed and not applied yet.")),
       backlog_bytes_gauge_(metrics.AddGauge("mainstay_write_queue_bytes",
                                             "Size of the writes that wait for their turn.")),
-      window_(std::min(static_cast<int64_t>(c_.options.budgets.write_window_bytes),
-                       c_.options.manages_space() ? c_.options.quota_bytes() / kQuotaToWindowRatio
-                                                  : WriteWindow::kCostMax)) {}
+      window_(std::min(static_cast<int64_t>(options_.budgets.write_window_bytes),
+                       options_.manages_space() ? options_.quota_bytes() / kQuotaToWindowRatio
+                                                : WriteWindow::kCostMax)) {}
 
 bool WriteScheduler::HasSpace(MonoTime now) {
   // The applier can also lag because of other members' writes, which the window does not count.
   return window_.HasSpace(now) &&
-         c_.core.commit_index().value() <= c_.shared.applied_index.load() + kApplyLagMax;
+         shared_.commit_index.load() <= shared_.applied_index.load() + kApplyLagMax;
 }
 
 bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
@@ -132,7 +136,7 @@ SpaceGate::Verdict WriteScheduler::AskAfterWait(const PendingProposal& write, Mo
 }
 
 SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime now) {
-  if (c_.shared.store_used_bytes.load(std::memory_order_relaxed) > write.store_bytes_max) {
+  if (shared_.store_used_bytes.load(std::memory_order_relaxed) > write.store_bytes_max) {
     return {.action = GateAction::kRefuse,
             .error = Error::kTooManyRequests,
             .detail = "the store has grown while this expensive transaction waited; send it again"};
@@ -216,19 +220,19 @@ void WriteScheduler::OnWindowMoved() {
 void WriteScheduler::Tick(MonoTime now) {
   OnWindowMoved();
   if (gate_ != nullptr) {
-    gate_->Tick(now);
+    gate_->ReleaseReserve();
   }
   WarnOfOverload(now);
   // Refuse a write while it would still have two election timeouts to commit. A write that was
   // proposed later than that could time out, and its client would not know the outcome.
-  FailOlderThan(now - c_.options.request_timeout() + 2 * c_.options.election_timeout,
-                c_.shared.leadership.has_leader() ? Error::kTooManyRequests : Error::kNoLeader);
+  FailOlderThan(now - options_.request_timeout() + 2 * options_.election_timeout,
+                shared_.leadership.has_leader() ? Error::kTooManyRequests : Error::kNoLeader);
   window_bytes_.Set(static_cast<double>(window_.limit()));
   backlog_bytes_gauge_.Set(static_cast<double>(backlog_bytes_));
 }
 
 void WriteScheduler::WarnOfOverload(MonoTime now) {
-  if (waiting_.empty() || now < warnings_.window_end() || !c_.shared.leadership.has_leader()) {
+  if (waiting_.empty() || now < warnings_.window_end() || !shared_.leadership.has_leader()) {
     return;
   }
   const PendingProposal& busiest = waiting_.OldestOfBusiest();
@@ -269,7 +273,7 @@ void WriteScheduler::FailOlderThan(MonoTime time, Error error) {
 
 void WriteScheduler::Fail(PendingProposal& write, Reply reply) {
   overload_refusals_.Add(reply.error == Error::kTooManyRequests ? 1 : 0);
-  c_.replies.Add(write.waiter.responder, std::move(reply));
+  replies_.Add(write.waiter.responder, std::move(reply));
 }
 
 }  // namespace mainstay::member

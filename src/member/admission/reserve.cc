@@ -1,4 +1,4 @@
-#include "member/space/reserve.h"
+#include "member/admission/reserve.h"
 
 #include <algorithm>
 #include <utility>
@@ -6,7 +6,7 @@
 #include "absl/hash/hash.h"
 
 #include "base/common/fault_injection.h"
-#include "member/space/key_levels.h"
+#include "member/admission/key_levels.h"
 
 namespace mainstay::member {
 namespace {

@@ -1,4 +1,4 @@
-#include "member/space/write_examiner.h"
+#include "member/admission/write_examiner.h"
 
 #include <algorithm>
 #include <memory>
@@ -93,8 +93,8 @@ Admission WriteExaminer::Examine(RequestKind kind,
                                  std::string_view user,
                                  MonoTime now,
                                  SpaceClaim* claim) {
-  if (space_.disk().short_of_space()) {
-    const int64_t all_bytes = space_.disk().tombstone_bytes.load();
+  if (const DiskPlan disk = space_.disk().plan.Get(); disk.short_of_space()) {
+    const int64_t all_bytes = disk.tombstone_bytes;
     if (mvcc::DeleteRangeRequest range;
         kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
       claim->tombstone_bytes = TombstoneBytes(store_.View(), range, all_bytes);

@@ -1,4 +1,4 @@
-#include "member/space/quota_checker.h"
+#include "member/admission/quota_checker.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,5 +1,5 @@
 // Tests how WriteWindow adapts to a modeled pipeline, and the order of FairQueue.
-#include "member/replication/write_window.h"
+#include "member/admission/write_window.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <deque>
 #include <string>
 
-#include "member/replication/fair_queue.h"
+#include "member/admission/fair_queue.h"
 
 namespace mainstay::member {
 namespace {

@@ -1,9 +1,9 @@
-#include "member/space/space_gate.h"
+#include "member/admission/space_gate.h"
 
 #include <algorithm>
 
 #include "base/common/log.h"
-#include "member/space/key_levels.h"
+#include "member/admission/key_levels.h"
 #include "member/space/prefix_usage.h"
 
 namespace mainstay::member {
@@ -24,10 +24,6 @@ constexpr std::array<int64_t, kVitalKinds> kReserveSixteenths = {7, 1, 2, 3, 3};
 constexpr int kUncertainQueue = -1;
 // The queues of the writes that wait for disk space.
 constexpr int kSmallWriteQueue = 256, kLargeWriteQueue = 257, kPutQueue = 258;
-// The queue of the puts that wait for new disk reports from the other members.
-constexpr int kReportQueue = 259;
-// After this wait, the old reports decide. A stalled emergency compaction can delay the next poll.
-constexpr std::chrono::seconds kReportWaitMax{3};
 
 // Returns true if even a put to a quiet directory may have to wait for its margin.
 bool IsAtTheBrim(const Fill& fill) {
@@ -59,7 +55,7 @@ SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
   // Large requests that store nothing must leave the last space to the small ones.
   const bool small = cost <= unit / 16;
   if ((claim.bytes == 0 || claim.vital) &&
-      !FitsDisk(cost, disk_.budget.load() - (small ? unit + unit / 4 : 2 * unit))) {
+      !FitsDisk(cost, disk_.plan.Get().budget - (small ? unit + unit / 4 : 2 * unit))) {
     disk_.needs_ballast.store(true);
     return {.action = Action::kWait, .queue = small ? kSmallWriteQueue : kLargeWriteQueue};
   }
@@ -77,36 +73,32 @@ SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
 
 bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
   // The writes in flight may or may not be in the log yet, and other members have some too.
-  if (cost + std::max(disk_.logged.load(), disk_.applied.load() + 2 * disk_cost_in_flight_) <=
-      budget) {
+  const int64_t charged =
+      std::max(disk_.logged.load(), disk_.applied.load() + 2 * disk_cost_in_flight_);
+  if (charged + disk_.expanded.load() + cost <= budget) {
     return true;
   }
-  disk_.wanted.store(std::max(disk_.wanted.load(), cost));
+  disk_.Want(cost);
   return false;
 }
 
-SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost, MonoTime now) {
-  const bool fits = FitsDisk(cost, disk_.put_budget.load());
-  if (!fits && cost > disk_.put_cost_max.load()) {
+SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
+  const DiskPlan plan = disk_.plan.Get();
+  const DiskVerdict disks = disk_.verdict.Get();
+  const bool fits = FitsDisk(cost, plan.put_budget);
+  if (!fits && cost > plan.put_cost_max) {
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail = "the disk is full; free some space or enlarge the disk"};
   }
-  if (cost > disk_.quorum_put_cost_max.load()) {
-    disk_.needs_reports.store(true);
-    if (!trusts_reports_) {
-      // A compaction or an operator may have freed space since the last reports.
-      awaits_reports_since_ = awaits_reports_since_.value_or(now);
-      return {.action = Action::kWait, .queue = kReportQueue};
-    }
+  if (cost > disks.quorum_put_cost_max) {
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail = "the disks of other members are full; free some space or enlarge them"};
   }
   // A stall can mean that the others have no space. Deletes would queue behind any further puts.
-  return fits && !disk_.commit_stalled.load()
-             ? Verdict()
-             : Verdict{.action = Action::kWait, .queue = kPutQueue};
+  return fits && !disks.commit_stalled ? Verdict()
+                                       : Verdict{.action = Action::kWait, .queue = kPutQueue};
 }
 
 SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now) {
@@ -115,7 +107,7 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_co
   const bool renews =
       claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
   if (verdict.action == Action::kPass && !renews) {
-    verdict = DecideByDisks(disk_cost, now);
+    verdict = DecideByDisks(disk_cost);
   }
   // Other vital writes obey their margins at first. A flood of them would use up those of others.
   const bool may_use_reserve =
@@ -150,8 +142,8 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                : Verdict{.action = Action::kWait, .queue = kUncertainQueue};
   }
   // A member that is behind the others with a compaction only seems to be full.
-  if (fill.full() &&
-      !(store_.published_compacting() && fill.HistoryMatters(store_.View().UsageOfPrefix("")))) {
+  if (fill.full() && !(store_.published_compacting() &&
+                       fill.HistoryMatters(store_.View().UsageOfPrefix("").history_bytes))) {
     return {.action = Action::kRefuse, .error = Error::kNoSpace};
   }
   const int64_t queue = std::min(margin / (fill.limit / (4 * kWaitQueues) + 1), kWaitQueues - 1);
@@ -161,7 +153,7 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
 int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime now) {
   const mvcc::ReadView view = store_.View();
   const mvcc::Usage total = view.UsageOfPrefix("");
-  if (!fill.HistoryMatters(total) || !space_.MayCompactAt(view.revision())) {
+  if (!fill.HistoryMatters(total.history_bytes) || !space_.MayCompactAt(view.revision())) {
     return 0;
   }
   const auto share = [&fill](const mvcc::Usage& usage) {
@@ -209,16 +201,6 @@ int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
   const int64_t live = view.UsageOfPrefix("").live_bytes;
   live_bytes_min_ = std::min(live_bytes_min_.value_or(live), live);
   return live - *live_bytes_min_;
-}
-
-void SpaceGate::Tick(MonoTime now) {
-  trusts_reports_ =
-      awaits_reports_since_ && (disk_.reports_requested.load() >= *awaits_reports_since_ ||
-                                now - *awaits_reports_since_ >= kReportWaitMax);
-  if (trusts_reports_) {
-    awaits_reports_since_.reset();
-  }
-  ReleaseReserve();
 }
 
 void SpaceGate::ReleaseReserve() {

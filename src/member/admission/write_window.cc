@@ -1,4 +1,4 @@
-#include "member/replication/write_window.h"
+#include "member/admission/write_window.h"
 
 #include <algorithm>
 #include <cmath>

@@ -20,17 +20,21 @@
 
 #include "base/common/log_limit.h"
 #include "base/common/metrics.h"
-#include "member/replication/driver_context.h"
-#include "member/replication/fair_queue.h"
-#include "member/replication/write_window.h"
-#include "member/space/space_gate.h"
+#include "member/admission/fair_queue.h"
+#include "member/admission/space_gate.h"
+#include "member/admission/write_window.h"
+#include "member/state/options.h"
+#include "member/state/shared_state.h"
 
 namespace mainstay::member {
 
 class WriteScheduler {
  public:
-  // Writes that may be proposed are appended to `ready`. If `gate` is null, space is not checked.
-  WriteScheduler(DriverContext& context,
+  // Writes that may be proposed are appended to `ready`, and refusals to `replies`. If `gate` is
+  // null, space is not checked.
+  WriteScheduler(const Options& options,
+                 const SharedState& shared,
+                 ReplyBatch& replies,
                  MetricRegistry& metrics,
                  SpaceGate* gate,
                  std::vector<PendingProposal>& ready);
@@ -79,7 +83,9 @@ class WriteScheduler {
   void WarnOfOverload(MonoTime now);
   void OnWindowMoved();
 
-  DriverContext& c_;
+  const Options& options_;
+  const SharedState& shared_;
+  ReplyBatch& replies_;
   SpaceGate* const gate_;
   std::vector<PendingProposal>& ready_;
   Counter& delayed_total_;

@@ -6,7 +6,7 @@
 //     waits otherwise. The margin grows with the history at each level of its key (key_levels.h). So
 //     a flood waits for the compaction, and its neighbors write into the flood's margin.
 //   - A write waits while the disk has no space for it until old WAL entries or garbage are freed.
-//   - A put that does not fit the other members' disks waits for new reports before it is refused.
+//   - A put is refused if it does not fit the disks of a quorum, according to the members' reports.
 //
 // Role        WriteScheduler calls Decide() for each write. A write that passes is an ordinary Raft
 //             entry, which every member applies in the same way, whatever its flags or its version.
@@ -30,8 +30,8 @@
 #include "base/common/log_limit.h"
 #include "base/common/metrics.h"
 #include "base/env/clock.h"
+#include "member/admission/reserve.h"
 #include "member/request/space_claim.h"
-#include "member/space/reserve.h"
 #include "member/space/space_state.h"
 
 namespace mainstay::member {
@@ -47,7 +47,7 @@ class SpaceGate {
   struct Verdict {
     enum class Action : uint8_t { kPass, kWait, kRefuse };
     Action action = Action::kPass;
-    // For kWait, the queue in which to wait, from -1 to 259. The writes in one queue need about the
+    // For kWait, the queue in which to wait, from -1 to 258. The writes in one queue need about the
     // same free space, so only the first of them needs to be tried again.
     int queue = 0;
     Error error = Error::kOk;  // For kRefuse.
@@ -59,9 +59,9 @@ class SpaceGate {
   Verdict Decide(const SpaceClaim& claim, size_t entry_bytes, uint64_t sequence, MonoTime now);
   // Reports that the writes up to `sequence` have been applied or lost.
   void OnFinished(uint64_t sequence);
-  // Notices freed space and new disk reports. Call this method regularly, and then try the waiting
-  // writes again.
-  void Tick(MonoTime now);
+  // Gives back the reserve that compactions and deletes have freed. Call this method regularly, and
+  // then try the waiting writes again.
+  void ReleaseReserve();
 
  private:
   struct InFlight {
@@ -74,7 +74,7 @@ class SpaceGate {
   // Returns true if a write with `cost` stays within `budget`. Otherwise asks for more disk space.
   bool FitsDisk(int64_t cost, int64_t budget);
   // Decides whether this member and a quorum have the disk space for a put with `cost`.
-  Verdict DecideByDisks(int64_t cost, MonoTime now);
+  Verdict DecideByDisks(int64_t cost);
   Verdict DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now);
   Verdict DecideOrdinary(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns the free space that a write must leave to others, and asks for a compaction if that
@@ -82,8 +82,6 @@ class SpaceGate {
   int64_t MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns true, and charges the write, if the reserve has room for it.
   bool TakeReserve(const SpaceClaim& claim);
-  // Gives back the reserve that compactions and deletes have freed.
-  void ReleaseReserve();
   // Updates `live_bytes_min_`, and returns how far the live data is above it.
   int64_t LiveGrowth(const mvcc::ReadView& view);
 
@@ -100,10 +98,6 @@ class SpaceGate {
   std::array<ReservePart, kVitalKinds> reserve_;
   // The lowest live size of the store since the reserve came into use, or nullopt if it is unused.
   std::optional<int64_t> live_bytes_min_;
-  // The time since which puts have waited for new disk reports, or nullopt if no put waits.
-  std::optional<MonoTime> awaits_reports_since_;
-  // True from the Tick() that ends that wait until the next Tick().
-  bool trusts_reports_ = false;
   LogLimit warnings_{std::chrono::seconds(10)};
 };
 

@@ -44,6 +44,7 @@ struct Admission {
   std::string detail = {};  // An optional explanation of the error for the operator.
   // The write counts as unfinished until this object is destroyed, which any thread may do.
   std::shared_ptr<const void> hold = {};
+  bool raises_alarm = false;  // True if the caller must raise the NOSPACE alarm, as etcd does.
 };
 
 class QuotaChecker {

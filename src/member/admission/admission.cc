@@ -1,0 +1,74 @@
+#include "member/admission/admission.h"
+
+#include "base/common/coding.h"
+#include "base/common/utf8.h"
+#include "member/request/entry_codec.h"
+#include "member/request/etcd_limits.h"
+#include "member/request/quota.h"
+
+namespace mainstay::member {
+namespace {
+
+// Returns the client's request inside the Raft entry of `write`.
+std::string_view RequestOf(const PendingProposal& write) {
+  for (WireReader reader(write.data.view()); reader.Next();) {
+    if (reader.field() == write.waiter.kind) {
+      return reader.bytes();
+    }
+  }
+  return {};
+}
+
+}  // namespace
+
+Admission AdmissionChecks::Admit(const Proposal& proposal, PendingProposal& write) {
+  if (const Error error = CheckServing(); error != Error::kOk) {
+    return {.error = error};
+  }
+  if (ExceedsEtcdQuota(proposal.kind, proposal.request.view())) {
+    return {.error = Error::kNoSpace, .raises_alarm = true};
+  }
+  if (const Error error = CheckEntry(proposal, write.waiter.id); error != Error::kOk) {
+    return {.error = error};
+  }
+  return examiner_.Examine(proposal.kind, RequestOf(write), proposal.info.username,
+                           write.waiter.started, &write.claim);
+}
+
+Error AdmissionChecks::CheckServing() const {
+  if (!shared_.accepting.load(std::memory_order_acquire)) {
+    return Error::kStopped;
+  }
+  return shared_.repair.store_ok() ? Error::kOk : Error::kStoreFault;
+}
+
+bool AdmissionChecks::ExceedsEtcdQuota(RequestKind kind, std::string_view request) const {
+  return space_.quota_raises_alarm() &&
+         RequestOverQuota(options_.quota_bytes(), shared_.store_used_bytes.load(),
+                          static_cast<uint32_t>(kind), request);
+}
+
+Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
+  // Reject a user name that is not valid UTF-8. No such user can exist. The name must also stay out
+  // of the Raft log, because an etcd member would crash when applying the entry.
+  if (!ValidUtf8(proposal.info.username)) {
+    return Error::kPermissionDenied;
+  }
+  if (const Error error = CheckEtcdLimits(proposal.kind, proposal.request.view());
+      error != Error::kOk) {
+    return error;
+  }
+  // --max-request-bytes does not count Mainstay's extra header fields, so that it admits the same
+  // requests as in etcd. The quota table is exempt, because it has limits of its own.
+  EntryHeader header;
+  header.id = id;
+  header.username = proposal.info.username;
+  header.auth_revision = proposal.info.auth_revision;
+  const size_t size =
+      EncodedEntrySize(header, static_cast<uint32_t>(proposal.kind), proposal.request.view());
+  return size > options_.max_request_bytes && proposal.kind != kQuotaRequestKind
+             ? Error::kRequestTooLarge
+             : Error::kOk;
+}
+
+}  // namespace mainstay::member

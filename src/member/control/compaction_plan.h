@@ -1,0 +1,94 @@
+// These functions decide whether a member may delete history because its store is almost full, and
+// how much. EmergencyCompactor (member/server/emergency_compactor.h) carries that out.
+//
+// Invariants  I1 A compaction needs the demand of a permitted write, so an idle store keeps its
+//                history.
+//             I2 A compaction must let writes continue.
+//             I3 It keeps the longest emergency retention of any member, and any member's settings
+//                can forbid it. A member whose limit is lower than the majority's never compacts.
+// Sources     docs/operations/space-rules.md, and decision D147.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+
+#include "base/common/status.h"
+#include "base/common/time_types.h"
+#include "member/control/fill.h"
+
+namespace mainstay::member {
+
+// What the recent writes of this member's clients need from an emergency compaction.
+struct SpaceDemand {
+  int64_t free_bytes = 0;    // The free space that ordinary writes need, or 0.
+  int64_t revision = 0;      // The revision whose compaction refills the reserve, or 0.
+  int64_t revision_min = 0;  // The lowest revision that refills some of it.
+  bool operator==(const SpaceDemand&) const = default;
+};
+
+struct CompactionReadings {
+  struct Member {
+    std::string name;
+    bool voter = true;
+    LatestReport latest{};
+  };
+  MonoTime time{0};
+  std::string own_name{};
+  bool explicitly_allowed = false;  // The operator has set --emergency-compaction on this member.
+  std::vector<Member> members{};    // All members, including this one.
+  int64_t quorum_disk_limit = kNoLimit;  // See DiskVerdict.
+  Fill fill{};
+  int64_t revision = 0;  // The store's revision.
+};
+
+// The settings of all members for emergency compactions, taken together.
+struct CompactionPolicy {
+  Span retention{0};
+  std::string objection{};  // Why this member must not compact, or empty if it may.
+  // True if the member has started with an almost full store, and does not know yet which history is
+  // older than the retention.
+  bool starting = true;
+  // The newest revision that is older than the retention, or 0 if none is known.
+  int64_t revision_max = 0;
+};
+
+struct RevisionSample {
+  MonoTime time;
+  int64_t revision;
+  bool almost_full;
+};
+// Returns the current policy. `samples` is the store's revision during the retention period, oldest
+// first, which this function maintains. Call it about once per second.
+CompactionPolicy DecideCompactionPolicy(std::deque<RevisionSample>& samples,
+                                        const CompactionReadings& readings);
+
+// The store at the moment of a decision.
+struct CompactionInput {
+  SpaceDemand demand{};
+  Fill fill{};
+  int64_t history_bytes = 0;
+  int64_t revision_max = 0;      // From the CompactionPolicy.
+  int64_t compact_revision = 0;  // The revision of the last compaction.
+  // The limit that a running garbage collection may raise, or kNoLimit.
+  int64_t rising_limit = kNoLimit;
+};
+// The compaction of `revision` frees `bytes`.
+struct Compaction {
+  int64_t revision = 0, bytes = 0;
+};
+// Returns the lowest revision up to `revision_max` whose compaction frees `bytes`, or else the one
+// that frees the most.
+using FindCompaction = absl::FunctionRef<StatusOr<Compaction>(int64_t bytes, int64_t revision_max)>;
+
+struct CompactionPlan {
+  int64_t revision = 0;           // The revision to compact, or 0 if no compaction helps.
+  bool frees_too_little = false;  // Even compacting `revision_max` does not help ordinary writes.
+};
+// Returns what to compact. The only errors are those of `find`.
+StatusOr<CompactionPlan> PlanCompaction(const CompactionInput& input, FindCompaction find);
+
+}  // namespace mainstay::member

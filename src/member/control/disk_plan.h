@@ -1,0 +1,142 @@
+// These functions decide how a member uses the space on its disks. PlanDisk() turns a measurement
+// of the member's own disks into budgets and limits. JudgeDisks() adds what follows from
+// replication and from the other members' reports.
+//
+// The "cost" of an entry is the most disk space that it needs. The "capacity" of a disk is its free
+// space plus the member's own files, so old WAL segments, garbage and temporary files do not change
+// it. A "unit" is Options::disk_unit().
+//
+// Sources     docs/operations/disk-space.md, and decision D148.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+
+#include "member/control/readings.h"
+
+namespace mainstay::member {
+
+// The size of a disk whose free space is unknown. Sums of a few such sizes do not overflow.
+inline constexpr int64_t kUnlimitedDisk = int64_t{1} << 60;
+// The size of the ballast (member/datadir/ballast.h), in units.
+inline constexpr int64_t kBallastUnits = 16;
+// Less garbage than this many units is not worth a collection.
+inline constexpr int64_t kGarbageUnitsMin = 4;
+// A shortage begins when two WAL segments no longer fit. The gap to its end exceeds one segment.
+inline constexpr int64_t kShortageBeginUnits = 128, kShortageEndUnits = 256;
+
+// Returns the cost of `bytes` of entries. The WAL, the value log and RocksDB each get every key.
+constexpr int64_t DiskCostOf(uint64_t bytes) {
+  return 3 * static_cast<int64_t>(bytes);
+}
+
+// The disk space of a member's files, in bytes.
+struct DiskFiles {
+  int64_t store() const { return values + tables + temporary + other; }
+  int64_t values = 0, tables = 0, temporary = 0, other = 0;
+  int64_t wal = 0, ballast = 0, wal_ballast = 0;
+  int wal_segments = 0;
+};
+
+// One measurement of the disks of the store and the WAL. All sizes are in bytes.
+struct DiskReadings {
+  // ---- Settings. See the fields of Options that have the same names.
+  int64_t unit = 0, max_request_bytes = 0, wal_segment_bytes = 0, garbage_bytes_min = 0;
+  bool one_disk = true;  // True if the WAL and the store share their space.
+
+  MonoTime time{0};
+  // ---- See the fields of DiskState that have the same names.
+  int64_t applied = 0, expanded = 0, wanted = 0, apply_wanted = 0;
+  bool collecting = false, collection_failed = false;
+
+  // ---- The disks
+  int64_t free = 0, wal_free = 0;
+  bool listed = true;  // False if the files could not be listed. The capacities are then unknown.
+  DiskFiles files{};
+  int64_t capacity = 0, wal_capacity = 0;
+
+  // ---- The store
+  int64_t unflushed = 0;
+  int64_t record_bytes = 0;      // The value log with its garbage, before compression.
+  int64_t live_table_bytes = 0;  // RocksDB's current tables.
+  int64_t keys = 0;
+  int64_t version_bytes = 0;     // The logical size of all their versions (see mvcc::Usage).
+  int64_t store_bytes = 0;       // The same, with leases, users and roles.
+  int64_t compactions = 0;       // The number of compactions since startup.
+  bool receiving_store = false;  // True while a snapshot is becoming a second store.
+};
+
+// The decisions that follow from one measurement. The default is for an unlimited disk.
+struct DiskPlan {
+  bool short_of_space() const { return catch_up_bytes_max != kUnlimitedDisk; }
+
+  // ---- Budgets. Each is a value of DiskState::logged plus DiskState::expanded.
+  int64_t budget = kUnlimitedDisk;        // No byte is free.
+  int64_t entry_budget = kUnlimitedDisk;  // Other members' large entries have to wait.
+  int64_t put_budget = kUnlimitedDisk;    // Ordinary puts have to wait.
+  // The value of DiskState::applied at which the next measurement is due.
+  int64_t measure_at = kUnlimitedDisk;
+
+  // ---- Limits
+  // The largest store that fits once old WAL entries and garbage are freed, in logical bytes.
+  int64_t disk_limit = kNoLimit;
+  int64_t current_disk_limit = kUnlimitedDisk;  // The same, but it follows a loss of space at once.
+  int64_t put_cost_max = kUnlimitedDisk;        // The highest cost of a put that fits at that time.
+  int64_t tombstone_bytes = 0;  // The space that is kept free for deleting all keys.
+  bool exhausted = false;       // True if the store has no space to grow.
+  bool limit_may_rise = false;  // True if the requested garbage collection may raise the limit.
+
+  // ---- The WAL
+  int64_t catch_up_bytes_max = kUnlimitedDisk;  // How much may be kept for inactive followers.
+  bool critical = false;     // True if none may be kept even for active followers.
+  bool has_old_wal = false;  // True if it has a segment besides the current one.
+
+  // ---- Actions
+  bool starts_collection = false;
+  bool refills_ballast = false, refills_wal_ballast = false;
+};
+
+// What PlanDisk() remembers of earlier measurements.
+struct DiskHistory {
+  // The highest value of the last one or two periods.
+  struct RecentMax {
+    // Adds `value`, and returns the maximum.
+    int64_t Add(int64_t value, MonoTime now);
+    Span period;
+    MonoTime period_end{0};
+    int64_t current = 0, previous = 0;
+  };
+  // The limit follows a loss of capacity slowly, because a lower limit can cost history.
+  RecentMax lasting_capacity{std::chrono::seconds(15)};
+  // The space of a deleted file is missing from the capacity for a moment.
+  RecentMax capacity{std::chrono::seconds(1)}, wal_capacity{std::chrono::seconds(1)};
+  // The apparent garbage outside the value log that the last collection could not free, and the
+  // number of compactions before that collection.
+  int64_t residue = 0, residue_compactions = 0;
+  bool awaits_collection = false;
+};
+
+// Returns the plan that follows `previous`, and updates `history`.
+DiskPlan PlanDisk(DiskHistory& history, const DiskPlan& previous, const DiskReadings& readings);
+
+// A member that rejects entries or a follower that takes none is waited for this many election
+// timeouts. Freeing space usually takes less.
+inline constexpr int kDiskWaitMax = 3;
+
+// What replication and the other members' reports say about the disks, at one Raft tick.
+struct DiskVerdict {
+  bool full = false;  // This member takes or applies no entries for lack of space.
+  // Many bytes of entries wait for a commit index that does not move. The others may have no space.
+  bool commit_stalled = false;
+  // On a leader that is short of space, the log index of the slowest follower that makes progress.
+  // Without the WAL, that follower would need a snapshot, for which it may have no space.
+  Index followers_index{UINT64_MAX};
+  // The highest `put_cost_max` and `disk_limit` that enough other voters have recently reported to
+  // form a quorum with this member. One small disk therefore limits nobody else.
+  int64_t quorum_put_cost_max = kNoLimit, quorum_disk_limit = kNoLimit;
+};
+
+// Returns the verdict for one tick.
+DiskVerdict JudgeDisks(const Readings& readings);
+
+}  // namespace mainstay::member

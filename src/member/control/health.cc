@@ -1,0 +1,89 @@
+#include "member/control/health.h"
+
+#include <algorithm>
+
+#include "base/common/check.h"
+
+namespace mainstay::member {
+namespace {
+
+// A member counts as hung after a local stall of this many request timeouts. By then, its clients
+// have given up more than once.
+constexpr int kHungRequestTimeouts = 3;
+
+// The following times are in election timeouts.
+// Installing a snapshot may wait this long for other threads.
+constexpr int kInstallGrace = 60;
+// A stall often returns. For this long after one, a short delay is taken as its return.
+constexpr int kWaryFor = 10;
+// Each recurrence of a lasting stall adds kProbationStep of probation, up to kProbationMax. That
+// keeps clients from returning to a member between its stalls.
+constexpr int kProbationStep = 10, kProbationMax = 30;
+constexpr int kStallMemory = 45;  // The stalls are forgotten after this long without one.
+
+Span StallIfAtLeast(Span threshold, Span wait) {
+  return wait >= threshold ? wait : Span(0);
+}
+
+// Counts the lasting stalls, and returns true while they have recurred.
+bool OnProbation(HealthHistory& history, const Readings& r, bool lasting) {
+  if (history.lasting_stall_at < r.time - kStallMemory * r.election_timeout) {
+    history.lasting_stalls = 0;
+  }
+  if (lasting) {
+    const bool continues = history.lasting_stall_at == r.time - r.heartbeat;
+    history.lasting_stalls += continues ? 0 : 1;
+    history.lasting_stall_at = r.time;
+  }
+  const int probation = std::min((history.lasting_stalls - 1) * kProbationStep, kProbationMax);
+  return history.lasting_stall_at > r.time - probation * r.election_timeout;
+}
+
+}  // namespace
+
+HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_links_lossy) {
+  // Slow commits alone must not make every member of a cluster unready.
+  MS_CHECK(r.commit_age < r.lasting_stall);
+  const Span timeout = r.election_timeout;
+  const Span applier = r.applier_idle - (r.installing ? kInstallGrace * timeout : Span(0));
+  // While the log stands still, no write completes. The other delays let some requests through.
+  const Span log = std::max(r.leader_silence, r.commit_still);
+  const Span replication =
+      std::max({log, r.commit_age, r.commit_lag, r.proposals_wait, r.reads_wait});
+
+  HealthVerdict verdict;
+  // The order is that of kStages. Replication gets enough time for an ordinary election.
+  verdict.stalls = {StallIfAtLeast(timeout, r.wal_idle),
+                    StallIfAtLeast(timeout * 3 / 2, replication), StallIfAtLeast(timeout, applier),
+                    StallIfAtLeast(timeout, r.watches_idle)};
+  verdict.hung =
+      std::max({r.wal_idle, applier, r.watches_idle}) >= kHungRequestTimeouts * r.request_timeout;
+  const Span longest = std::ranges::max(verdict.stalls);
+  // Having no leader is normal at startup.
+  if (longest > Span(0) && r.seen_leader) {
+    history.wary_until = r.time + kWaryFor * timeout;
+  }
+  const bool on_probation = OnProbation(history, r, longest >= r.lasting_stall && r.seen_leader);
+  // This delay is too short to count as a stall. It is a warning only shortly after a stall, or
+  // while all links lose packets.
+  const Span short_delay = timeout / 2;
+  const bool stall_is_likely =
+      replication > short_delay && (r.time < history.wary_until || all_links_lossy);
+  // Over lossy links the leader's commit index arrives late too, so the real lag is greater than
+  // the measured one. A member that still hears its leader then treats the stall as a lasting one.
+  const bool lags_on_lossy_links = verdict.stall(Stage::kReplication) > Span(0) &&
+                                   r.leader_silence <= short_delay && all_links_lossy;
+
+  if (std::max({r.wal_idle, applier, log}) >= r.lasting_stall) {
+    verdict.condition = Condition::kBlocked;
+  } else if (longest >= r.lasting_stall || lags_on_lossy_links) {
+    verdict.condition = Condition::kDegraded;
+  } else if (longest > Span(0) || on_probation || stall_is_likely) {
+    verdict.condition = Condition::kSuspect;
+  }
+  // A member that stops serving must be able to name the stage that is stalled.
+  MS_CHECK(verdict.condition < Condition::kDegraded || longest > Span(0));
+  return verdict;
+}
+
+}  // namespace mainstay::member

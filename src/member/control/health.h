@@ -1,0 +1,48 @@
+// JudgeHealth() decides whether this member makes progress, and what that means for its clients.
+//
+// Invariants  I1 No stall needs a new request in order to end.
+// Sources     docs/internals/health.md, and decision D153.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+
+#include "member/control/readings.h"
+
+namespace mainstay::member {
+
+// A part of the member that can stop making progress while the process stays alive. kWatches stands
+// for all reads from the store's disk, on which ranges depend too.
+enum class Stage : uint8_t { kWal, kReplication, kApplier, kWatches };
+inline constexpr std::array kStages = {Stage::kWal, Stage::kReplication, Stage::kApplier,
+                                       Stage::kWatches};
+
+// What the stalls mean for clients, in ascending order of severity.
+enum class Condition : uint8_t {
+  kHealthy,
+  kSuspect,   // A stall has just begun, or stalls keep returning.
+  kDegraded,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
+  kBlocked,   // A stall has lasted for as long, and no write completes before it ends.
+};
+
+struct HealthVerdict {
+  // Returns for how long `stage` has been stalled, or 0 if it makes progress.
+  Span stall(Stage stage) const { return stalls[static_cast<size_t>(stage)]; }
+
+  std::array<Span, kStages.size()> stalls{};
+  Condition condition = Condition::kHealthy;
+  bool hung = false;  // A local stall has lasted so long that the process should be restarted.
+};
+
+// What JudgeHealth() remembers of earlier stalls. The times are values of Readings::time.
+struct HealthHistory {
+  Span wary_until{0};  // Until then, even a short delay makes the member suspect.
+  int lasting_stalls = 0;
+  Span lasting_stall_at = Span::min();  // The last tick of the last lasting stall.
+};
+
+// Returns the verdict for one tick, and updates `history`. `all_links_lossy` is from RateLinks().
+HealthVerdict JudgeHealth(HealthHistory& history, const Readings& readings, bool all_links_lossy);
+
+}  // namespace mainstay::member

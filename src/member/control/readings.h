@@ -1,0 +1,115 @@
+// Readings is what a member measures at each Raft tick. The Sampler (member/replication/sampler.h)
+// fills it. The functions in this directory turn it into decisions, and read nothing else.
+//
+// Durations are counted in ticks unless their comments say otherwise. A pause of the whole process
+// therefore looks neither like a stall nor like a fault of another member.
+//
+// Sources     docs/internals/control.md.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "base/common/time_types.h"
+#include "base/common/types.h"
+#include "member/control/report.h"
+
+namespace mainstay::member {
+
+// What a member knows about the path to one peer. See docs/internals/relay.md.
+struct PathStatus {
+  // The recent round-trip time, or nullopt if it is unknown or the peer is unreachable.
+  std::optional<Span> round_trip{};
+  bool lossy = false;  // Messages on the direct link have repeatedly been late or lost.
+  MemberId via{};      // The member that relays the messages, or 0 for the direct link.
+  // True if the messages are relayed, or if POST requests have replaced a stream for some time.
+  bool bypassed = false;
+  // True if even one message from the peer was late just now. That alone is no fault.
+  bool unsteady = false;
+  bool busy = false;  // The peer's appends are queued on the link, and their bytes keep arriving.
+  bool dependent = false;  // This member has recently relayed the peer's messages or calls.
+};
+
+// What a member knows about another member.
+struct PeerReading {
+  // Returns the fitness that the peer has last reported. Without a report, nothing speaks for it.
+  Fitness fitness() const { return latest.report ? latest.report->fitness : Fitness(); }
+
+  MemberId id{};
+  bool voter = true;
+  MonoTime active_since = kNever;  // See transport::Peers::ActiveSince().
+  PathStatus path{};
+  LatestReport latest{};
+
+  // ---- Only a leader measures these fields.
+  bool recently_active = false;  // The peer has responded to Raft within an election timeout.
+  bool needs_snapshot = false;
+  Index match{};          // The end of the peer's log.
+  Span silence = kNever;  // The time since its last heartbeat response.
+  Span match_still{0};    // For how long `match` has stood still before the end of the log.
+  Span lag{0};            // For how long it has been catching up with one committed entry.
+};
+
+// How long one WAL write of a leader took, by the clock.
+struct WalWrite {
+  Span own_sync{0};
+  Span commit{0};  // The time until the followers had committed it, but at most `own_sync`.
+};
+
+struct Readings {
+  // Returns how many voters are a majority. This member counts as a voter.
+  size_t quorum() const {
+    return static_cast<size_t>(std::ranges::count(peers, true, &PeerReading::voter) + 1) / 2 + 1;
+  }
+
+  // ---- Settings. See the fields and methods of Options that have the same names.
+  Span heartbeat{0}, election_timeout{0}, lasting_stall{0}, request_timeout{0};
+  int64_t disk_unit = 0;
+
+  // ---- Time
+  Span time{0};        // The time since startup.
+  Span tick_delay{0};  // How late this tick is by the clock, which shows a lack of processor time.
+
+  // ---- Raft
+  Term term{};
+  MemberId leader{};
+  bool seen_leader = false;  // A leader has been known at some time since startup.
+  Span led_for{0};           // For how long this member has been the leader, or 0 if it is not.
+  MemberId transferee{};     // The target of the running leadership transfer, or 0.
+  bool under_repair = false;
+  Index commit{};
+
+  // ---- Replication
+  Span leader_silence{0};  // For how long this member has heard no leader.
+  Span commit_still{0};    // For how long the commit index has stood still before a known entry.
+  // For how long the oldest uncommitted entry has been known. It stays below `lasting_stall`.
+  Span commit_age{0};
+  // For how long `commit` has been behind the leader's. It is 0 or at least `lasting_stall`.
+  Span commit_lag{0};
+  // For how long writes have waited to reach the leader, and reads have waited for a read index,
+  // without any of them getting through.
+  Span proposals_wait{0}, reads_wait{0};
+
+  // ---- The speed of the disk
+  // For how long each stage has had work without using processor time (base/env/activity.h).
+  Span wal_idle{0}, applier_idle{0}, watches_idle{0};
+  bool installing = false;  // The applier is installing a snapshot.
+  Span sync_wait{0};        // For how long the oldest pending WAL sync has waited.
+  Span apply_wait{0};       // For how long the applied index has stood still before `commit`.
+  std::optional<WalWrite> wal_write{};  // The fastest one that has ended since the last tick.
+
+  // ---- The space on the disk. See DiskPlan and DiskState for the terms.
+  bool disk_exhausted = false;
+  bool disk_short = false;
+  bool apply_waits_for_space = false;
+  std::optional<Span> rejecting_for{};  // Set while the leader's entries do not fit, by the clock.
+  int64_t unapplied_cost = 0;
+  int64_t store_bytes = 0;
+
+  std::vector<PeerReading> peers{};  // All other members.
+};
+
+}  // namespace mainstay::member

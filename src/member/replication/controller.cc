@@ -1,0 +1,104 @@
+#include "member/replication/controller.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/common/log.h"
+#include "member/replication/message_extension.h"
+#include "member/space/space_state.h"
+
+namespace mainstay::member {
+
+Controller::Controller(DriverContext& context, ReplicationHost& host, MetricRegistry& metrics)
+    : c_(context),
+      host_(host),
+      slow_disk_handovers_(metrics.AddCounter(
+          "mainstay_leader_slow_disk_handovers_total",
+          "Times that this member began to hand over leadership because its disk was slow.")) {
+  using enum LeaderChangeCause;
+  constexpr std::pair<LeaderChangeCause, const char*> kLabels[] = {{kDiskStalled, "stalled_disk"},
+                                                                   {kFullDisk, "full_disk"},
+                                                                   {kApplyStalled, "stalled_apply"},
+                                                                   {kCannotCommit, "cannot_commit"},
+                                                                   {kSlowDisk, "slow_disk"},
+                                                                   {kLossy, "lossy"},
+                                                                   {kDistant, "distant"},
+                                                                   {kRelayed, "relayed"}};
+  for (const auto& [cause, label] : kLabels) {
+    handovers_[cause] = &metrics.AddCounter(
+        "mainstay_leader_handovers_total",
+        "Times that this member began to hand over leadership because another member was fitter.",
+        {{"cause", label}});
+  }
+}
+
+std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime now) {
+  const Readings& readings = sampler_.Sample(progress, now);
+  const LinkRating links = RateLinks(fitness_history_, readings);
+  const HealthVerdict health = JudgeHealth(health_history_, readings, links.all_lossy);
+  const Fitness fitness = RateFitness(fitness_history_, readings, health, links);
+  const Placement placement = PlaceLeader(state_, readings, health, links, fitness);
+
+  c_.shared.disk.verdict.Set(JudgeDisks(readings));
+  host_.OnHealth(health);
+  c_.peers.Tick({state_.fitness, OwnSpaceLimits(c_.options, c_.shared.disk)});
+  for (const PeerReading& peer : readings.peers) {
+    c_.core.ReportRelayed(peer.id, peer.path.via != raft::kNoMember);
+  }
+  c_.core.SetCampaignDelay(static_cast<int>(placement.campaign_delay / readings.heartbeat));
+  if (placement.repeats_abdication && abdication_.term == c_.core.term()) {
+    c_.peers.Send({abdication_});
+  }
+  if (placement.cuts_transfer_short) {
+    c_.core.Abdicate(readings.transferee);
+  }
+  if (placement.handover) {
+    Announce(*placement.handover, readings);
+  }
+  return placement.handover;
+}
+
+void Controller::Announce(const Handover& handover, const Readings& readings) {
+  handovers_.at(handover.cause)->Add();
+  if (handover.cause == LeaderChangeCause::kSlowDisk && readings.wal_write) {
+    slow_disk_handovers_.Add();
+    MS_LOG(kWarn, "this member's disk is much slower than the others; check the disk of the WAL")
+        .Duration("wal-sync-took", readings.wal_write->own_sync)
+        .Duration("followers-took", readings.wal_write->commit);
+  }
+  MS_LOG(kWarn, "handing over leadership to a fitter member; run `mainstayctl doctor`")
+      .Str("reason", Describe(handover.cause))
+      .Hex("transferee-member-id", handover.successor.value());
+}
+
+void Controller::AddCause(raft::Message& timeout_now) {
+  MessageExtension extension;
+  extension.set_handover_cause(
+      static_cast<uint32_t>(std::max(state_.leaving, LeaderChangeCause::kHandedOver)));
+  timeout_now.extension = wire::Serialize(extension);
+  if (c_.core.role() != raft::Role::kLeader) {
+    abdication_ = timeout_now;
+  }
+}
+
+void Controller::OnTimeoutNow(Term term, uint32_t cause) {
+  using enum LeaderChangeCause;
+  // A later version may know more causes.
+  const LeaderChangeCause known =
+      cause <= static_cast<uint32_t>(kLast) ? static_cast<LeaderChangeCause>(cause) : kHandedOver;
+  c_.leader_log.Note(std::max(known, kHandedOver), c_.clock.Now());
+  state_.OnToldToLead(known, term);
+}
+
+void Controller::OnLeaving(LeaderChangeCause cause) {
+  state_.OnLeaving(cause);
+  c_.leader_log.Note(cause, c_.clock.Now());
+}
+
+void Controller::OnSteppedDown() {
+  state_.OnSteppedDown(c_.shared.repair.store_ok() ? LeaderChangeCause::kLostQuorum
+                                                   : LeaderChangeCause::kStoreFaulty);
+  c_.leader_log.Note(state_.leaving, c_.clock.Now());
+}
+
+}  // namespace mainstay::member
