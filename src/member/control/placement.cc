@@ -36,6 +36,11 @@ constexpr int kFaultyFor = 600;
 constexpr int kStallPauseMin = 5, kStallPauseMax = 60, kSpacePause = 10;
 constexpr int kPlacementPauseMin = 60, kPlacementPauseMax = 3600;
 
+bool HoldsUpClients(LeaderChangeCause cause) {
+  return cause == kDiskStalled || cause == kApplyStalled || cause == kCannotCommit ||
+         cause == kLossy;
+}
+
 // ---- Comparisons of members
 
 // Up to two ticks of delay are the noise of the measurement.
@@ -239,7 +244,13 @@ std::optional<Handover> DueHandover(PlacementState& state,
     held_for = rule.handover.successor == MemberId(0) ? Span(0) : held_for + tick;
     if (held_for >= std::max(rule.patience, tick) && !rule.pause->Paused(r.time)) {
       rule.pause->Failed(r.time);
-      return rule.handover;
+      Handover handover = rule.handover;
+      if (HoldsUpClients(handover.cause)) {
+        // A fault is noticed up to an election timeout after it has begun.
+        handover.held_up =
+            timeout + std::max({held_for, wal_stall, ApplyStall(health), r.commit_still});
+      }
+      return handover;
     }
   }
   return std::nullopt;
@@ -296,14 +307,9 @@ void PlacementState::OnLeaving(LeaderChangeCause cause) {
 
 void PlacementState::OnSteppedDown(LeaderChangeCause cause) {
   campaign_late_until = time + kCampaignLateFor * timeout;
-  if (!leaving_urgently()) {
+  if (!HoldsUpClients(leaving)) {
     OnLeaving(cause);
   }
-}
-
-bool PlacementState::leaving_urgently() const {
-  return leaving == kDiskStalled || leaving == kApplyStalled || leaving == kCannotCommit ||
-         leaving == kLossy;
 }
 
 Placement PlaceLeader(PlacementState& state,
@@ -314,7 +320,7 @@ Placement PlaceLeader(PlacementState& state,
   Remember(state, r, fitness);
   const bool has_just_left = r.time < state.campaign_late_until;
   Placement out{.repeats_abdication = has_just_left};
-  if (has_just_left && state.leaving_urgently()) {
+  if (has_just_left && HoldsUpClients(state.leaving)) {
     out.campaign_delay = r.election_timeout;
   } else if (has_just_left || fitness.unfit || HasBetterRival(r, fitness)) {
     out.campaign_delay = r.election_timeout / 2;
@@ -324,7 +330,7 @@ Placement PlaceLeader(PlacementState& state,
   }
   if (r.transferee != MemberId(0)) {
     // The fault that is the cause of the transfer may also keep the transfer from finishing.
-    out.cuts_transfer_short = state.leaving_urgently() && OthersHaveQuorum(r) &&
+    out.cuts_transfer_short = HoldsUpClients(state.leaving) && OthersHaveQuorum(r) &&
                               r.time - state.leaving_since >= r.election_timeout / 2;
     return out;
   }

@@ -19,6 +19,9 @@ struct Handover {
   MemberId successor;
   // If true, the leader steps down at once. A transfer would wait in vain for the successor.
   bool abdicates = false;
+  // For how long the cause may have kept clients from renewing their leases. That time does not
+  // count against the leases.
+  Span held_up{0};
 };
 
 // The decisions of one tick.
@@ -40,10 +43,8 @@ struct PlacementState {
   // Records that this member has begun to give up leadership.
   void OnLeaving(LeaderChangeCause cause);
   // Records that this member has stopped leading although it has seen no higher term. `cause`
-  // applies unless the member was leaving urgently.
+  // applies unless the member was leaving because of a fault that holds up clients.
   void OnSteppedDown(LeaderChangeCause cause);
-  // Returns true if this member is leaving, or has left, because of a fault that holds up clients.
-  bool leaving_urgently() const;
 
   Span timeout;  // The election timeout.
   // Each pause limits how often some of the rules cause a handover.

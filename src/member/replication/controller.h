@@ -32,8 +32,6 @@ class Controller {
   void OnLeaving(LeaderChangeCause cause);
   // Reports that this member has stopped leading although it has seen no higher term.
   void OnSteppedDown();
-  // See PlacementState::leaving_urgently().
-  bool leaving_urgently() const { return state_.leaving_urgently(); }
 
  private:
   void Announce(const Handover& handover, const Readings& readings);

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/common/status.h"
+#include "base/common/time_types.h"
 #include "base/common/types.h"
 #include "member/control/health.h"
 #include "member/datadir/pinned_state.h"
@@ -24,8 +25,9 @@ class ReplicationHost {
   // Reports that some member has lost durable Raft data. Returns the fatal error with which this
   // member stops.
   virtual Status OnConflict(raft::Conflict conflict) = 0;
-  // Reports that this member has transferred the leadership that it had in `term`. Must not block.
-  virtual void OnHandedOver(Term term) = 0;
+  // Reports that this member has handed over the leadership that it had in `term`. A fault may have
+  // held up lease renewals since `fault_began`, unless that is kNever. Must not block.
+  virtual void OnHandedOver(Term term, MonoTime fault_began) = 0;
   // Reports the verdict of a Raft tick. Must not block.
   virtual void OnHealth(const HealthVerdict&) {}
 

@@ -24,11 +24,14 @@ bool LeaderTransfers::Run() {
 }
 
 void LeaderTransfers::Start(const Handover& handover) {
+  const MonoTime now = c_.clock.Now();
+  fault_began_ = handover.held_up > Span(0) ? now - handover.held_up : kNever;
   if (handover.abdicates) {
+    succession_ = {handover.successor, c_.core.term(), now, fault_began_};
     controller_.OnLeaving(handover.cause);
     return c_.core.Abdicate(handover.successor);
   }
-  Transfer transfer{handover.successor, {}, c_.clock.Now() + 2 * c_.options.election_timeout};
+  Transfer transfer{handover.successor, {}, now + 2 * c_.options.election_timeout};
   Begin(transfer, handover.cause);
 }
 
@@ -89,12 +92,12 @@ bool LeaderTransfers::Settle(MonoTime now) {
   return settled > 0;
 }
 
-std::optional<Term> LeaderTransfers::PollHandedOver() {
+std::optional<LeaderTransfers::Succession> LeaderTransfers::PollHandedOver() {
   if (c_.core.role() == raft::Role::kLeader) {
-    if (controller_.leaving_urgently()) {
-      succession_.reset();
-    } else if (c_.core.transferee() != raft::kNoMember) {
-      succession_ = Succession{c_.core.transferee(), c_.shared.leadership.term(), c_.clock.Now()};
+    if (c_.core.transferee() == raft::kNoMember) {
+      fault_began_ = kNever;
+    } else {
+      succession_ = {c_.core.transferee(), c_.core.term(), c_.clock.Now(), fault_began_};
     }
     return std::nullopt;
   }
@@ -104,7 +107,7 @@ std::optional<Term> LeaderTransfers::PollHandedOver() {
   const Succession last = *succession_;
   succession_.reset();
   const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
-  return in_time && c_.core.leader() == last.to ? std::optional(last.term) : std::nullopt;
+  return in_time && c_.core.leader() == last.to ? std::optional(last) : std::nullopt;
 }
 
 void LeaderTransfers::FailAll(Error error) {

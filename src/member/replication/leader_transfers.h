@@ -36,10 +36,16 @@ class LeaderTransfers {
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
   // if there were any.
   bool Settle(MonoTime now);
-  // Returns the term in which this member led, once, if its transferee has just taken over in time.
-  // Covers every transfer, whoever started it, unless a fault may have kept clients from renewing
-  // their leases. Call this method after each round of the Raft core.
-  std::optional<Term> PollHandedOver();
+  // A change of leadership from this member to a chosen successor.
+  struct Succession {
+    MemberId to;
+    Term term;  // The term in which this member led.
+    MonoTime seen_at;
+    MonoTime fault_began;  // Since when a fault may have held up lease renewals, or kNever.
+  };
+  // Returns a succession, once, if the successor has just taken over in time. Covers every transfer,
+  // whoever started it. Call this method after each round of the Raft core.
+  std::optional<Succession> PollHandedOver();
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);
 
@@ -56,13 +62,8 @@ class LeaderTransfers {
   Controller& controller_;
   Inbox<Transfer> inbox_{c_, 64};
   std::vector<Transfer> running_;
-  // The Raft core's latest transfer from this member, until another member leads.
-  struct Succession {
-    MemberId to;
-    Term term;
-    MonoTime seen_at;
-  };
-  std::optional<Succession> succession_;
+  std::optional<Succession> succession_;  // The latest one, until another member leads.
+  MonoTime fault_began_ = kNever;         // That of the running transfer.
 };
 
 }  // namespace mainstay::member

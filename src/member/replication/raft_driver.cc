@@ -156,8 +156,8 @@ bool RaftDriver::RunOnce() {
   snapshots_.EndRound();
   disk_guard_.EndRound();
   read_pacer_.EndRound(now);
-  if (const std::optional<Term> term = transfers_.PollHandedOver()) {
-    host_.OnHandedOver(*term);
+  if (const auto succession = transfers_.PollHandedOver()) {
+    host_.OnHandedOver(succession->term, succession->fault_began);
     any = true;
   }
   if (any) {

@@ -82,8 +82,8 @@ class Components final : public watch::HeaderSource,
   // ---- ReplicationHost
   void OnSnapshotNeeded(MemberId peer) override { snapshot_sender.Request(peer); }
   Status OnConflict(raft::Conflict conflict) override { return log_repair.OnConflict(conflict); }
-  void OnHandedOver(Term term) override {
-    lease_handover.Send(term, [] {});
+  void OnHandedOver(Term term, MonoTime fault_began) override {
+    lease_handover.Send(term, fault_began, [] {});
   }
   void OnHealth(const HealthVerdict& verdict) override { health_monitor.Publish(verdict); }
   PinnedState PinState() override { return applier.Pin(); }

@@ -30,7 +30,7 @@ transport::Call DeadlinesCall(Term term,
 
 }  // namespace
 
-Sequence LeaseHandover::Send(Term term, absl::AnyInvocable<void()> done) {
+Sequence LeaseHandover::Send(Term term, MonoTime fault_began, absl::AnyInvocable<void()> done) {
   if (lessor_.size() == 0) {
     co_return done();
   }
@@ -38,7 +38,8 @@ Sequence LeaseHandover::Send(Term term, absl::AnyInvocable<void()> done) {
   Step step;
   consensus_.ReadBarrier(step.responder());
   Error error = (co_await step).error;
-  const std::vector<lease::TimeLeft> leases = lessor_.FormerDeadlines(term, c_.clock.Now());
+  const std::vector<lease::TimeLeft> leases =
+      lessor_.FormerDeadlines(term, std::min(fault_began, c_.clock.Now()));
   const lease::Time least = stopping_.load() ? 2 * c_.options.election_timeout : lease::Time(0);
   for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
     c_.peers.SendCall(

@@ -1,5 +1,5 @@
-// LeaseHandover passes the deadlines of all leases to the next leader after a leadership transfer.
-// A new leader restarts every TTL, so frequent transfers would otherwise keep abandoned leases
+// LeaseHandover passes the deadlines of all leases to the next leader after a handover.
+// A new leader restarts every TTL, so frequent handovers would otherwise keep abandoned leases
 // alive.
 //
 // Role        The former leader sends the deadlines when it can no longer renew a lease. If they do
@@ -29,9 +29,9 @@ class LeaseHandover {
   // Reports that this member is shutting down. Send() then leaves every lease enough time for its
   // client to connect to another member.
   void OnShutdown() { stopping_.store(true); }
-  // Sends the deadlines that this member had as the leader of `term` to the current leader. Calls
-  // `done` when that has succeeded or failed.
-  Sequence Send(Term term, absl::AnyInvocable<void()> done);
+  // Sends the deadlines that this member had as the leader of `term` to the current leader. The time
+  // since `fault_began` does not count against them. Calls `done` when that has succeeded or failed.
+  Sequence Send(Term term, MonoTime fault_began, absl::AnyInvocable<void()> done);
   // Handles one request of Send(), and passes the response to `done`.
   Sequence Receive(std::string body, absl::AnyInvocable<void(transport::CallResponse)> done);
 

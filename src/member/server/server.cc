@@ -76,7 +76,7 @@ void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
     }
     // Every transfer sends the deadlines in the background, but the shutdown would cut that
     // short.
-    parts_->lease_handover.Send(*led, [done = std::move(done)]() mutable { done(true); });
+    parts_->lease_handover.Send(*led, kNever, [done = std::move(done)]() mutable { done(true); });
   });
 }
 
