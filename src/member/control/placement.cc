@@ -151,6 +151,18 @@ MemberId ForUndeliveredEntries(const Readings& r) {
   });
 }
 
+// Applies if nothing commits while a follower waits for a snapshot that this member cannot deliver.
+// A snapshot takes no detour, and its sender opens the connection.
+MemberId ForUndeliveredSnapshot(const Readings& r) {
+  const bool undelivered = std::ranges::any_of(r.peers, [&r](const PeerReading& peer) {
+    return Responds(r, peer) && peer.needs_snapshot &&
+           (peer.path.via != MemberId(0) || !peer.path.dialed);
+  });
+  return BestOf(r, [&](const PeerReading& peer) {
+    return undelivered && r.commit_still > Span(0) && IsReady(r, peer) && !peer.fitness().relayed;
+  });
+}
+
 // Never applies if all disks are slow, or if the quorum needs this member. The followers would then
 // commit no sooner than this member syncs.
 MemberId ForSlowDisk(PlacementState& state, const Readings& r) {
@@ -231,6 +243,7 @@ std::optional<Handover> DueHandover(PlacementState& state,
       {{kFullDisk, ForFullDisk(r)}, tick, &state.space_pause},
       {{kApplyStalled, for_apply}, 3 * tick, &state.stall_pause},
       {{kCannotCommit, ForUndeliveredEntries(r), true}, timeout / 2, &state.stall_pause},
+      {{kRelayed, ForUndeliveredSnapshot(r)}, timeout, &state.stall_pause},
       {{kSlowDisk, ForSlowDisk(state, r)}, tick, &state.placement_pause},
       {{kLossy, ForLoss(state, r, links, writes_wait), hurries},
        hurries ? tick : 10 * timeout,

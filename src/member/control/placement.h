@@ -34,7 +34,7 @@ struct Placement {
 
 // What placement remembers. The times are values of Readings::time.
 struct PlacementState {
-  static constexpr size_t kRules = 8;
+  static constexpr size_t kRules = 9;
 
   explicit PlacementState(Span election_timeout);
 

@@ -29,7 +29,8 @@ struct PathStatus {
   bool bypassed = false;
   // True if even one message from the peer was late just now. That alone is no fault.
   bool unsteady = false;
-  bool busy = false;  // The peer's appends are queued on the link, and their bytes keep arriving.
+  bool busy = false;    // The peer's appends are queued on the link, and their bytes keep arriving.
+  bool dialed = false;  // A connection that this member has opened to the peer is up.
   bool dependent = false;  // This member has recently relayed the peer's messages or calls.
 };
 

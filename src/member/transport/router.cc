@@ -298,9 +298,12 @@ MonoTime Router::ActiveSince(MemberId id) const {
 }
 
 PathStatus Router::PathTo(MemberId id) const {
+  const bool dialed = p_.network.ActiveSince(id) != kNever;
   MutexLock lock(mu_);
   const auto peer = peers_.find(id);
-  return peer != peers_.end() ? peer->second.paths.status() : PathStatus();
+  PathStatus status = peer != peers_.end() ? peer->second.paths.status() : PathStatus();
+  status.dialed = dialed;
+  return status;
 }
 
 member::LatestReport Router::ReportOf(MemberId id) const {
