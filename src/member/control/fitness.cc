@@ -13,6 +13,8 @@ constexpr int kDelayPeriod = 3;
 // Loss is remembered for long, because a link between two followers carries too few packets to show
 // it all the time.
 constexpr int kLossMemory = 120;
+// A PathStatus reflects a late message for up to this long.
+constexpr int kPathMemory = 6;
 
 }  // namespace
 
@@ -20,6 +22,10 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
   std::erase_if(history.lossy_at, [&r](const auto& link) {
     return r.time - link.second > kLossMemory * r.election_timeout;
   });
+  if (r.congested() || IsSlow(r, r.tick_delay)) {
+    history.ignores_delays_until = r.time + kPathMemory * r.election_timeout;
+  }
+  const bool judges = r.time >= history.ignores_delays_until;
   LinkRating rating;
   // These count voters, including this member. A clean link is also steady, and a steady link is
   // also sound.
@@ -32,25 +38,26 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
     }
     const PathStatus& path = peer.path;
     const bool active = peer.active_since != kNever;
-    if (path.round_trip) {
+    if (judges && path.round_trip) {
       round_trips.push_back(*path.round_trip);
     }
-    if (path.lossy) {
+    if (judges && path.lossy) {
       history.lossy_at[peer.id] = r.time;
       any_lossy = true;
     } else if (active && path.via == MemberId(0)) {
       ++sound;
-      steady += path.unsteady ? 0 : 1;
-      clean += path.unsteady || history.lossy_at.contains(peer.id) ? 0 : 1;
+      const bool unsteady = judges && path.unsteady;
+      steady += unsteady ? 0 : 1;
+      clean += unsteady || history.lossy_at.contains(peer.id) ? 0 : 1;
     }
     without_leader += active && peer.id != r.leader && path.via != r.leader ? 1 : 0;
     rating.relayed |= path.via != MemberId(0);
   }
   const size_t quorum = r.quorum();
   rating.quorum_without_leader = without_leader >= quorum;
-  rating.all_lossy = !r.peers.empty() && std::ranges::all_of(r.peers, [](const PeerReading& peer) {
-    return peer.path.lossy;
-  });
+  rating.all_lossy = any_lossy && std::ranges::all_of(r.peers, [](const PeerReading& peer) {
+                       return peer.path.lossy;
+                     });
   rating.quorum_lossy = any_lossy && sound < quorum;
   rating.quorum_unsteady = (any_lossy || steady < sound) && steady < quorum;
   rating.clean_quorum = clean >= quorum;

@@ -1,5 +1,8 @@
 // These functions rate a member's links, and how well the member could lead.
 //
+// Congestion and a lack of processor time delay messages just as loss or distance do. A member that
+// notices either cannot judge its links. It then takes them to be sound, as etcd always does.
+//
 // Sources     docs/internals/leader-placement.md.
 #pragma once
 
@@ -24,9 +27,15 @@ struct LinkRating {
 // What the ratings remember. The times are values of Readings::time.
 struct FitnessHistory {
   std::map<MemberId, Span> lossy_at;  // When each link last lost packets, if that is recent.
+  Span ignores_delays_until{0};  // Until then, congestion or starvation explains late messages.
   // The longest delays of the current and the previous period.
   Span delay{0}, earlier_delay{0}, period_end{0};
 };
+
+// Returns true if `delay` shows a slow member. Up to two ticks are the noise of the measurement.
+inline bool IsSlow(const Readings& readings, Span delay) {
+  return delay > 2 * readings.heartbeat;
+}
 
 // Rates the links at one tick, and updates `history`.
 LinkRating RateLinks(FitnessHistory& history, const Readings& readings);

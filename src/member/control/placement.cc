@@ -43,11 +43,6 @@ bool HoldsUpClients(LeaderChangeCause cause) {
 
 // ---- Comparisons of members
 
-// Up to two ticks of delay are the noise of the measurement.
-bool IsSlow(const Readings& r, const Fitness& fitness) {
-  return fitness.delay > 2 * r.heartbeat;
-}
-
 // Returns true if `a` is known to be clearly farther from a quorum than `b`. The added tenth of a
 // heartbeat interval covers the jitter of a local network.
 bool IsFarther(const Readings& r, const Fitness& a, const Fitness& b) {
@@ -72,8 +67,8 @@ bool HasBetterRival(const Readings& r, const Fitness& fitness) {
   return std::ranges::any_of(r.peers, [&](const PeerReading& rival) {
     const Fitness its = rival.fitness();
     const bool follows = rival.voter && rival.active_since != kNever && rival.id != r.leader;
-    return follows && !its.unfit && its.clean_quorum && !IsSlow(r, its) &&
-           (!fitness.clean_quorum || IsSlow(r, fitness) || IsFarther(r, fitness, its));
+    return follows && !its.unfit && its.clean_quorum && !IsSlow(r, its.delay) &&
+           (!fitness.clean_quorum || IsSlow(r, fitness.delay) || IsFarther(r, fitness, its));
   });
 }
 
@@ -130,15 +125,16 @@ MemberId ForFullDisk(const Readings& r) {
 // Applies if a quorum of followers could commit, but the leader's entries do not reach them.
 MemberId ForUndeliveredEntries(const Readings& r) {
   const Span stall = std::min(r.commit_still, r.led_for);
-  if (stall < r.election_timeout || !OthersHaveQuorum(r)) {
+  if (stall < r.election_timeout || r.congested() || !OthersHaveQuorum(r)) {
     return {};
   }
-  // Returns true if `peer` lacks entries and has no reason of its own for that.
+  // Returns true if `peer` lacks entries and has no reason of its own for that. An etcd member does
+  // not say whether it has one, or whether a large entry is still arriving.
   const auto awaits_entries = [&](const PeerReading& peer) {
     const Fitness its = peer.fitness();
     const Span delay = std::max(its.delay, its.clean_quorum ? Span(0) : r.election_timeout);
-    return peer.match <= r.commit && peer.match_still >= r.election_timeout && !its.unfit &&
-           !peer.needs_snapshot && stall > kStallFactor * delay;
+    return peer.latest.report && peer.match <= r.commit && peer.match_still >= r.election_timeout &&
+           !its.unfit && !peer.needs_snapshot && stall > kStallFactor * delay;
   };
   size_t able = 0;
   bool witnessed = false;
@@ -187,18 +183,18 @@ MemberId ForLoss(const PlacementState& state,
                  const LinkRating& links,
                  bool writes_wait) {
   const bool accepted = state.chosen_term == r.term && !state.chosen_with.clean_quorum;
+  const bool hurts = links.quorum_lossy || (links.quorum_unsteady && writes_wait);
+  // A slow member cannot judge its links, and makes the links of the others look bad.
   return BestOf(r, [&](const PeerReading& peer) {
-    const bool hurts = links.quorum_unsteady && writes_wait && !IsSlow(r, state.fitness) &&
-                       !IsSlow(r, peer.fitness());
-    return (links.quorum_lossy || hurts) && !accepted && IsReady(r, peer) &&
-           peer.fitness().clean_quorum;
+    return hurts && !accepted && !IsSlow(r, state.fitness.delay) && IsReady(r, peer) &&
+           peer.fitness().clean_quorum && !IsSlow(r, peer.fitness().delay);
   });
 }
 
 bool IsWellPlaced(const Readings& r, const PeerReading& peer) {
   const Fitness its = peer.fitness();
   return IsReady(r, peer) && its.clean_quorum && !its.recently_faulty && !its.relayed &&
-         !IsSlow(r, its);
+         !IsSlow(r, its.delay);
 }
 
 MemberId ForDistance(const PlacementState& state, const Readings& r) {
@@ -206,7 +202,7 @@ MemberId ForDistance(const PlacementState& state, const Readings& r) {
   const bool accepted = state.chosen_term == r.term && !IsFarther(r, own, state.chosen_with);
   // A member that is short of processor time also measures long round trips.
   return BestOf(r, [&](const PeerReading& peer) {
-    return !accepted && !IsSlow(r, own) && IsWellPlaced(r, peer) &&
+    return !accepted && !IsSlow(r, own.delay) && IsWellPlaced(r, peer) &&
            IsFarther(r, own, peer.fitness());
   });
 }

@@ -29,8 +29,9 @@ struct PathStatus {
   bool bypassed = false;
   // True if even one message from the peer was late just now. That alone is no fault.
   bool unsteady = false;
-  bool busy = false;    // The peer's appends are queued on the link, and their bytes keep arriving.
-  bool dialed = false;  // A connection that this member has opened to the peer is up.
+  // True if the members' own traffic has just filled some link, which can delay any message.
+  bool congested = false;
+  bool dialed = false;     // A connection that this member has opened to the peer is up.
   bool dependent = false;  // This member has recently relayed the peer's messages or calls.
 };
 
@@ -64,6 +65,10 @@ struct Readings {
   // Returns how many voters are a majority. This member counts as a voter.
   size_t quorum() const {
     return static_cast<size_t>(std::ranges::count(peers, true, &PeerReading::voter) + 1) / 2 + 1;
+  }
+
+  bool congested() const {
+    return std::ranges::any_of(peers, [](const PeerReading& peer) { return peer.path.congested; });
   }
 
   // ---- Settings. See the fields and methods of Options that have the same names.

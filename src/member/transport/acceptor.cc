@@ -114,7 +114,7 @@ class Acceptor::EnvelopeSink : public net::StreamSink {
       return false;
     }
     const LinkContext& context = acceptor_.links_->context();
-    context.host.OnData(from_, Channel::kPosts);
+    context.host.OnData(from_, Channel::kPosts, bytes.size());
     for (raft::Message& envelope : envelopes) {
       if (!IsEnvelope(envelope) || envelope.from != from_ || envelope.to != context.identity.self) {
         return false;

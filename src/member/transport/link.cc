@@ -222,7 +222,7 @@ void Link::OnDropped(size_t count) {
 }
 
 void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) {
-  context_.host.OnData(id_, channel);
+  context_.host.OnData(id_, channel, bytes);
   metrics_->received_bytes.Add(static_cast<double>(bytes));
   for (raft::Message& message : messages) {
     if (message.to != context_.identity.self || (IsEnvelope(message) && message.from != id_)) {

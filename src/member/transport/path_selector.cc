@@ -12,6 +12,10 @@ constexpr int64_t kLagPingsMin = 2;
 constexpr size_t kLossyDelays = 4;
 // The round-trip time is the least of this many samples, which leaves out the time in queues.
 constexpr size_t kRoundTripSamples = 8;
+// A link has a queue if this many ticks have each added kFullTickBytes, but no ping. The sender's
+// jitter explains fewer ticks, and a link that loses packets rarely delivers that steadily.
+constexpr int kQueueTicks = 3;
+constexpr size_t kFullTickBytes = 8 << 10;
 
 }  // namespace
 
@@ -42,6 +46,16 @@ void PathSelector::OnData(Path path) {
   }
 }
 
+bool PathSelector::ShowsQueue(Path path, size_t bytes) {
+  Incoming& incoming = incoming_[path];
+  incoming.bytes += bytes;
+  if (incoming.bytes < kFullTickBytes || std::exchange(incoming.full_at, *tick_) == *tick_) {
+    return false;
+  }
+  incoming.bytes = 0;
+  return ++incoming.full_ticks >= kQueueTicks;
+}
+
 bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
   OnData(path);
   heard_at_ = *tick_;
@@ -50,6 +64,9 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
     late_at_ = *tick_;
   }
   incoming.resting = ping.resting;
+  incoming.full_ticks = 0;
+  incoming.full_at = *tick_;
+  incoming.bytes = 0;
   incoming.peer_tick = std::max(incoming.peer_tick, ping.tick);
   if (!path.is_stream()) {
     detour_heard_since_ = std::min(detour_heard_since_, now);
@@ -70,7 +87,7 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
-  return Since(path.data_at) + ahead > PatienceFor(path.resting) &&
+  return Since(path.data_at) + ahead > (congested_ ? steady_ : PatienceFor(path.resting)) &&
          newest_tick_ - path.peer_tick >= kLagPingsMin;
 }
 
@@ -124,7 +141,8 @@ Ping PathSelector::NextPing(MonoTime now) const {
   return ping;
 }
 
-void PathSelector::Tick() {
+void PathSelector::Tick(bool congested) {
+  congested_ = congested;
   CountDelays();
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;
@@ -238,9 +256,7 @@ PathStatus PathSelector::status() const {
                  .via = std::max(chosen_[0].via, chosen_[1].via)};
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
   out.unsteady = delayed_ || Since(late_at_) <= steady_;
-  const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
-  out.busy =
-      Since(appends.data_at) <= 1 && newest_tick_ - appends.peer_tick > patience_ && !out.lossy;
+  out.congested = congested_;
   out.dependent = Since(relayed_at_) <= memory_ + election_;
   if (!round_trips_.empty()) {
     out.round_trip = std::ranges::min(round_trips_);

@@ -6,6 +6,8 @@
 // Invariants  I1 A path counts as broken only if it is silent while another path delivers newer
 //                pings. A peer that is dead, paused or flooded therefore causes no detour.
 //             I2 Waiting is counted in this member's ticks, so its own pause does not count.
+//             I3 During congestion, a path may be silent for several election timeouts. A detour
+//                would send the queued data a second time.
 // Threads     Not thread-safe.
 // Sources     docs/internals/relay.md.
 #pragma once
@@ -55,10 +57,13 @@ class PathSelector {
 
   // ---- Input
 
-  // Must be called after each increase of the tick count.
-  void Tick();
+  // Must be called after each increase of the tick count. `congested` is as in PathStatus.
+  void Tick(bool congested);
   // Records that something from the peer has arrived on `path`.
   void OnData(Path path);
+  // Counts `bytes` that have arrived on `path`. Returns true if they show congestion, because data
+  // has kept arriving for several ticks while the peer's pings are queued behind it.
+  bool ShowsQueue(Path path, size_t bytes);
   // Records that a ping has arrived on `path`. Returns true if it is the peer's newest one.
   bool OnPing(Path path, const Ping& ping, MonoTime now);
   // Reads what a ping says about this process's pings, and may choose other paths.
@@ -112,6 +117,10 @@ class PathSelector {
     bool resting = false;   // That ping announced a rest.
     // When the copy of a ping that has arrived on another path becomes late.
     MonoTime due = kNever;
+    // The ticks since that ping in which much data arrived, the last of them, and the bytes since.
+    int64_t full_ticks = 0;
+    int64_t full_at = kLongAgo;
+    size_t bytes = 0;
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
@@ -137,6 +146,7 @@ class PathSelector {
   int64_t heard_at_;
   int64_t detour_heard_at_ = kLongAgo;
   MonoTime detour_heard_since_ = kNever;
+  bool congested_ = false;
   bool delayed_ = false;
   std::deque<int64_t> delays_;  // When the last few delays were counted.
   int64_t late_at_ = kLongAgo;

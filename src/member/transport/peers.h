@@ -128,8 +128,12 @@ class Host {
   // Delivers a Raft message from another member of this cluster. Returns false if the message was
   // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
-  // Reports that bytes from a peer have arrived on a channel, even if they complete no message.
-  virtual void OnData(MemberId, Channel) {}
+  // Reports how many bytes from a peer have arrived on a channel, even if they complete no message.
+  virtual void OnData(MemberId, Channel, size_t) {}
+  // Reports that a part of a snapshot has arrived.
+  virtual void OnSnapshotData() {}
+  // Returns PathStatus::congested. A silent stream then need not be broken.
+  virtual bool Congested() const { return false; }
   // Reports, again and again, that a peer's stream is open without Mainstay's extension.
   virtual void OnEtcdStream(MemberId) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that

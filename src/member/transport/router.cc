@@ -78,24 +78,6 @@ member::Report ReadReport(const PeerReport& in) {
                     .objection = in.objection()}};
 }
 
-EnvelopeHeader HeaderOf(const Ping& ping, const member::Report& report) {
-  EnvelopeHeader header;
-  EnvelopeHeader::Ping& out = *header.mutable_ping();
-  out.set_tick(ping.tick);
-  out.set_sent_ns(ping.sent.count());
-  out.set_echo_ns(ping.echo.count());
-  out.set_held_ns(ping.held.count());
-  out.set_lossy(ping.lossy);
-  out.set_resting(ping.resting);
-  WriteReport(report, *out.mutable_report());
-  for (const Path path : ping.working) {
-    EnvelopeHeader::Path& added = *out.add_working();
-    added.set_via(path.via.value());
-    added.set_channel(static_cast<uint32_t>(path.channel));
-  }
-  return header;
-}
-
 // Returns true if Raft passes on messages of this type in the name of another member.
 bool IsSentForOthers(raft::MessageType type) {
   using enum raft::MessageType;
@@ -160,9 +142,22 @@ class Router final : public Peers, private Host {
 
   // ---- Host
   bool OnMessage(raft::Message message) override;
-  void OnData(MemberId id, Channel channel) override {
-    WithPaths(id, [channel](PathSelector& paths) { paths.OnData(Path::Direct(channel)); });
+  void OnData(MemberId id, Channel channel, size_t bytes) override {
+    MutexLock lock(mu_);
+    if (Peer* const peer = Find(id)) {
+      peer->paths.OnData(Path::Direct(channel));
+      // etcd sends no pings that could be queued.
+      if (peer->latest.report && peer->paths.ShowsQueue(Path::Direct(channel), bytes)) {
+        queue_seen_at_ = tick_;
+      }
+    }
   }
+  // A snapshot is sent as fast as its link allows.
+  void OnSnapshotData() override {
+    MutexLock lock(mu_);
+    queue_seen_at_ = tick_;
+  }
+  bool Congested() const override { return congested_; }
   void OnEtcdStream(MemberId id) override {
     MutexLock lock(mu_);
     if (Peer* const peer = Find(id)) {
@@ -217,6 +212,8 @@ class Router final : public Peers, private Host {
   void PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  EnvelopeHeader NextPing(const Peer& to, const member::Report& report, MonoTime now) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Emit(Output out);
   void Search(MemberId id, const member::Report& report, MonoTime now, Output& out);
   void TickCalls(MonoTime now, Output& out);
@@ -235,11 +232,15 @@ class Router final : public Peers, private Host {
   MemberId self_;
   std::atomic<bool> running_{false};
   std::atomic<bool> any_detour_{false};
+  std::atomic<bool> congested_{false};
   std::atomic<bool> busy_{false};  // True if more than heartbeats were sent since the last tick.
 
   mutable Mutex mu_;
   int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
   int64_t busy_at_ ABSL_GUARDED_BY(mu_) = 0;
+  // The ticks at which this member last saw a queue on a link, and at which a peer last reported one.
+  int64_t queue_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  int64_t queue_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
   // The calls that the host is serving, by the origin's process and its ID for the call.
   std::set<std::pair<uint64_t, uint64_t>> serving_ ABSL_GUARDED_BY(mu_);
@@ -375,6 +376,26 @@ void Router::Send(std::vector<raft::Message> messages) {
 
 // ---- Pings
 
+EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, MonoTime now) const {
+  const Ping ping = to.paths.NextPing(now);
+  EnvelopeHeader header;
+  EnvelopeHeader::Ping& out = *header.mutable_ping();
+  out.set_tick(ping.tick);
+  out.set_sent_ns(ping.sent.count());
+  out.set_echo_ns(ping.echo.count());
+  out.set_held_ns(ping.held.count());
+  out.set_lossy(ping.lossy);
+  out.set_resting(ping.resting);
+  out.set_congested(queue_seen_at_ >= tick_ - p_.election_ticks);
+  WriteReport(report, *out.mutable_report());
+  for (const Path path : ping.working) {
+    EnvelopeHeader::Path& added = *out.add_working();
+    added.set_via(path.via.value());
+    added.set_channel(static_cast<uint32_t>(path.channel));
+  }
+  return header;
+}
+
 void Router::Tick(const member::Report& report) {
   const MonoTime now = p_.clock.Now();
   Output out;
@@ -386,9 +407,11 @@ void Router::Tick(const member::Report& report) {
       busy_at_ = tick_;
     }
     bool resting = tick_ - busy_at_ > kIdleElectionTimeouts * p_.election_ticks;
+    // The links of a host share its queue, so a queue on any link can delay all of them.
+    congested_ = std::max(queue_seen_at_, queue_reported_at_) >= tick_ - p_.election_ticks;
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
-      peer.paths.Tick();
+      peer.paths.Tick(congested_);
       Announce(peer, out);
       peer.latest.recent &= tick_ - peer.reported_at <= kRecentElectionTimeouts * p_.election_ticks;
       bypassed += peer.paths.status().bypassed ? 1 : 0;
@@ -398,7 +421,7 @@ void Router::Tick(const member::Report& report) {
       if (!peer.paths.PlanPing(resting)) {
         continue;
       }
-      EnvelopeHeader header = HeaderOf(peer.paths.NextPing(now), report);
+      EnvelopeHeader header = NextPing(peer, report, now);
       for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
         if (channel != Channel::kPosts || peer.paths.Searches()) {
           const size_t padding = peer.paths.Pads(channel) ? kPingPadding.size() : 0;
@@ -427,7 +450,7 @@ void Router::Search(MemberId id, const member::Report& report, MonoTime now, Out
   if (peer == nullptr) {
     return;
   }
-  EnvelopeHeader header = HeaderOf(peer->paths.NextPing(now), report);
+  EnvelopeHeader header = NextPing(*peer, report, now);
   header.mutable_ping()->set_lineage_claim(std::move(claim));
   for (const auto& [relay, unused] : peers_) {
     if (relay != id) {
@@ -465,6 +488,7 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
     if (peer->paths.OnPing(path, ping, now)) {
       peer->latest = {.report = ReadReport(in.report()), .recent = true};
       peer->reported_at = tick_;
+      queue_reported_at_ = in.congested() ? tick_ : queue_reported_at_;
     }
     if (header.target_process() == process_) {
       peer->paths.OnEcho(ping, now);

@@ -49,6 +49,9 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ != State::kSnapshotData || in.empty()) {
     return;
   }
+  if (const LinkContext* const context = find_context_()) {
+    context->host.OnSnapshotData();
+  }
   if (const Status status = Enqueue(data.Within(in)); !status.ok()) {
     return Fail(kHttpBadRequest, fmt::format("failed to decode snapshot ({})", Message(status)));
   }

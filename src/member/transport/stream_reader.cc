@@ -113,8 +113,9 @@ void StreamReader::CheckSilence() {
   if (current_ == nullptr || !current_->TimesOutAfter(times.heartbeat)) {
     return;
   }
-  // The peers of a starved process are often starved too, and TLS handshakes would make that worse.
-  if (now < starved_until_ && current_->silence < 2 * times.silence) {
+  // A new stream costs a TLS handshake, and Raft sends again what was queued on the old one. That
+  // would make starvation or congestion worse, so this member then waits as long as etcd does.
+  if ((now < starved_until_ || context_.host.Congested()) && current_->silence < times.read) {
     return;
   }
   urls_.Failed(current_->url);
