@@ -31,7 +31,7 @@ bool IsStamped(const raft::Message& message) {
 }
 
 size_t PayloadBytesOf(const raft::Message& message) {
-  size_t bytes = 0;
+  size_t bytes = message.payload.size();
   for (const raft::Entry& entry : message.entries) {
     bytes += entry.cost_bytes();
   }
@@ -169,6 +169,7 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
     for (raft::Message& message : messages) {
       message.directory = {};
       message.to_directory = 0;
+      message.extension = {};
     }
   }
   network_.NotifyTap(node, to, messages, false);
@@ -191,9 +192,10 @@ void Network::Links::Post(int to, std::vector<raft::Message>&& messages) {
   network_.Deliver(node, to, peer->incarnation, std::move(messages));
 }
 
-// An envelope is never duplicated, and its loss is not reported.
+// An envelope is never duplicated, and its loss is not reported. The pings of a node that acts as
+// etcd stand for etcd's keepalive frames.
 void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
-  if (host == nullptr || !powered_() || !network_.KnowsLineages(node)) {
+  if (host == nullptr || !powered_()) {
     return;
   }
   std::map<int, std::vector<raft::Message>> by_node;
@@ -209,8 +211,12 @@ void Network::Links::SendEnvelopes(std::vector<raft::Message>&& envelopes) {
   }
   for (auto& [to, batch] : by_node) {
     Links& peer = *network_.links_.at(to);
-    if (network_.HaveStream(*this, peer) && !host->Refuses(peer.self) &&
-        !network_.IsCut(node, to) && !network_.world_.Chance(network_.quality_.lost_percent)) {
+    if (!network_.HaveStream(*this, peer) || host->Refuses(peer.self) || network_.IsCut(node, to)) {
+      continue;
+    }
+    if (!network_.KnowsLineages(node)) {
+      peer.Later(kNotifyDelayMax, [id = self](Links& own) { own.host->OnEtcdStream(id); });
+    } else if (!network_.world_.Chance(network_.quality_.lost_percent)) {
       network_.Deliver(node, to, peer.incarnation, std::move(batch));
     }
   }

@@ -143,6 +143,9 @@ raft::Message PeerTraffic::RaftMessage(MemberId from, raft::MessageType type) {
   if (in_.OneIn(4)) {
     message.context = Buffer::Copy(in_.OneIn(2) ? in_.ShortText() : "CampaignTransfer");
   }
+  if (in_.OneIn(4)) {
+    message.extension = Buffer::Copy(BuildMessage("mainstay.MessageExtension", rig_.server(), in_));
+  }
   return message;
 }
 

@@ -33,17 +33,19 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
   if (type == StreamType::kMessage) {
     return;
   }
-  // The decoded messages that a msgappv2 stream can carry must survive encoding and decoding.
+  // The fields that a msgappv2 stream always carries must survive encoding and decoding.
   const auto encoder = NewStreamEncoder(type);
   BufferChain again;
   std::vector<raft::Message> sent;
   for (const raft::Message& message : whole) {
-    if (message.type == raft::MessageType::kApp && message.to == MemberId(1) &&
-        message.from == MemberId(2) && message.entries.empty() && !message.snapshot &&
-        !message.reject && message.reject_hint == Index() && message.context.empty()) {
-      encoder->Encode(message, &again);
-      sent.push_back(message);
-    }
+    sent.push_back({.type = raft::MessageType::kApp,
+                    .to = MemberId(1),
+                    .from = MemberId(2),
+                    .term = message.term,
+                    .log_term = message.log_term,
+                    .index = message.index,
+                    .commit = message.commit});
+    encoder->Encode(sent.back(), &again);
   }
   bool good = false;
   MS_CHECK(Decode(type, again.ToString(), 0, &good) == sent && good);

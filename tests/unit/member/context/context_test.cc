@@ -1,10 +1,9 @@
-// Tests the rounds of the timer thread, the table of peer routes and the record of peers' features.
+// Tests the rounds of the timer thread and the table of peer routes.
 #include <gtest/gtest.h>
 
 #include <map>
 #include <optional>
 
-#include "member/context/peer_features.h"
 #include "member/context/peer_routes.h"
 #include "tests/unit/member/context_fixture.h"
 
@@ -82,56 +81,6 @@ TEST(PeerRoutesTest, ChecksPathMethodAndStoreBeforeTheHandler) {
   EXPECT_EQ(status_of("GET", "/a"), kHttpUnavailable);
   EXPECT_EQ(status_of("POST", "/b/7"), kHttpAccepted);
   EXPECT_DEATH(routes.Add({"GET", "/b/c"}, PeerRoutes::Needs::kNothing, accept), "/b/c");
-}
-
-class PeerFeaturesTest : public ContextFixture<FixedPeers> {
- protected:
-  static constexpr MemberId kSecond{2}, kThird{3};
-
-  PeerFeaturesTest() {
-    membership::View view;
-    for (const MemberId id : {context_.self, kSecond, kThird}) {
-      view.members[id].id = id;
-    }
-    cluster_.Adopt(view);
-    peers_.responses[kSecond].body = OwnFeatures();
-  }
-  Support SupportAfter(int pause_s) {
-    clock_.Advance(std::chrono::seconds(pause_s));
-    features_.Tick(clock_.Now());
-    DrainMailbox();
-    return features_.OfAll(Feature::kSpaceRules);
-  }
-
-  PeerFeatures features_{context_};
-};
-
-TEST_F(PeerFeaturesTest, BodyIsThatOfEarlierReleases) {
-  EXPECT_EQ(OwnFeatures(), R"({"features":["space-rules","quota-table"]})");
-}
-
-TEST_F(PeerFeaturesTest, SilenceAndErrorsAreNeverYes) {
-  EXPECT_EQ(SupportAfter(5), Support::kUnknown);
-  EXPECT_EQ(features_.Of(kSecond, Feature::kSpaceRules), Support::kYes);
-  peers_.responses[kThird] = {kHttpUnavailable, "", OwnFeatures()};
-  EXPECT_EQ(SupportAfter(5), Support::kUnknown);
-  EXPECT_TRUE(features_.Lacking(Feature::kSpaceRules).empty());
-  peers_.responses[kThird] = {kHttpOk, "", R"({"features":["another"]})"};
-  EXPECT_EQ(SupportAfter(5), Support::kNo);
-}
-
-TEST_F(PeerFeaturesTest, YesOutlivesAnOutageButNotAReconnection) {
-  peers_.responses[kThird].body = OwnFeatures();
-  EXPECT_EQ(SupportAfter(5), Support::kYes);
-  peers_.responses.erase(kThird);
-  EXPECT_EQ(SupportAfter(5), Support::kYes);
-  // The member returns as etcd.
-  clock_.Advance(std::chrono::seconds(1));
-  peers_.responses[kThird].status = kHttpNotFound;
-  peers_.connected_at = clock_.Now();
-  EXPECT_EQ(features_.OfAll(Feature::kSpaceRules), Support::kUnknown);
-  EXPECT_EQ(SupportAfter(0), Support::kNo);
-  EXPECT_EQ(features_.Lacking(Feature::kSpaceRules), std::vector{kThird});
 }
 
 }  // namespace

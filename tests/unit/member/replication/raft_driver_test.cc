@@ -7,6 +7,7 @@
 
 #include <map>
 
+#include "member/replication/message_extension.h"
 #include "member/replication/snapshot_file.h"
 #include "member/replication/wal_task.h"
 #include "member/request/entry_codec.h"
@@ -53,7 +54,7 @@ class RaftDriverTest : public ContextFixture<ConnectedPeers>, public Replication
     driver_->Notify({PeerEvent::Kind::kSnapshotFailed, peer});
   }
   Status OnConflict(raft::Conflict) override { return DataLoss("conflict"); }
-  void OnHandedOver(Term) override {}
+  void OnHandedOver(Term, MonoTime) override {}
   PinnedState PinState() override { std::abort(); }
   Status AdmitSnapshot(MemberId, Index, int64_t) override { std::abort(); }
 
@@ -476,17 +477,28 @@ class StampTest : public RaftDriverTest {
   // Sends the member a stamped proposal, and returns true if it appends an entry.
   bool Appends(uint64_t term, uint64_t session, uint64_t sequence, uint64_t settled_below = 1) {
     const uint64_t before = shared_.persisted_seq.load();
+    MessageExtension stamp;
+    stamp.set_session(session);
+    stamp.set_sequence(sequence);
+    stamp.set_settled_below(settled_below);
     Receive({.type = Type::kProp,
              .term = Term(term),
-             .log_term = Term(session),
-             .index = Index(sequence),
              .entries = {{.data = Buffer::Static("x")}},
-             .commit = Index(settled_below)});
+             .extension = wire::Serialize(stamp)});
     return shared_.persisted_seq.load() != before;
+  }
+  // Returns the extension of a leader that has taken the batches of `session` below `sequence`.
+  static Buffer Acknowledgment(uint64_t session = 0, uint64_t sequence = 0) {
+    MessageExtension extension;
+    extension.set_checks_stamps(true);
+    extension.set_acknowledged_session(session);
+    extension.set_acknowledged_below(sequence);
+    return wire::Serialize(extension);
   }
 
   bool probes_arrive_ = true;
-  raft::Message heartbeat_{.type = Type::kHeartbeat, .term = Term(1), .reject_hint = Index(1)};
+  raft::Message heartbeat_{
+      .type = Type::kHeartbeat, .term = Term(1), .extension = Acknowledgment()};
 };
 
 TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
@@ -494,12 +506,12 @@ TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
   Propose(1);
   const std::vector<raft::Message> first = Forwarded();
   EXPECT_EQ(first.at(0).term, Term(1));
-  heartbeat_.log_term = first[0].log_term.Next();  // An acknowledgment for another session.
-  heartbeat_.index = first[0].index.Next();
+  const MessageExtension stamp = ExtensionOf(first[0]);
+  heartbeat_.extension = Acknowledgment(stamp.session() + 1, stamp.sequence() + 1);
   Follow(3);
   EXPECT_EQ(Forwarded(), first);
   EXPECT_NE(driver_->proposals().undelivered_since(), kNever);
-  heartbeat_.log_term = first[0].log_term;
+  heartbeat_.extension = Acknowledgment(stamp.session(), stamp.sequence() + 1);
   Follow(30);
   EXPECT_TRUE(Forwarded().empty());
   EXPECT_EQ(driver_->proposals().undelivered_since(), kNever);
@@ -525,12 +537,13 @@ TEST_F(StampTest, BatchIsNotRepeatedAfterItsDeadline) {
 
 TEST_F(StampTest, ProposalToALeaderThatIgnoresStampsIsNeverRepeated) {
   Follow(1);
-  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(2)};
+  // Mainstay 0.3.0 announces its own form of stamps in `reject_hint`.
+  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(2), .reject_hint = Index(1)};
   Follow(1);
   Propose(1);
   EXPECT_EQ(Forwarded().at(0).term, Term(0));
   Follow(20);
-  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(3), .reject_hint = Index(1)};
+  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(3), .extension = Acknowledgment()};
   Append({}, /*commits=*/true);
   Follow(12);
   EXPECT_TRUE(Forwarded().empty());
@@ -581,6 +594,7 @@ TEST_F(StampTest, LeaderAppendsEachBatchOfItsTermOnce) {
   WinElection();
   EXPECT_FALSE(Appends(1, 5, 1));
   EXPECT_FALSE(Appends(3, 5, 1));
+  EXPECT_FALSE(Appends(2, 0, 1)) << "a term without a stamp";
   for (const bool first_time : {true, false}) {
     for (const uint64_t sequence : {3U, 1U, 6U, 2U}) {
       EXPECT_EQ(Appends(2, 6, sequence), first_time);
@@ -588,7 +602,7 @@ TEST_F(StampTest, LeaderAppendsEachBatchOfItsTermOnce) {
     }
   }
   Pass(options_.heartbeat);
-  EXPECT_EQ(peers_.by_type[Type::kHeartbeat].at(0).index, Index(4));
+  EXPECT_EQ(ExtensionOf(peers_.by_type[Type::kHeartbeat].at(0)).acknowledged_below(), 4U);
   EXPECT_TRUE(Appends(2, 5, 7, /*settled_below=*/6));
   EXPECT_FALSE(Appends(2, 5, 4));
   EXPECT_FALSE(Appends(2, 5, 6));

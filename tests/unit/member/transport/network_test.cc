@@ -153,8 +153,11 @@ TEST(NetworkTest, EachChannelCarriesEnvelopesInOrder) {
   for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
     std::vector<Message> sent;
     for (size_t i = 1; i <= 20; ++i) {
-      sent.push_back(Numbered(kEnvelopeType, a, b, static_cast<uint64_t>(channel)));
-      sent.back().entries = {{.data = Buffer::Copy(std::string(i * 10'000, '\0'))}};
+      sent.push_back({.type = kEnvelopeType,
+                      .to = b.id,
+                      .from = a.id,
+                      .channel = static_cast<uint8_t>(channel),
+                      .payload = Buffer::Copy(std::string(i * 10'000, '\0'))});
       a.network->SendEnvelopes({sent.back()});
     }
     ASSERT_TRUE(b.host->WaitForMessages(sent.size()));
@@ -455,7 +458,7 @@ TEST(NetworkTest, AReaderThatDoesNotOfferCompressionGetsPlainEntries) {
   message.entries = {{.data = Buffer::Copy(std::string(5000, '\0'))}};
   a.network->Send({message});
   a.network->SendEnvelopes(
-      {{.type = kEnvelopeType, .to = b.id, .from = a.id, .context = Buffer::Copy("envelope")}});
+      {{.type = kEnvelopeType, .to = b.id, .from = a.id, .payload = Buffer::Copy("envelope")}});
   a.network->SetMembers(Of({&a}));  // Ends the stream.
   const std::string got = response.get();
   EXPECT_EQ(got.find(kCompressionHeader), std::string::npos);

@@ -58,6 +58,7 @@ class RouterTest : public ::testing::Test {
     }
     std::string lineage = "first";
     bool paused = false;
+    member::Report report;
     Wire wire;
     MetricRegistry metrics;
     std::unique_ptr<Peers> router;
@@ -92,7 +93,7 @@ class RouterTest : public ::testing::Test {
           // This message only shows the router whether the member is idle.
           member->router->Send({{.type = traffic_}});
           queue_.pop_back();
-          member->router->Tick();
+          member->router->Tick(member->report);
         }
       }
       clock_.Advance(delay_);
@@ -225,21 +226,59 @@ TEST_F(RouterTest, AMemberThatNobodyCanDialIsStillReached) {
 TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
   drops_ = AppendsToB;
   for (int i = 0; i < 10 * kElection; ++i) {
-    At(kB).wire.router->OnData(kA, Channel::kAppends);
+    At(kB).wire.router->OnData(kA, Channel::kAppends, 100);
     Pass(1);
   }
   EXPECT_FALSE(PathToB().bypassed || PathToB().lossy || PathToB().unsteady);
-  EXPECT_TRUE(At(kB).router->PathTo(kA).busy);
   Pass(kSwitch);
-  EXPECT_FALSE(At(kB).router->PathTo(kA).busy);
   EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
+}
+
+// A's uplink is full of its data for C, and its streams to B get nothing through.
+TEST_F(RouterTest, AQueueOnAnyLinkDelaysDetours) {
+  drops_ = [](const Message& m) {
+    return m.from == kA && (m.to == kB || ChannelTakenBy(m) == Channel::kAppends);
+  };
+  for (int tick = 0; tick < 2 * kElection; ++tick) {
+    At(kC).wire.router->OnData(kA, Channel::kAppends, 10'000);
+    Pass(1);
+  }
+  EXPECT_TRUE(PathToB().congested && At(kB).wire.router->Congested());
+  EXPECT_EQ(At(kA).CountOf(kB, "unreachable"), 0u);
+  drops_ = BetweenAAndB;
+  Pass(3 * kElection);
+  EXPECT_FALSE(PathToB().congested);
+  EXPECT_TRUE(Reaches(kA, kB));
+}
+
+TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
+  for (int tick = 0; tick < kElection; ++tick) {
+    At(kB).wire.router->OnData(kA, Channel::kAppends, 10'000'000);
+    Pass(1);
+  }
+  EXPECT_FALSE(PathToB().congested);
+}
+
+TEST_F(RouterTest, AReportTakesAnyPathAndOutlivesAnOutageButNotARollback) {
+  At(kB).report = {{.unfit = true, .delay = std::chrono::hours(2)}, {.objection = "says no"}};
+  drops_ = BetweenAAndB;
+  Pass(kSwitch);
+  const auto latest = [this] { return At(kA).router->ReportOf(kB); };
+  EXPECT_TRUE(latest().recent && latest().report->fitness.unfit);
+  EXPECT_EQ(latest().report->fitness.delay, std::chrono::hours(1));
+  At(kB).paused = true;
+  Pass(4 * kElection);
+  EXPECT_FALSE(latest().recent || latest().runs_etcd);
+  EXPECT_EQ(latest().report.value().space.objection, "says no");
+  At(kA).wire.router->OnEtcdStream(kB);
+  EXPECT_TRUE(latest().runs_etcd && !latest().report);
 }
 
 TEST_F(RouterTest, DoesNotReturnToALinkThatPassesOnlySmallPackets) {
   CutAndIntercept();
   std::map<Channel, MonoTime> stuck_until;
   drops_ = [&](const Message& m) {
-    if (BetweenAAndB(m) && !m.entries.empty() && m.entries[0].data.size() > 9000) {
+    if (BetweenAAndB(m) && m.payload.size() > 9000) {
       stuck_until[ChannelTakenBy(m)] = clock_.Now() + std::chrono::milliseconds(800);
     }
     return BetweenAAndB(m) && clock_.Now() < stuck_until[ChannelTakenBy(m)];
@@ -290,7 +329,7 @@ TEST_F(RouterTest, ChecksTheOriginOfARelayedMessage) {
   const Message envelope = CutAndIntercept();
   ASSERT_EQ(Inject(envelope), 1u);
   Message forged = envelope;
-  forged.entries[0].data =
+  forged.payload =
       raft::EncodeMessage({.type = MessageType::kVote, .to = kB, .from = kC}).Flatten();
   EXPECT_EQ(Inject(forged), 0u);
   Message second_hop = envelope;

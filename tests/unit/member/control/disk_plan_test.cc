@@ -1,0 +1,101 @@
+#include "member/control/disk_plan.h"
+
+#include <gtest/gtest.h>
+
+#include "tests/unit/member/control/rig.h"
+
+namespace mainstay::member {
+namespace {
+
+constexpr int64_t kMB = 1'000'000;
+
+// Returns the readings of a disk that holds the ballast, `live` MB of values, `garbage` MB of dead
+// values, and has `free` MB left.
+DiskReadings DiskWith(int64_t live, int64_t garbage, int64_t free) {
+  const int64_t values = (live + garbage) * kMB;
+  return {.unit = kMB,
+          .max_request_bytes = kMB,
+          .wal_segment_bytes = 64 * kMB,
+          .garbage_bytes_min = 64 * kMB,
+          .free = free * kMB,
+          .wal_free = free * kMB,
+          .files = {.values = values, .ballast = kBallastUnits * kMB},
+          .capacity = values + (free + kBallastUnits) * kMB,
+          .record_bytes = values,
+          .version_bytes = live * kMB,
+          .store_bytes = live * kMB};
+}
+
+TEST(PlanDisk, EscalatesAsTheDiskFills) {
+  const struct {
+    int64_t live, garbage, free;
+    bool is_short, collects, exhausted, critical;
+  } rows[] = {
+      {100, 0, 10'000, false, false, false, false}, {100, 100, 10'000, false, false, false, false},
+      {100, 0, 150, true, false, false, false},     {100, 100, 150, true, true, false, false},
+      {100, 0, 80, true, false, true, false},       {100, 2, 3, true, true, true, true},
+  };
+  for (const auto& row : rows) {
+    SCOPED_TRACE(testing::Message() << row.garbage << " MB of garbage, " << row.free << " MB free");
+    DiskHistory history;
+    const DiskPlan plan = PlanDisk(history, {}, DiskWith(row.live, row.garbage, row.free));
+    EXPECT_EQ(plan.budget, row.free * kMB);
+    EXPECT_EQ(plan.short_of_space(), row.is_short);
+    EXPECT_EQ(plan.starts_collection, row.collects);
+    EXPECT_EQ(plan.exhausted, row.exhausted);
+    EXPECT_EQ(plan.disk_limit <= row.live * kMB, row.exhausted);
+    EXPECT_EQ(plan.critical, row.critical);
+  }
+}
+
+TEST(PlanDisk, TheLimitFollowsALossOfSpaceSlowlyAndSurvivesAFailedListing) {
+  DiskHistory history;
+  const DiskPlan roomy = PlanDisk(history, {}, DiskWith(100, 0, 1000));
+  DiskReadings readings = DiskWith(100, 0, 50);
+  DiskPlan plan = roomy;
+  for (; readings.time <= 30s; readings.time += 1s) {
+    EXPECT_EQ(plan.disk_limit, roomy.disk_limit);
+    plan = PlanDisk(history, plan, readings);
+    EXPECT_LT(plan.current_disk_limit, readings.store_bytes);
+  }
+  EXPECT_EQ(plan.disk_limit, plan.current_disk_limit);
+  readings = DiskWith(100, 0, 40);
+  readings.listed = false;
+  const DiskPlan unlisted = PlanDisk(history, plan, readings);
+  EXPECT_EQ(unlisted.disk_limit, plan.disk_limit);
+  EXPECT_EQ(unlisted.budget, 40 * kMB);
+}
+
+TEST(PlanDisk, RefillsTheBallastOnlyWithSpaceToSpare) {
+  for (const int64_t free : {32, 33}) {
+    DiskHistory history;
+    DiskReadings readings = DiskWith(100, 0, free);
+    readings.files.ballast = 0;
+    EXPECT_EQ(PlanDisk(history, {}, readings).refills_ballast, free == 33);
+  }
+}
+
+TEST(JudgeDisks, OnlyTheRecentReportsOfAQuorumLimitAMember) {
+  Readings r = CalmLeader();
+  r.peers[0].latest.report->space.disk_limit = 10;
+  r.peers[1].latest.report->space.disk_limit = 20;
+  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, 20);
+  r.peers[1].latest.recent = false;
+  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, 10);
+  r.peers[0].latest = {.runs_etcd = true};
+  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, kNoLimit);
+}
+
+TEST(JudgeDisks, WaitsThreeElectionTimeoutsForSpaceAndForFollowers) {
+  Readings r = CalmLeader();
+  r.disk_short = true;
+  r.peers[0].match = Index(5);
+  for (const Span wait : {2900ms, 3000ms}) {
+    r.rejecting_for = r.peers[0].match_still = wait;
+    EXPECT_EQ(JudgeDisks(r).full, wait == 3s);
+    EXPECT_EQ(JudgeDisks(r).followers_index, wait == 3s ? r.commit : Index(5));
+  }
+}
+
+}  // namespace
+}  // namespace mainstay::member
