@@ -14,6 +14,7 @@ These columns need an explanation. Their times are in seconds.
 import collections
 
 MAX_VIOLATIONS = 10  # One lost write can cause thousands of further violations.
+NO_WORSE = 'no-worse'  # The goal whose scenarios always run on etcd too.
 
 
 def _table(title, header, rows):
@@ -33,7 +34,7 @@ def scenario_list(scenarios, goals):
 
 def progress(result):
     """Returns the lines that announce one result: its outcome, and either the fault's effects or what went wrong."""
-    line = f'{result["scenario"]:<21}{result["server"]:<9}{result["seconds"]:4} s  '
+    line = f'{result["scenario"]:<33}{result["server"]:<9}{result["seconds"]:4} s  '
     if result['outcome'] == 'safe':
         counts = {'acknowledged_writes': result['acknowledged_writes'], **result['effects']}
         if 'held_disk_calls' in counts:
@@ -98,6 +99,12 @@ def worse_than_etcd(results):
     """Returns the scenarios in which more requests of the client with every endpoint failed on Mainstay than on etcd."""
     failed = {(result['scenario'], result['server']): _failed(result['clients'][-1]) for result in results if 'clients' in result}
     return sorted(name for (name, server), count in failed.items() if server == 'mainstay' and count > failed.get((name, 'etcd'), count))
+
+
+def judge_beside_etcd(result, etcd):
+    """Adds the goal NO_WORSE to a result, if both runs were safe. The margin covers the chance in elections and lost packets."""
+    if 'clients' in result and 'clients' in etcd:
+        result.setdefault('goals', {})[NO_WORSE] = _failed(result['clients'][-1]) <= 1.5 * _failed(etcd['clients'][-1]) + 10
 
 
 def missed_goals(result):

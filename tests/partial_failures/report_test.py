@@ -40,11 +40,19 @@ class ReportTest(unittest.TestCase):
 
     def test_only_a_disturbed_miss_is_repeated_and_only_once(self):
         for enforce, met, stall, runs in [(True, False, 1, 2), (True, False, 0.1, 1), (True, True, 1, 1), (False, False, 1, 1)]:
-            args = types.SimpleNamespace(enforce_goals=enforce, jobs=2, fault_seconds=0, out=pathlib.Path())
+            args = types.SimpleNamespace(enforce_goals=enforce, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay'])
             outcome, results = {'outcome': 'safe', 'goals': {'hidden': met}, 'stall': stall}, []
             with unittest.mock.patch.object(run, 'run_scenario', return_value=outcome) as ran, contextlib.redirect_stdout(io.StringIO()):
-                run.run_all('program', [{'name': 'a'}], {'mainstay': []}, args, results.append)
+                run.run_all('program', [{'name': 'a'}], [], {'mainstay': []}, args, results.append)
             self.assertEqual((ran.call_count, len(results)), (runs, 1))
+
+    def test_a_compared_scenario_runs_on_etcd_too_and_may_fail_only_a_little_more(self):
+        args = types.SimpleNamespace(enforce_goals=True, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay'])
+        for counts, misses in [((0, 10), []), ((100, 160), []), ((100, 161), ['a: the goal no-worse'])]:
+            outcomes, results = [{'clients': [{'failed_writes': count, 'failed_reads': 0}], 'stall': 0} for count in counts], []
+            with unittest.mock.patch.object(run, 'run_scenario', side_effect=outcomes):
+                run.run_all('program', [{'name': 'a'}], ['a'], {'mainstay': [], 'etcd': []}, args, results.append)
+            self.assertEqual(([result['server'] for result in results], report.misses(results)), (['etcd', 'mainstay'], misses))
 
     def test_exit_status(self):
         run.exit_unless_passed([result('a', 'etcd'), result('b', 'etcd', 'not applicable')])

@@ -79,8 +79,8 @@ def select(catalog, names):
     return [scenario for scenario in catalog['scenarios'] if scenario['name'] in chosen]
 
 
-def prepare_servers(args):
-    """Builds the servers that were asked for. Returns, by server, the arguments that name its binaries."""
+def prepare_servers(args, compares):
+    """Builds the servers that were asked for, and etcd if `compares`. Returns, by server, the arguments that name its binaries."""
     binaries = {}
     if 'mainstay' in args.servers:
         directory = args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay', 'mainstayctl'))
@@ -88,7 +88,7 @@ def prepare_servers(args):
         if not (server.exists() and ctl.exists()):
             sys.exit(f'{directory} must contain mainstay and mainstayctl')
         binaries['mainstay'] = ['-server', server, '-ctl', ctl]
-    if 'etcd' in args.servers:
+    if compares or 'etcd' in args.servers:
         binaries['etcd'] = ['-server', prepare('building etcd', golang.build_etcd) / 'etcd']
     return binaries
 
@@ -108,9 +108,10 @@ def was_disturbed(result):
     return bool(report.missed_goals(result)) and result['stall'] >= DISTURBING_STALL_S
 
 
-def run_all(program, scenarios, binaries, args, on_result):
+def run_all(program, scenarios, compared, binaries, args, on_result):
     """Runs each scenario on each server, and passes each result to `on_result` as it arrives.
 
+    The scenarios that are named in `compared` run on etcd first, and are judged by that run.
     A disturbed run is repeated once, alone, and only the repetition counts.
     """
     interrupted = threading.Event()
@@ -123,19 +124,28 @@ def run_all(program, scenarios, binaries, args, on_result):
             command = [program, '-scenario', name, *binaries[server], '-fault', f'{args.fault_seconds}s']
             result = run_scenario(command, args.out / server / name, LIMIT_S + args.fault_seconds, interrupted)
         return {'scenario': name, 'server': server, 'seconds': round(time.monotonic() - began), **result}
-    jobs = [(scenario, server) for scenario in scenarios for server in binaries]
+
+    def run_job(scenario, servers):
+        results = [run(scenario, server) for server in servers if not interrupted.is_set()]
+        if scenario['name'] in compared:
+            for result in results:
+                report.judge_beside_etcd(result, etcd=results[0])
+        return results
+    jobs = [(scenario, sorted(binaries)) for scenario in scenarios if scenario['name'] in compared]
+    jobs += [(scenario, [server]) for scenario in scenarios if scenario['name'] not in compared for server in args.servers]
     repeats = []
     for alone in (False, True):
         pool = concurrent.futures.ThreadPoolExecutor(1 if alone else args.jobs)
         try:
-            futures = {pool.submit(run, *job): job for job in (repeats if alone else jobs)}
+            futures = {pool.submit(run_job, *job): job for job in (repeats if alone else jobs)}
             for future in concurrent.futures.as_completed(futures):
-                result = future.result()
+                result = future.result()[-1]
                 if args.enforce_goals and not alone and was_disturbed(result):
                     print(f'{result["scenario"]} missed a goal while the test stalled for {result["stall"]:.1f} s; it will run again alone')
                     repeats.append(futures[future])
                 else:
-                    on_result(result)
+                    for result in future.result():
+                        on_result(result)
         finally:
             interrupted.set()
             pool.shutdown(cancel_futures=True)
@@ -161,9 +171,10 @@ def main():
     if args.list:
         print(report.scenario_list(scenarios, catalog['goals']))
         return
-    binaries = prepare_servers(args)
+    compared = [scenario['name'] for scenario in select(catalog, [report.NO_WORSE]) if scenario in scenarios and args.enforce_goals]
+    binaries = prepare_servers(args, bool(compared))
     args.out.mkdir(parents=True, exist_ok=True)
-    print(f'== running {len(scenarios)} scenarios on {" and ".join(binaries)}; the logs and results.json are in {args.out}')
+    print(f'== running {len(scenarios)} scenarios on {" and ".join(args.servers)}; the logs and results.json are in {args.out}')
     results = []
 
     def record(result):
@@ -171,7 +182,7 @@ def main():
         results.append(result)
         summary = {'goals': report.count_goals(results, catalog['goals']), 'results': results}
         (args.out / 'results.json').write_text(json.dumps(summary, indent=1) + '\n')
-    run_all(program, scenarios, binaries, args, record)
+    run_all(program, scenarios, compared, binaries, args, record)
     if not args.quick:
         print(report.tables(results, catalog['goals']))
     misses = report.misses(results) if args.enforce_goals else []

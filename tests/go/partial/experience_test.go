@@ -59,14 +59,11 @@ func TestGoals(t *testing.T) {
 }
 
 func TestTheGoalsNameExistingScenarios(t *testing.T) {
-	var names []string
-	for _, s := range scenarios() {
-		names = append(names, s.Name)
-	}
+	names := namesOf(scenarios())
 	if distinct := len(slices.Compact(slices.Clone(names))); distinct != len(names) {
 		t.Errorf("%d scenarios have only %d names", len(names), distinct)
 	}
-	sizes := map[string]int{"hidden": 22, "contained": 18, "local": 7, "survivors": 2}
+	sizes := map[string]int{"hidden": 22, "contained": 18, "local": 7, "survivors": 2, "no-worse": 14}
 	for _, g := range goals {
 		if len(g.Scenarios) != sizes[g.Name] {
 			t.Errorf("the goal %s has %d scenarios, but %d are documented", g.Name, len(g.Scenarios), sizes[g.Name])

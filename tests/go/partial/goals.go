@@ -43,6 +43,19 @@ var goals = []goal{
 		Scenarios: []string{"kill-leader", "vanish-leader"},
 		metBy:     forLocalClients(func(e experience) bool { return e.failed() == 0 }),
 	},
+	{
+		// This goal needs two runs, so report.py judges it.
+		Name:      "no-worse",
+		About:     "the client with every endpoint has at most 1.5 times as many failed requests as on etcd, plus 10",
+		Scenarios: namesOf(combinedScenarios()),
+	},
+}
+
+func namesOf(list []scenario) (names []string) {
+	for _, s := range list {
+		names = append(names, s.Name)
+	}
+	return names
 }
 
 func bothRoles(faults ...string) (names []string) {
@@ -68,7 +81,7 @@ func forLocalClients(good func(experience) bool) func([]experience) bool {
 func judgeGoals(scenario string, clients []experience) map[string]bool {
 	met := map[string]bool{}
 	for _, g := range goals {
-		if slices.Contains(g.Scenarios, scenario) {
+		if g.metBy != nil && slices.Contains(g.Scenarios, scenario) {
 			met[g.Name] = g.metBy(clients)
 		}
 	}

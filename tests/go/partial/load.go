@@ -72,6 +72,17 @@ func writeLargeValue(r *run) error {
 	})
 }
 
+// writeMegabytes sends a write of 1 MB through each member in turn, at even intervals during the fault.
+func writeMegabytes(r *run) error {
+	return inParallel(len(r.Members), func(i int) error {
+		time.Sleep(r.length * time.Duration(i) / time.Duration(len(r.Members)))
+		return within(requestDeadline, func(ctx context.Context) error {
+			_, err := r.check.Put(ctx, r.clients[i], history.Prefix+"large/"+memberName(i), noise(1_000_000), 0)
+			return err
+		})
+	})
+}
+
 // writeOldKeys writes the old keys through member 0, and notes their revisions.
 func (r *run) writeOldKeys() error {
 	const writers = 8

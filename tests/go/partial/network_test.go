@@ -17,14 +17,15 @@ func TestScenariosDropTheRightPackets(t *testing.T) {
 		"c>1": {{Host: cluster.ClientHost, Port: 40003}, {Host: 1, Port: 2379}},
 	}
 	for name, want := range map[string][]string{
-		"none":              nil,
-		"cut-link":          {"0>1", "0>1 reply", "1>0", "1>0 reply"},
-		"cut-one-way":       {"0>1 reply", "1>0"},
-		"deaf-follower":     {"0>1", "1>0 reply", "1>2 reply"},
-		"port-in-follower":  {"0>1", "0>1 reply"},
-		"port-out-follower": {"1>0", "1>0 reply", "1>2", "1>2 reply"},
-		"isolate-follower":  {"0>1", "0>1 reply", "1>0", "1>0 reply", "1>2", "1>2 reply"},
-		"vanish-follower":   {"0>1", "0>1 reply", "1>0", "1>0 reply", "1>2", "1>2 reply", "c>1", "c>1 reply"},
+		"none":               nil,
+		"cut-link":           {"0>1", "0>1 reply", "1>0", "1>0 reply"},
+		"cut-link+saturated": {"0>1", "0>1 reply", "1>0", "1>0 reply"},
+		"cut-one-way":        {"0>1 reply", "1>0"},
+		"deaf-follower":      {"0>1", "1>0 reply", "1>2 reply"},
+		"port-in-follower":   {"0>1", "0>1 reply"},
+		"port-out-follower":  {"1>0", "1>0 reply", "1>2", "1>2 reply"},
+		"isolate-follower":   {"0>1", "0>1 reply", "1>0", "1>0 reply", "1>2", "1>2 reply"},
+		"vanish-follower":    {"0>1", "0>1 reply", "1>0", "1>0 reply", "1>2", "1>2 reply", "c>1", "c>1 reply"},
 	} {
 		n := cluster.NewNetwork(1500)
 		for _, ends := range dialers {
@@ -56,6 +57,19 @@ func TestOnlyThePeerPacketsOfAFarMemberAreDelayed(t *testing.T) {
 	}
 	if n.Delayed.Load() != 1 {
 		t.Errorf("counted %d delayed packets", n.Delayed.Load())
+	}
+}
+
+func TestAnUplinkQueuesThePacketsOfOneMemberAndDropsTheRest(t *testing.T) {
+	fault := faultOf("cut-link+saturated")
+	first := packet{From: 0, To: 2, Size: 13500} // This packet takes 60 ms.
+	if a, b := fault.Delay(first), fault.Delay(first); a != 60*time.Millisecond || b != 2*a {
+		t.Errorf("two packets arrive after %v and %v", a, b)
+	}
+	for p, want := range map[packet]bool{first: true, {To: 2, Elapsed: uplinkQueue}: false, {From: 2}: false, {To: cluster.ClientHost}: false} {
+		if fault.Drop(p) != want {
+			t.Errorf("%+v: dropped is not %t", p, want)
+		}
 	}
 }
 

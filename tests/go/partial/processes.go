@@ -1,11 +1,15 @@
 package main
 
-// The faults that stop members or move the leader. Each counts its effects only after it has seen them happen.
+// The faults that stop or pause members, or move the leader. Each counts its effects only after it has seen them happen.
 
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -22,28 +26,94 @@ func killLeader(r *run, end time.Time) error {
 	return r.Members[0].Launch()
 }
 
-func catchUpBySnapshot(r *run, end time.Time) error {
-	// Mainstay truncates its Raft log only after it has flushed its store, which a defragmentation forces.
-	flush := func(ctx context.Context) error {
-		_, err := r.clients[0].Defragment(ctx, r.Members[0].ClientURL())
+// crashRelay kills member 2 in the middle of the fault, and starts it again 2 s later.
+func crashRelay(r *run, end time.Time) error {
+	time.Sleep(r.length / 2)
+	if err := stop(r.Members[2], syscall.SIGKILL); err != nil {
 		return err
 	}
+	r.result.Effects.Restarts++
+	time.Sleep(2 * time.Second)
+	err := r.Members[2].Launch()
+	time.Sleep(time.Until(end))
+	return err
+}
+
+// leaveBehind stops member 1 until the others have truncated their logs, and at least until `end`.
+func leaveBehind(r *run, end time.Time) error {
 	follower := r.Members[1]
-	if err := errors.Join(stop(follower, syscall.SIGTERM), r.writeOldKeys(), persist(flush)); err != nil {
+	err := errors.Join(stop(follower, syscall.SIGTERM), r.writeOldKeys())
+	for _, m := range r.Others(follower) {
+		// Mainstay truncates its Raft log only after it has flushed its store, which a defragmentation forces.
+		err = errors.Join(err, persist(func(ctx context.Context) error {
+			_, err := r.clients[m.Number].Defragment(ctx, m.ClientURL())
+			return err
+		}))
+	}
+	time.Sleep(max(time.Until(end), 3*time.Second)) // The members truncate their logs in the background.
+	return errors.Join(err, follower.Launch())
+}
+
+// awaitSnapshot waits until member 1 is ready, and fails if it needed no snapshot.
+func awaitSnapshot(r *run) error {
+	if err := awaitReady(r.Members[1]); err != nil {
 		return err
 	}
-	time.Sleep(max(time.Until(end), 3*time.Second)) // The leader truncates its log in the background.
-	if err := follower.Launch(); err != nil {
-		return err
-	}
-	if err := awaitReady(follower); err != nil {
-		return err
-	}
-	if !strings.Contains(follower.Log(), `"applying snapshot"`) {
+	if !strings.Contains(r.Members[1].Log(), `"applying snapshot"`) {
 		return errors.New("the fault had no effect: the follower caught up without a snapshot")
 	}
 	r.result.Effects.Restarts++
 	return nil
+}
+
+func catchUpBySnapshot(r *run, end time.Time) error {
+	if err := leaveBehind(r, end); err != nil {
+		return err
+	}
+	return awaitSnapshot(r)
+}
+
+// needFollowerForQuorum leaves member 1 behind, and then kills two of five members for the whole length of the fault.
+func needFollowerForQuorum(r *run, _ time.Time) error {
+	if err := leaveBehind(r, time.Now()); err != nil {
+		return err
+	}
+	time.Sleep(2 * time.Second) // Member 1 finds its peers.
+	if err := errors.Join(stop(r.Members[3], syscall.SIGKILL), stop(r.Members[4], syscall.SIGKILL)); err != nil {
+		return err
+	}
+	time.Sleep(r.length)
+	r.Network.SetFault(nil) // The network may still keep the snapshot from member 1.
+	return errors.Join(r.Members[3].Launch(), r.Members[4].Launch(), awaitSnapshot(r))
+}
+
+// starveMembers lets each member run only in short slices, as a crowded host does. Unlike busy loops, the pauses do not
+// slow down this program, which carries the packets, or the scenarios that run beside it.
+func starveMembers(r *run, end time.Time) error {
+	const slice, meanPause = 10 * time.Millisecond, 90 * time.Millisecond
+	var pauses atomic.Int64
+	err := inParallel(len(r.Members), func(i int) error {
+		for m := r.Members[i]; time.Now().Before(end); time.Sleep(slice) {
+			if !m.Running() {
+				return exitedError(m)
+			}
+			m.Pause()
+			time.Sleep(time.Duration(rand.ExpFloat64() * float64(meanPause)))
+			if isStopped(m.PID()) {
+				pauses.Add(1)
+			}
+			m.Resume()
+		}
+		return nil
+	})
+	r.result.Effects.Pauses = int(pauses.Load())
+	return err
+}
+
+// isStopped reports whether a signal has stopped the process.
+func isStopped(pid int) bool {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	return err == nil && strings.Contains(string(status), "State:\tT")
 }
 
 func moveLeaderAround(r *run, end time.Time) error {

@@ -152,6 +152,7 @@ type effects struct {
 	HeldDiskCalls  map[string]int64 `json:"held_disk_calls,omitempty"` // By system call and thread name.
 	Restarts       int              `json:"restarts,omitempty"`
 	LeaderChanges  int              `json:"leader_changes,omitempty"`
+	Pauses         int              `json:"pauses,omitempty"`
 }
 
 // prove returns an error if the scenario's fault had no effect, in which case passing the checks would mean nothing.
@@ -163,8 +164,8 @@ func (e effects) prove(s scenario) error {
 		return errors.New("the fault had no effect: no packet was delayed")
 	case s.disk != nil && len(e.HeldDiskCalls) == 0:
 		return errors.New("the fault had no effect: no disk call was held")
-	case s.act != nil && e.Restarts+e.LeaderChanges == 0:
-		return errors.New("the fault had no effect: no member was restarted, and the leader did not change")
+	case s.act != nil && e.Restarts+e.Pauses+e.LeaderChanges == 0:
+		return errors.New("the fault had no effect: no member was restarted or paused, and the leader did not change")
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"mainstay/tests/harness/cluster"
 )
 
-// scenario describes one fault. The members are numbered from 0, and member 0 leads when the fault begins.
+// scenario describes one fault, or two at once. The members are numbered from 0, and member 0 leads when the fault begins.
 // The exported fields are printed by -list.
 type scenario struct {
 	Name       string `json:"name"`
@@ -25,7 +25,7 @@ type scenario struct {
 
 	packets cluster.NetworkFault
 	disk    *diskFault
-	act     func(r *run, end time.Time) error // Stops members or moves the leader until `end`.
+	act     func(r *run, end time.Time) error // Stops or pauses members, or moves the leader until `end`.
 	trigger func(r *run) error                // Sends the request that meets the fault. That request may fail.
 
 	gone     string // The local client that shares the fate of its host. It is not reported.
@@ -39,10 +39,12 @@ const (
 	readsFromMmap = "etcd reads through mmap, which makes no system call that could be held"
 )
 
+// shortLog holds the flags with which a member keeps few Raft entries for a follower that is behind.
+var shortLog = []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"}
+
 // scenarios returns all scenarios with their defaults filled in, sorted by name.
 func scenarios() []scenario {
-	all := slices.Concat(linkScenarios(), processScenarios(),
-		memberScenarios(0, "leader"), memberScenarios(1, "follower"), diskScenarios(0, "leader"), diskScenarios(1, "follower"))
+	all := slices.Concat(singleScenarios(), combinedScenarios())
 	for i := range all {
 		s := &all[i]
 		s.size, s.mtu = cmp.Or(s.size, 3), cmp.Or(s.mtu, 1500)
@@ -50,6 +52,12 @@ func scenarios() []scenario {
 	}
 	slices.SortFunc(all, func(a, b scenario) int { return cmp.Compare(a.Name, b.Name) })
 	return all
+}
+
+// singleScenarios returns the scenarios with one fault of the network, a disk or a process.
+func singleScenarios() []scenario {
+	return slices.Concat(linkScenarios(), processScenarios(),
+		memberScenarios(0, "leader"), memberScenarios(1, "follower"), diskScenarios(0, "leader"), diskScenarios(1, "follower"))
 }
 
 type packet = cluster.Packet
@@ -159,7 +167,7 @@ func processScenarios() []scenario {
 		{Name: "move-leader", About: "the leadership is transferred every second", act: moveLeaderAround},
 		{Name: "rolling", About: "the members are restarted one after another", act: restartInTurn},
 		{Name: "far-snapshot", About: "a follower that is 100 ms away catches up by snapshot", length: 10 * time.Second, gone: "m1",
-			flags: []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"}, packets: farAway(1), act: catchUpBySnapshot},
+			flags: shortLog, packets: farAway(1), act: catchUpBySnapshot},
 	}
 }
 
