@@ -24,7 +24,7 @@ func combinedScenarios() []scenario {
 	}
 	crash := scenario{Name: "crash-relay", About: "the other follower is down for 2 s", gone: "m2", act: crashRelay}
 	minority := scenario{Name: "snapshot5", About: "that follower needs a snapshot when two others of five members die", size: 5,
-		flags: shortLog, act: needFollowerForQuorum}
+		flags: shortLog(50), act: needSnapshot(3, 4)}
 	starved := scenario{Name: "starved", About: "each member runs for a tenth of the time, at irregular intervals", act: starveMembers}
 	// The steady load needs about 2 Mbit/s of the leader's uplink.
 	saturated := func() scenario {
@@ -43,8 +43,8 @@ func combinedScenarios() []scenario {
 		pair(named("cut-link"), saturated()),
 		{Name: "saturated-bursts", About: "each member in turn gets a write of 1 MB, with uplinks of 4 Mbit/s",
 			packets: uplinks(4 * megabit), trigger: writeMegabytes},
-		{Name: "saturated-snapshot", About: "a follower catches up by snapshot, with uplinks of 8 Mbit/s", length: 10 * time.Second,
-			gone: "m1", flags: shortLog, packets: uplinks(8 * megabit), act: catchUpBySnapshot},
+		{Name: "saturated-snapshot", About: "a follower needs a snapshot, with uplinks of 2 Mbit/s", length: 15 * time.Second,
+			gone: "m1", flags: shortLog(50), packets: uplinks(2 * megabit), act: needSnapshot()},
 
 		starved,
 		pair(named("cut-link"), starved),

@@ -39,19 +39,22 @@ func crashRelay(r *run, end time.Time) error {
 	return err
 }
 
-// leaveBehind stops member 1 until the others have truncated their logs, and at least until `end`.
-func leaveBehind(r *run, end time.Time) error {
+// returnBehind starts the stopped member 1 after the others have truncated their logs, and not before `earliest`.
+// Member 0 leads at that time.
+func returnBehind(r *run, earliest time.Time) error {
 	follower := r.Members[1]
-	err := errors.Join(stop(follower, syscall.SIGTERM), r.writeOldKeys())
 	for _, m := range r.Others(follower) {
 		// Mainstay truncates its Raft log only after it has flushed its store, which a defragmentation forces.
-		err = errors.Join(err, persist(func(ctx context.Context) error {
+		flush := func(ctx context.Context) error {
 			_, err := r.clients[m.Number].Defragment(ctx, m.ClientURL())
 			return err
-		}))
+		}
+		if err := persist(flush); err != nil {
+			return err
+		}
 	}
-	time.Sleep(max(time.Until(end), 3*time.Second)) // The members truncate their logs in the background.
-	return errors.Join(err, follower.Launch())
+	time.Sleep(max(time.Until(earliest), 3*time.Second)) // The members truncate their logs in the background.
+	return errors.Join(r.MakeLeader(r.Members[0]), follower.Launch())
 }
 
 // awaitSnapshot waits until member 1 is ready, and fails if it needed no snapshot.
@@ -67,24 +70,30 @@ func awaitSnapshot(r *run) error {
 }
 
 func catchUpBySnapshot(r *run, end time.Time) error {
-	if err := leaveBehind(r, end); err != nil {
+	if err := errors.Join(stop(r.Members[1], syscall.SIGTERM), r.writeOldKeys(), returnBehind(r, end)); err != nil {
 		return err
 	}
 	return awaitSnapshot(r)
 }
 
-// needFollowerForQuorum leaves member 1 behind, and then kills two of five members for the whole length of the fault.
-func needFollowerForQuorum(r *run, _ time.Time) error {
-	if err := leaveBehind(r, time.Now()); err != nil {
-		return err
+// needSnapshot returns an act in which member 1 misses a few seconds of the load. Soon after its return, the `victims`
+// are killed. The length of the fault counts from then.
+func needSnapshot(victims ...int) func(*run, time.Time) error {
+	return func(r *run, _ time.Time) error {
+		err := stop(r.Members[1], syscall.SIGKILL)
+		time.Sleep(5 * time.Second)
+		err = errors.Join(err, returnBehind(r, time.Now()))
+		time.Sleep(2 * time.Second)
+		for _, i := range victims {
+			err = errors.Join(err, stop(r.Members[i], syscall.SIGKILL))
+		}
+		time.Sleep(r.length)
+		r.Network.SetFault(nil) // Member 1 may be unable to catch up during the fault.
+		for _, i := range victims {
+			err = errors.Join(err, r.Members[i].Launch())
+		}
+		return errors.Join(err, awaitSnapshot(r))
 	}
-	time.Sleep(2 * time.Second) // Member 1 finds its peers.
-	if err := errors.Join(stop(r.Members[3], syscall.SIGKILL), stop(r.Members[4], syscall.SIGKILL)); err != nil {
-		return err
-	}
-	time.Sleep(r.length)
-	r.Network.SetFault(nil) // The network may still keep the snapshot from member 1.
-	return errors.Join(r.Members[3].Launch(), r.Members[4].Launch(), awaitSnapshot(r))
 }
 
 // starveMembers lets each member run only in short slices, as a crowded host does. Unlike busy loops, the pauses do not

@@ -39,9 +39,6 @@ const (
 	readsFromMmap = "etcd reads through mmap, which makes no system call that could be held"
 )
 
-// shortLog holds the flags with which a member keeps few Raft entries for a follower that is behind.
-var shortLog = []string{"--snapshot-count=200", "--snapshot-catchup-entries=200"}
-
 // scenarios returns all scenarios with their defaults filled in, sorted by name.
 func scenarios() []scenario {
 	all := slices.Concat(singleScenarios(), combinedScenarios())
@@ -167,8 +164,13 @@ func processScenarios() []scenario {
 		{Name: "move-leader", About: "the leadership is transferred every second", act: moveLeaderAround},
 		{Name: "rolling", About: "the members are restarted one after another", act: restartInTurn},
 		{Name: "far-snapshot", About: "a follower that is 100 ms away catches up by snapshot", length: 10 * time.Second, gone: "m1",
-			flags: shortLog, packets: farAway(1), act: catchUpBySnapshot},
+			flags: shortLog(200), packets: farAway(1), act: catchUpBySnapshot},
 	}
+}
+
+// shortLog returns the flags with which a member keeps only so many Raft entries for a follower that is behind.
+func shortLog(entries int) []string {
+	return []string{fmt.Sprint("--snapshot-count=", entries), fmt.Sprint("--snapshot-catchup-entries=", entries)}
 }
 
 // farAway delays the peer packets of one member.
