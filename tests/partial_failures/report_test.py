@@ -49,7 +49,8 @@ class ReportTest(unittest.TestCase):
     def test_a_compared_scenario_runs_on_etcd_too_and_may_fail_only_a_little_more(self):
         args = types.SimpleNamespace(enforce_goals=True, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay'])
         for counts, misses in [((0, 10), []), ((100, 160), []), ((100, 161), ['a: the goal no-worse'])]:
-            outcomes, results = [{'clients': [{'failed_writes': count, 'failed_reads': 0}], 'stall': 0} for count in counts], []
+            outcomes = [{'outcome': 'safe', 'clients': [{'failed_writes': count, 'failed_reads': 0}], 'stall': 0} for count in counts]
+            results = []
             with unittest.mock.patch.object(run, 'run_scenario', side_effect=outcomes):
                 run.run_all('program', [{'name': 'a'}], ['a'], {'mainstay': [], 'etcd': []}, args, results.append)
             self.assertEqual(([result['server'] for result in results], report.misses(results)), (['etcd', 'mainstay'], misses))

@@ -127,6 +127,10 @@ def run_all(program, scenarios, compared, binaries, args, on_result):
 
     def run_job(scenario, servers):
         results = [run(scenario, server) for server in servers if not interrupted.is_set()]
+        # etcd sometimes applies a forwarded write twice when a link heals. Such a run has no figures to compare with.
+        if 'etcd' not in args.servers and len(results) > 1 and results[0]['outcome'] == 'unsafe':
+            print(f'{scenario["name"]} was unsafe on etcd, and will run there again: {results[0]["violations"][0]}')
+            results[0] = run(scenario, 'etcd')
         if scenario['name'] in compared:
             for result in results:
                 report.judge_beside_etcd(result, etcd=results[0])
