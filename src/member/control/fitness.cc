@@ -22,7 +22,7 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
   std::erase_if(history.lossy_at, [&r](const auto& link) {
     return r.time - link.second > kLossMemory * r.election_timeout;
   });
-  if (r.congested() || IsSlow(r, r.tick_delay)) {
+  if (r.congested()) {
     history.ignores_delays_until = r.time + kPathMemory * r.election_timeout;
   }
   const bool judges = r.time >= history.ignores_delays_until;

@@ -71,8 +71,8 @@ Components::Components(Options settings, Environment environment, BootResult rec
       env(std::move(environment)),
       stores(env.files, {recovered.dir.store, std::move(recovered.backend), nullptr}),
       boot(std::move(recovered)),
-      router(transport::NewRouter(
-          {env.peers, env.clock, env.metrics, ElectionTicksOf(options), env.random.Next64()})),
+      router(transport::NewRouter({env.peers, env.clock, env.metrics, ElectionTicksOf(options),
+                                   options.heartbeat, env.random.Next64()})),
       context{.options = options,
               .clock = env.clock,
               .files = env.files,

@@ -12,10 +12,13 @@ constexpr int64_t kLagPingsMin = 2;
 constexpr size_t kLossyDelays = 4;
 // The round-trip time is the least of this many samples, which leaves out the time in queues.
 constexpr size_t kRoundTripSamples = 8;
-// A link has a queue if this many ticks have each added kFullTickBytes, but no ping. The sender's
-// jitter explains fewer ticks, and a link that loses packets rarely delivers that steadily.
-constexpr int kQueueTicks = 3;
+// A large message is queued if this many ticks have each added kFullTickBytes, but no ping. The
+// sender's jitter explains fewer ticks.
+constexpr int kFullTicksMin = 3;
 constexpr size_t kFullTickBytes = 8 << 10;
+// Small messages are queued if their stream delivers in this many consecutive ticks, but stays behind
+// another path. A stream that is behind because of loss pauses for TCP's retransmission timeout.
+constexpr int kBehindTicksMin = 5;
 
 }  // namespace
 
@@ -46,14 +49,20 @@ void PathSelector::OnData(Path path) {
   }
 }
 
-bool PathSelector::ShowsQueue(Path path, size_t bytes) {
+void PathSelector::CountBytes(Path path, size_t bytes) {
   Incoming& incoming = incoming_[path];
   incoming.bytes += bytes;
-  if (incoming.bytes < kFullTickBytes || std::exchange(incoming.full_at, *tick_) == *tick_) {
-    return false;
+  if (incoming.bytes >= kFullTickBytes && std::exchange(incoming.full_at, *tick_) != *tick_) {
+    incoming.bytes = 0;
+    ++incoming.full_ticks;
   }
-  incoming.bytes = 0;
-  return ++incoming.full_ticks >= kQueueTicks;
+}
+
+bool PathSelector::SeesQueue() const {
+  return behind_ticks_ >= kBehindTicksMin ||
+         std::ranges::any_of(incoming_, [this](const auto& path) {
+           return path.second.full_ticks >= kFullTicksMin && Since(path.second.full_at) <= 1;
+         });
 }
 
 bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
@@ -87,7 +96,7 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
-  return Since(path.data_at) + ahead > (congested_ ? steady_ : PatienceFor(path.resting)) &&
+  return Since(path.data_at) + ahead > PatienceFor(path.resting) &&
          newest_tick_ - path.peer_tick >= kLagPingsMin;
 }
 
@@ -143,6 +152,9 @@ Ping PathSelector::NextPing(MonoTime now) const {
 
 void PathSelector::Tick(bool congested) {
   congested_ = congested;
+  const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
+  const bool behind = Since(appends.data_at) <= 1 && appends.peer_tick < newest_tick_;
+  behind_ticks_ = behind ? behind_ticks_ + 1 : 0;
   CountDelays();
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;

@@ -61,9 +61,8 @@ class PathSelector {
   void Tick(bool congested);
   // Records that something from the peer has arrived on `path`.
   void OnData(Path path);
-  // Counts `bytes` that have arrived on `path`. Returns true if they show congestion, because data
-  // has kept arriving for several ticks while the peer's pings are queued behind it.
-  bool ShowsQueue(Path path, size_t bytes);
+  // Counts `bytes` that have arrived on `path`.
+  void CountBytes(Path path, size_t bytes);
   // Records that a ping has arrived on `path`. Returns true if it is the peer's newest one.
   bool OnPing(Path path, const Ping& ping, MonoTime now);
   // Reads what a ping says about this process's pings, and may choose other paths.
@@ -97,10 +96,13 @@ class PathSelector {
   bool detoured() const { return !chosen_[0].is_stream() || !chosen_[1].is_stream(); }
   // Returns the channel for one hop of relayed traffic, or nullopt if no direct channel works.
   std::optional<Channel> HopChannel() const;
+  // Returns true if the peer's data keeps arriving while its pings are queued behind that data.
+  bool SeesQueue() const;
   // Returns true if the peer's pings are arriving right now.
   bool Responds() const { return Since(reported_at_) <= PatienceFor(peer_rests_); }
-  // Returns true if the peer's router has not been heard for an election timeout.
-  bool Silent() const { return Since(heard_at_) > election_; }
+  // Returns true if the peer's router has not been heard for an election timeout, or for longer during
+  // congestion.
+  bool Silent() const { return Since(heard_at_) > (congested_ ? steady_ : election_); }
   // Returns true if a stream in either direction has recently been silent or bypassed.
   bool Troubled() const { return Since(troubled_at_) <= steady_; }
   // Returns true if envelopes may recently have been lost.
@@ -124,7 +126,9 @@ class PathSelector {
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
-  int64_t PatienceFor(bool resting) const { return resting ? rest_ + 1 : patience_; }
+  int64_t PatienceFor(bool resting) const {
+    return congested_ ? steady_ : resting ? rest_ + 1 : patience_;
+  }
   // Returns true if `path` is broken, or will be if it stays silent for `ahead` more ticks.
   bool Lags(const Incoming& path, int64_t ahead) const;
   bool InDoubt() const;
@@ -147,6 +151,7 @@ class PathSelector {
   int64_t detour_heard_at_ = kLongAgo;
   MonoTime detour_heard_since_ = kNever;
   bool congested_ = false;
+  int64_t behind_ticks_ = 0;  // For how long the append stream has delivered, but been behind.
   bool delayed_ = false;
   std::deque<int64_t> delays_;  // When the last few delays were counted.
   int64_t late_at_ = kLongAgo;

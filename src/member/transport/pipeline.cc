@@ -84,8 +84,10 @@ bool Pipeline::Offer(raft::Message& message) {
   return true;
 }
 
+// Each concurrent request needs a TLS handshake. A peer that is short of processor time would never
+// finish them, so there is one request at a time until the peer has responded.
 void Pipeline::StartSome() {
-  while (!queue_.empty() && posts_.size() < kPipelinePostsMax) {
+  while (!queue_.empty() && posts_.size() < (reached_ ? kPipelinePostsMax : 1)) {
     auto post = std::make_unique<Post>(*this, queue_.front());
     queue_.pop_front();
     posts_.emplace(post.get(), std::move(post));
@@ -94,6 +96,7 @@ void Pipeline::StartSome() {
 
 void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
   MS_CHECK(posts_.erase(post) == 1);  // Each request completes exactly once (invariant I1).
+  reached_ = reached;
   if (!failure.empty()) {
     if (reached && failure != logged_) {
       logged_ = failure;

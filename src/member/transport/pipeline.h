@@ -46,7 +46,8 @@ class Pipeline {
   // Delays sending while the peer keeps rejecting messages with HTTP status 412 (Precondition
   // Failed), for example because of a cluster ID mismatch.
   Backoff mismatches_{net::kRejectionPauseMin, net::kRejectionPauseMax};
-  std::string logged_;  // The last error that was logged, to avoid repeating it.
+  bool reached_ = false;  // True if the peer has responded to the last request.
+  std::string logged_;    // The last error that was logged, to avoid repeating it.
 };
 
 // Returns true if a peer's response says that this member has been removed from the cluster. This

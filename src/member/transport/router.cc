@@ -32,6 +32,8 @@ constexpr int64_t kRepeatTicks = 2;
 constexpr int64_t kIdleElectionTimeouts = 2;
 // A report counts as recent for this many election timeouts, which outlasts a detour's search.
 constexpr int64_t kRecentElectionTimeouts = 3;
+// A member that takes this many heartbeat intervals for one tick can make a path look broken.
+constexpr int kStarvedHeartbeats = 3;
 constexpr member::Span kReportedSpanMax = std::chrono::hours(1);
 
 Channel StreamForBody(const Buffer& body) {
@@ -143,19 +145,15 @@ class Router final : public Peers, private Host {
   // ---- Host
   bool OnMessage(raft::Message message) override;
   void OnData(MemberId id, Channel channel, size_t bytes) override {
-    MutexLock lock(mu_);
-    if (Peer* const peer = Find(id)) {
-      peer->paths.OnData(Path::Direct(channel));
-      // etcd sends no pings that could be queued.
-      if (peer->latest.report && peer->paths.ShowsQueue(Path::Direct(channel), bytes)) {
-        queue_seen_at_ = tick_;
-      }
-    }
+    WithPaths(id, [channel, bytes](PathSelector& paths) {
+      paths.OnData(Path::Direct(channel));
+      paths.CountBytes(Path::Direct(channel), bytes);
+    });
   }
   // A snapshot is sent as fast as its link allows.
   void OnSnapshotData() override {
     MutexLock lock(mu_);
-    queue_seen_at_ = tick_;
+    congestion_seen_at_ = tick_;
   }
   bool Congested() const override { return congested_; }
   void OnEtcdStream(MemberId id) override {
@@ -214,6 +212,7 @@ class Router final : public Peers, private Host {
   void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   EnvelopeHeader NextPing(const Peer& to, const member::Report& report, MonoTime now) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void NoteCongestion(MonoTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Emit(Output out);
   void Search(MemberId id, const member::Report& report, MonoTime now, Output& out);
   void TickCalls(MonoTime now, Output& out);
@@ -237,10 +236,11 @@ class Router final : public Peers, private Host {
 
   mutable Mutex mu_;
   int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
+  MonoTime ticked_at_ ABSL_GUARDED_BY(mu_) = kNever;
   int64_t busy_at_ ABSL_GUARDED_BY(mu_) = 0;
-  // The ticks at which this member last saw a queue on a link, and at which a peer last reported one.
-  int64_t queue_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
-  int64_t queue_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  // The ticks at which this member last saw congestion, and at which a peer last reported it.
+  int64_t congestion_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  int64_t congestion_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
   // The calls that the host is serving, by the origin's process and its ID for the call.
   std::set<std::pair<uint64_t, uint64_t>> serving_ ABSL_GUARDED_BY(mu_);
@@ -386,7 +386,7 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   out.set_held_ns(ping.held.count());
   out.set_lossy(ping.lossy);
   out.set_resting(ping.resting);
-  out.set_congested(queue_seen_at_ >= tick_ - p_.election_ticks);
+  out.set_congested(congestion_seen_at_ >= tick_ - p_.election_ticks);
   WriteReport(report, *out.mutable_report());
   for (const Path path : ping.working) {
     EnvelopeHeader::Path& added = *out.add_working();
@@ -394,6 +394,19 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
     added.set_channel(static_cast<uint32_t>(path.channel));
   }
   return header;
+}
+
+// The links of a host share its queue and its processors, so congestion anywhere can delay any link.
+void Router::NoteCongestion(MonoTime now) {
+  const bool starved = now - std::exchange(ticked_at_, now) > kStarvedHeartbeats * p_.heartbeat;
+  // etcd sends no pings that could be queued.
+  const bool queued = std::ranges::any_of(peers_, [](const auto& entry) {
+    return entry.second.latest.report && entry.second.paths.SeesQueue();
+  });
+  if (starved || queued) {
+    congestion_seen_at_ = tick_;
+  }
+  congested_ = std::max(congestion_seen_at_, congestion_reported_at_) >= tick_ - p_.election_ticks;
 }
 
 void Router::Tick(const member::Report& report) {
@@ -407,8 +420,7 @@ void Router::Tick(const member::Report& report) {
       busy_at_ = tick_;
     }
     bool resting = tick_ - busy_at_ > kIdleElectionTimeouts * p_.election_ticks;
-    // The links of a host share its queue, so a queue on any link can delay all of them.
-    congested_ = std::max(queue_seen_at_, queue_reported_at_) >= tick_ - p_.election_ticks;
+    NoteCongestion(now);
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
       peer.paths.Tick(congested_);
@@ -488,7 +500,7 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
     if (peer->paths.OnPing(path, ping, now)) {
       peer->latest = {.report = ReadReport(in.report()), .recent = true};
       peer->reported_at = tick_;
-      queue_reported_at_ = in.congested() ? tick_ : queue_reported_at_;
+      congestion_reported_at_ = in.congested() ? tick_ : congestion_reported_at_;
     }
     if (header.target_process() == process_) {
       peer->paths.OnEcho(ping, now);

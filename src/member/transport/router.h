@@ -14,6 +14,7 @@
 // Sources     docs/internals/relay.md.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -28,8 +29,9 @@ struct RouterParams {
   Peers& network;
   Clock& clock;
   MetricRegistry& metrics;
-  int64_t election_ticks;  // The number of Peers::Tick() calls in an election timeout.
-  uint64_t process;        // A random number that differs after each restart.
+  int64_t election_ticks;              // The number of Peers::Tick() calls in an election timeout.
+  std::chrono::nanoseconds heartbeat;  // The time between two of them.
+  uint64_t process;                    // A random number that differs after each restart.
 };
 
 // Returns a router on top of `params.network`, which it starts and stops. Everything in `params` must

@@ -18,8 +18,8 @@ namespace {
 // After a network error, the reader reconnects sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
-// With the default election timeout, this many times LinkTimes::silence is etcd's read timeout.
-constexpr int kPatientSilences = 6;
+// With the default flags, a stream from a Mainstay member may then be silent for as long as in etcd.
+constexpr int kPatienceFactor = 6;
 
 std::string_view StreamPath(StreamType type) {
   return type == StreamType::kMessage ? "/raft/stream/message/" : "/raft/stream/msgapp/";
@@ -118,7 +118,7 @@ void StreamReader::CheckSilence() {
   // A new stream costs a TLS handshake, and Raft sends again what was queued on the old one. That
   // would make starvation or congestion worse, so this member then waits longer.
   if ((now < starved_until_ || context_.host.Congested()) &&
-      current_->silence < kPatientSilences * times.silence) {
+      current_->silence < kPatienceFactor * current_->silence_max) {
     return;
   }
   urls_.Failed(current_->url);

@@ -1,7 +1,6 @@
 // Tests the rounds of the timer thread and the table of peer routes.
 #include <gtest/gtest.h>
 
-#include <map>
 #include <optional>
 
 #include "member/context/peer_routes.h"
@@ -9,26 +8,6 @@
 
 namespace mainstay::member {
 namespace {
-
-// Peers that give the same response to every call. A peer without a response is unreachable.
-class FixedPeers : public testing::SilentPeers {
- public:
-  void SendCall(MemberId to,
-                transport::Call,
-                std::chrono::nanoseconds,
-                transport::CallDone done) override {
-    if (!responses.contains(to)) {
-      return done(Unavailable("connection refused"));
-    }
-    done(responses.at(to));
-  }
-  MonoTime ActiveSince(MemberId peer) const override {
-    return responses.contains(peer) ? connected_at : kNever;
-  }
-
-  std::map<MemberId, transport::CallResponse> responses;
-  MonoTime connected_at{0};
-};
 
 class RoundTest : public ContextFixture<> {
  protected:

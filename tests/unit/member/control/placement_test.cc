@@ -148,7 +148,7 @@ TEST(PlaceLeader, HandsOverOnlyToAMemberThatIsClearlyBetter) {
       {"single late messages", {Unsteady}},
       {"loss everywhere", {Lossy, BothLossy}},
       {"delays from congestion", {Lossy, Far, LateCommits, Congested}},
-      {"delays from starvation", {Lossy, Far, LateCommits, Starved}},
+      {"delays from starvation", {Unsteady, Far, LateCommits, Starved}},
       {"delays from starved followers", {Lossy, Far, LateCommits, BothSlow}},
       {"distance", {Far}, 3s, kDistant},
       {"a similar distance", {Far, BothFar}},

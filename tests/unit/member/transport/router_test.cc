@@ -75,7 +75,8 @@ class RouterTest : public ::testing::Test {
     Member& member = *(members_.at(id.value() - 1) = std::make_unique<Member>());
     member.response = [](const Call& call) { return CallResponse{.body = call.body + " done"}; };
     member.wire.queue = &queue_;
-    member.router = NewRouter({member.wire, clock_, member.metrics, kElection, processes_ += 2});
+    member.router = NewRouter({member.wire, clock_, member.metrics, kElection,
+                               std::chrono::milliseconds(100), processes_ += 2});
     member.router->Start(member, ClusterId(1), id, {{{kA, {}}, {kB, {}}, {kC, {}}}, {}});
   }
   void Deliver() {
@@ -230,7 +231,8 @@ TEST_F(RouterTest, AStreamIsBypassedIfItIsSilentButNotIfItIsBusy) {
     Pass(1);
   }
   EXPECT_FALSE(PathToB().bypassed || PathToB().lossy || PathToB().unsteady);
-  Pass(kSwitch);
+  EXPECT_TRUE(PathToB().congested);
+  Pass(3 * kElection);
   EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
 }
 
@@ -249,6 +251,14 @@ TEST_F(RouterTest, AQueueOnAnyLinkDelaysDetours) {
   Pass(3 * kElection);
   EXPECT_FALSE(PathToB().congested);
   EXPECT_TRUE(Reaches(kA, kB));
+}
+
+TEST_F(RouterTest, AStarvedMemberTellsTheOthersToWait) {
+  At(kA).paused = true;
+  Pass(3);
+  At(kA).paused = false;
+  Pass(2);
+  EXPECT_TRUE(At(kB).router->PathTo(kC).congested);
 }
 
 TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
