@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <system_error>
+#include <utility>
 
 #include "fmt/format.h"
 
@@ -56,6 +57,9 @@ class Exchange::Connection : public Pollable {
   void Serve(Exchange& user);
   // Closes the connection without notifying the ResponseSink of the current request.
   void Close();
+  // Like Close(), but a TLS handshake for a reusable connection continues, for a later request. A
+  // server that is short of processor time would otherwise begin handshakes and never finish one.
+  void Abandon();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
   MonoTime idle_since() const { return idle_since_; }
 
@@ -106,6 +110,8 @@ class Exchange::Connection : public Pollable {
   void Read();
   void Feed(std::string_view input);
   void Complete();
+  // Keeps this connection for a later request, or closes it if there are enough idle ones.
+  void Keep();
   // Closes this connection because the TLS handshake has failed. The request then tries the
   // server's other IP addresses.
   void Fail(int error, std::string reason);
@@ -152,6 +158,25 @@ void Exchange::Connection::Close() {
     }
   }
   client_.loop_.Remove(this);
+}
+
+void Exchange::Connection::Abandon() {
+  if (phase_ != Phase::kHandshake || !user_->request_.reuse) {
+    return Close();
+  }
+  std::exchange(user_, nullptr)->connection_ = nullptr;
+}
+
+void Exchange::Connection::Keep() {
+  std::vector<Connection*>& idle = client_.idle_[target_];
+  if (idle.size() >= client_.options_.idle_max) {
+    return Close();
+  }
+  if (user_ != nullptr) {
+    std::exchange(user_, nullptr)->connection_ = nullptr;
+  }
+  idle_since_ = client_.loop_.now();
+  idle.push_back(this);
 }
 
 void Exchange::Connection::Fail(int error, std::string reason) {
@@ -234,7 +259,7 @@ bool Exchange::Connection::Handshake() {
 void Exchange::Connection::Opened() {
   phase_ = Phase::kOpen;
   deadline_.Cancel();
-  Serve(*user_);
+  user_ != nullptr ? Serve(*user_) : Keep();
 }
 
 void Exchange::Connection::Serve(Exchange& user) {
@@ -372,13 +397,9 @@ void Exchange::Connection::Feed(std::string_view input) {
 
 void Exchange::Connection::Complete() {
   Exchange* const user = user_;
-  std::vector<Connection*>& idle = client_.idle_[target_];
   if (user->request_.reuse && user->request_.body_bytes == 0 && parser_.keep_alive() &&
-      out_.empty() && idle.size() < client_.options_.idle_max) {
-    user_ = nullptr;
-    user->connection_ = nullptr;
-    idle_since_ = client_.loop_.now();
-    idle.push_back(this);
+      out_.empty()) {
+    Keep();
   } else {
     Close();
   }
@@ -403,7 +424,7 @@ Exchange::Exchange(Client& client, Url url, ClientRequest request, ResponseSink&
 Exchange::~Exchange() {
   client_.resolver_.Cancel(lookup_);
   if (connection_ != nullptr) {
-    connection_->Close();
+    connection_->Abandon();
   }
 }
 
@@ -534,7 +555,7 @@ void Exchange::End(Ended::Kind kind, std::string reason) {
   begin_.Cancel();
   dial_.reset();
   if (connection_ != nullptr) {
-    connection_->Close();
+    connection_->Abandon();
   }
   sink_.OnEnd({kind, std::move(reason)});
 }

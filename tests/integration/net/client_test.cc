@@ -76,7 +76,8 @@ class ClientTest : public NetTest {
   ClientTest() {
     EXPECT_TRUE(loop_.Start().ok());
     OnLoop([this] {
-      client_ = std::make_unique<Client>(loop_, ClientOptions{.dial_timeout = seconds(5)});
+      client_ = std::make_unique<Client>(
+          loop_, ClientOptions{.tls = tls_.get(), .dial_timeout = seconds(5)});
     });
   }
   ~ClientTest() override {
@@ -111,6 +112,7 @@ class ClientTest : public NetTest {
   }
   std::string url() const { return "http://127.0.0.1:" + std::to_string(port); }
 
+  const std::unique_ptr<TlsDialer> tls_ = NewTlsDialer({}).value();
   ShiftClock client_clock_;
   Loop loop_{"client", client_clock_};
   std::unique_ptr<Client> client_;
@@ -153,6 +155,26 @@ TEST_F(ClientTest, OnlyAGetReusesAConnectionThatEtcdMayBeClosing) {
               method == "GET" ? "200 1" : "200 2");
     client_clock_.Advance(seconds(5));
   }
+}
+
+TEST_F(ClientTest, AReusableConnectionContinuesItsHandshakeAfterItsRequestHasEnded) {
+  std::string target;
+  const int listener = BindLoopback(&target);
+  ASSERT_EQ(::listen(listener, 10), 0);
+  target.replace(0, 4, "https");
+  for (const bool reuse : {true, false}) {
+    Record record;
+    OnLoop([&] { record.exchange = client_->Start(*ParseUrl(target), {.reuse = reuse}, record); });
+    const int fd = ::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
+    char hello[16384];
+    EXPECT_GT(::read(fd, hello, sizeof hello), 0);
+    OnLoop([&] { record.exchange = nullptr; });
+    // The loop closes a socket at the end of an iteration, and this request takes several.
+    EXPECT_EQ(RoundTrip("unix:///nonexistent", {}), HowEnded(Ended::Kind::kRefused));
+    EXPECT_EQ(::recv(fd, hello, sizeof hello, reuse ? MSG_DONTWAIT : 0), reuse ? -1 : 0);
+    ::close(fd);
+  }
+  ::close(listener);
 }
 
 // Plays a server that closes an idle connection just as the client reuses it. It responds to the

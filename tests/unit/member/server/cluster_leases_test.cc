@@ -157,6 +157,21 @@ TEST_F(ClusterLeasesTest, LeaderWithASlowDiskDoesNotDenyANewLease) {
   EXPECT_EQ(std::get<LeaseRenewResult>(Await(own, seconds(1)).body).ttl_s, 60);
 }
 
+TEST_F(ClusterLeasesTest, HandoversAfterStallsStopALeasesClockButDoNotRestartIt) {
+  ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
+  for (int stalls = 1; stalls <= 3; ++stalls) {
+    Pass(seconds(8));
+    const int stalled = Leader();
+    nodes_.at(stalled)->executor.Hang("wal");
+    StartPut(stalled, "k", "v");
+    Pass(milliseconds(1300));
+    nodes_.at(stalled)->executor.Hang("");
+    Pass(milliseconds(700));
+    ASSERT_NE(Leader(), stalled);
+    EXPECT_NEAR(static_cast<double>(TimeToLive(stalled, 7).ttl_s), 60 - 8 * stalls, 1.5);
+  }
+}
+
 TEST_F(ClusterLeasesTest, RenewalWithoutALeaderFailsWithNoLeader) {
   ASSERT_EQ(Grant(1, 60, 7).error, Error::kOk);
   network_.Isolate(IdOf(1));
