@@ -140,6 +140,7 @@ nav:
       - internals/request-flows.md
       - internals/threads.md
       - internals/inline-execution.md
+      - internals/control.md
       - internals/health.md
       - internals/grpc.md
       - internals/raft.md

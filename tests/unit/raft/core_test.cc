@@ -352,9 +352,9 @@ TEST(CoreDiskTest, StalledDiskPreventsCampaigning) {
   leader.auto_persist = false;
   leader.Propose("x");
   leader.Tick(9);
-  EXPECT_FALSE(leader.core().disk_stalled());
+  EXPECT_FALSE(leader.core().GetStatus().disk_stalled);
   leader.Tick(1);
-  EXPECT_TRUE(leader.core().disk_stalled());
+  EXPECT_TRUE(leader.core().GetStatus().disk_stalled);
   leader.core().StepDown();
   leader.Tick(50);
   EXPECT_EQ(leader.core().role(), Role::kFollower);

@@ -13,10 +13,10 @@ namespace {
 using std::chrono::hours;
 using std::chrono::minutes;
 
-struct Compaction {
+struct Compacted {
   int64_t minute;
   int64_t revision;
-  bool operator==(const Compaction&) const = default;
+  bool operator==(const Compacted&) const = default;
 };
 
 int64_t MinuteOf(MonoTime t) {
@@ -26,8 +26,8 @@ int64_t MinuteOf(MonoTime t) {
 // Runs an AutoCompactor until the time `end`, and returns its compactions. The simulated store's
 // revision is 1000 plus the elapsed minutes. The member is the leader from minute `leads_from`
 // onward.
-std::vector<Compaction> RunClock(const Options& options, MonoTime end, int64_t leads_from = 0) {
-  std::vector<Compaction> out;
+std::vector<Compacted> RunClock(const Options& options, MonoTime end, int64_t leads_from = 0) {
+  std::vector<Compacted> out;
   AutoCompactor compactor(options, MonoTime{0});
   for (MonoTime now{0}; now <= end; now = compactor.next_tick()) {
     const int64_t revision = 1000 + MinuteOf(now);
@@ -106,7 +106,7 @@ TEST(AutoCompactorTest, RevisionModeKeepsTheConfiguredNumberOfRevisions) {
   const auto got = RunClock(o, minutes(20));
   // Each element is {minute, compaction revision}. A compaction runs every five minutes and keeps
   // 1003 revisions. At minute 5 the store is at revision 1005, so it is compacted at revision 2.
-  const std::vector<Compaction> want = {{5, 2}, {10, 7}, {15, 12}, {20, 17}};
+  const std::vector<Compacted> want = {{5, 2}, {10, 7}, {15, 12}, {20, 17}};
   EXPECT_EQ(got, want);
 }
 
