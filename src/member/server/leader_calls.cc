@@ -54,30 +54,21 @@ LeaderCalls::Due LeaderCalls::MarkSent(uint64_t id, Open& open, MemberId leader,
 
 void LeaderCalls::Send(const Due& due, MemberId leader) {
   c_.peers.SendCall(leader, due.request->call, kApplyWaitMax + c_.options.election_timeout,
-                    [this, id = due.id, leader](const StatusOr<transport::CallResponse>& response) {
-                      OnResponse(id, leader, response);
+                    [this, due, leader](const StatusOr<transport::CallResponse>& response) {
+                      OnResponse(due, leader, response);
                     });
 }
 
-void LeaderCalls::OnResponse(uint64_t id,
+void LeaderCalls::OnResponse(const Due& due,
                              MemberId from,
                              const StatusOr<transport::CallResponse>& response) {
-  std::shared_ptr<Request> request;
-  {
-    MutexLock lock(mu_);
-    const auto at = open_.find(id);
-    if (at == open_.end()) {
-      return;  // The request has already completed or timed out.
-    }
-    request = at->second.request;
-  }
-  std::optional<Reply> reply = response.ok() ? request->read(*response) : std::nullopt;
+  std::optional<Reply> reply = response.ok() ? due.request->read(*response) : std::nullopt;
   Responder responder;
   {
     MutexLock lock(mu_);
-    const auto at = open_.find(id);
+    const auto at = open_.find(due.id);
     if (at == open_.end()) {
-      return;
+      return;  // The request has already completed or timed out.
     }
     if (reply) {
       responder = std::move(at->second.responder);

@@ -65,7 +65,7 @@ class LeaderCalls {
   // Records that the request is being sent to `leader`, and schedules its next retry.
   Due MarkSent(uint64_t id, Open& open, MemberId leader, MonoTime now);
   void Send(const Due& due, MemberId leader);
-  void OnResponse(uint64_t id, MemberId from, const StatusOr<transport::CallResponse>& response);
+  void OnResponse(const Due& due, MemberId from, const StatusOr<transport::CallResponse>& response);
 
   const Context& c_;
   mutable Mutex mu_;
