@@ -215,32 +215,16 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
 void MembershipChanges::ProposeOwnRemoval(const MemberChange& change,
                                           Index checked_at,
                                           Responder responder) {
-  uint64_t number = 0;
-  {
-    MutexLock lock(mu_);
-    number = next_removal_++;
-    own_removals_.emplace(number, std::move(responder));
-  }
+  const uint64_t number = own_removals_.Add(std::move(responder));
+  const auto done = [this, number](Reply&& reply) {
+    own_removals_.Take(number).Send(std::move(reply));
+  };
   consensus_.ProposeConfChange(ToConfChange(change, c_.options), checked_at,
-                               Responder::Calling([this, number](Reply&& reply) {
-                                 Responder waiting;
-                                 {
-                                   MutexLock lock(mu_);
-                                   if (auto node = own_removals_.extract(number)) {
-                                     waiting = std::move(node.mapped());
-                                   }
-                                 }
-                                 waiting.Send(std::move(reply));
-                               }));
+                               Responder::Calling(done));
 }
 
 void MembershipChanges::OnRemovedByPeers() {
-  std::map<uint64_t, Responder> waiting;
-  {
-    MutexLock lock(mu_);
-    waiting.swap(own_removals_);
-  }
-  for (auto& [number, responder] : waiting) {
+  for (auto& [number, responder] : own_removals_.TakeAll()) {
     auto rest = std::make_shared<membership::View>(*c_.cluster.view());
     rest->members.erase(c_.self);
     responder.Send(Reply{.revision = c_.shared.revision.load(),

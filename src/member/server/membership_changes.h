@@ -10,18 +10,17 @@
 // Sources     The rules of --strict-reconfig-check follow etcd's server/etcdserver/server.go.
 #pragma once
 
-#include <map>
 #include <optional>
 #include <string_view>
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
 
-#include "base/common/mutex.h"
 #include "member/context/context.h"
 #include "member/context/sequence.h"
 #include "member/replication/consensus.h"
 #include "member/server/server.h"
+#include "member/server/waiting_responders.h"
 
 namespace mainstay::member {
 
@@ -71,10 +70,7 @@ class MembershipChanges {
   const Context& c_;
   Consensus& consensus_;
   Counter& promoted_total_;
-  Mutex mu_;
-  // The requests that wait for the removal of this member, by sequence number.
-  std::map<uint64_t, Responder> own_removals_ ABSL_GUARDED_BY(mu_);
-  uint64_t next_removal_ ABSL_GUARDED_BY(mu_) = 0;
+  WaitingResponders own_removals_;  // The requests that wait for the removal of this member.
 };
 
 }  // namespace mainstay::member

@@ -82,36 +82,20 @@ Reply StoreJobs::RunOnHealthyStore(ClientJob& work) {
 // Runs a client's job on the pool. The responder is kept in `waiting_` instead of in the job, so
 // that Stop() can still respond after the pool has dropped its queued jobs.
 void StoreJobs::Run(Responder responder, ClientJob work) {
-  uint64_t job = 0;
-  {
-    MutexLock lock(mu_);
-    job = ++last_job_;
-    waiting_.emplace(job, std::move(responder));
-  }
+  const uint64_t job = waiting_.Add(std::move(responder));
   auto run_and_respond = [this, job, work = std::move(work)]() mutable {
-    TakeResponder(job).Send(RunOnHealthyStore(work));
+    waiting_.Take(job).Send(RunOnHealthyStore(work));
   };
   if (stopping_.load() || !pool_.TrySubmit(std::move(run_and_respond))) {
-    TakeResponder(job).Send(stopping_.load() ? Error::kStopped : Error::kTooManyRequests);
+    waiting_.Take(job).Send(stopping_.load() ? Error::kStopped : Error::kTooManyRequests);
   }
-}
-
-Responder StoreJobs::TakeResponder(uint64_t job) {
-  MutexLock lock(mu_);
-  auto node = waiting_.extract(job);
-  return node.empty() ? Responder() : std::move(node.mapped());
 }
 
 void StoreJobs::Stop() {
   stopping_.store(true);
   FollowStore();  // Cancels the running jobs.
   pool_.Close();
-  std::map<uint64_t, Responder> dropped;
-  {
-    MutexLock lock(mu_);
-    dropped.swap(waiting_);
-  }
-  for (auto& [job, responder] : dropped) {
+  for (auto& [job, responder] : waiting_.TakeAll()) {
     responder.Send(Error::kStopped);
   }
 }

@@ -14,7 +14,6 @@
 
 #include <atomic>
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <string_view>
 
@@ -24,6 +23,7 @@
 #include "member/context/context.h"
 #include "member/datadir/store_registry.h"
 #include "member/request/reply.h"
+#include "member/server/waiting_responders.h"
 #include "member/state/tracked_pool.h"
 
 namespace mainstay::member {
@@ -71,7 +71,6 @@ class StoreJobs {
   Reply HashFailed(const Status& status) const;
   void Run(Responder responder, ClientJob work);
   Reply RunOnHealthyStore(ClientJob& work);
-  Responder TakeResponder(uint64_t job);
 
   const Context& c_;
   StoreRegistry& stores_;
@@ -93,8 +92,7 @@ class StoreJobs {
   // The number of installed snapshots (SharedState::installs) at the last FollowStore() call. If
   // the number has changed, a snapshot has replaced the store since that call.
   uint64_t installs_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t last_job_ ABSL_GUARDED_BY(mu_) = 0;
-  std::map<uint64_t, Responder> waiting_ ABSL_GUARDED_BY(mu_);
+  WaitingResponders waiting_;
   TrackedPool pool_;
 };
 
