@@ -67,22 +67,28 @@ CallResponse LeaseError(Error error) {
                             "waiting for node to catch up its applied index has timed out");
 }
 
-std::string HashJson(const Reply& reply) {
+CallResponse TimeToLiveError(Error error) {
+  return error == Error::kLeaderChanged
+             ? TextResponse(kHttpInternalError, InternalErrorText(Error::kNotPrimaryLessor))
+             : LeaseError(error);
+}
+
+CallResponse HashResponse(const Reply& reply) {
   const auto& hash = std::get<HashKvResult>(reply.body);
   JsonWriter out = JsonObject();
   out.Key("header").BeginObject().AddIfSet("revision", reply.revision).End();
-  return out.AddIfSet("hash", hash.hash)
+  out.AddIfSet("hash", hash.hash)
       .AddIfSet("compact_revision", hash.compact_revision)
-      .AddIfSet("hash_revision", hash.hash_revision)
-      .Finish();
+      .AddIfSet("hash_revision", hash.hash_revision);
+  return {kHttpOk, transport::kJsonBody, out.Finish()};
 }
 
-std::string MembersToJson(const membership::View& view) {
+CallResponse MembersResponse(const membership::View& view) {
   JsonWriter out = JsonArray();
   for (const auto& [id, member] : view.members) {
     out.Value(RawJson{membership::MemberToJson(member)});
   }
-  return out.Finish() + "\n";
+  return {kHttpOk, transport::kJsonBody, out.Finish() + "\n"};
 }
 
 std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
@@ -96,16 +102,20 @@ std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
   return outer.SerializeAsString();
 }
 
-// Returns a Responder that converts its Reply to an HTTP response by calling `write`, and then
-// passes the response to `respond`.
+// Returns a Responder that converts its Reply to an HTTP response, and passes that to `respond`.
+// `write` converts a success, and `fail` converts an error.
 template <class Write>
-Responder RespondWith(absl::AnyInvocable<void(CallResponse)> respond, Write write) {
+Responder RespondWith(absl::AnyInvocable<void(CallResponse)> respond,
+                      Write write,
+                      CallResponse (*fail)(Error)) {
   return Responder::Calling(
-      [respond = std::move(respond), write](const Reply& reply) mutable { respond(write(reply)); });
+      [respond = std::move(respond), write, fail](const Reply& reply) mutable {
+        respond(reply.error == Error::kOk ? write(reply) : fail(reply.error));
+      });
 }
 
 void ServeMembers(Components& member, PeerCall call) {
-  call.respond({kHttpOk, transport::kJsonBody, MembersToJson(*member.boot.cluster->view())});
+  call.respond(MembersResponse(*member.boot.cluster->view()));
 }
 
 void ServeVersion(Components& member, PeerCall call) {
@@ -149,15 +159,11 @@ Sequence ServePromote(Components& member, PeerCall call) {
     MS_LOG(kWarn, "failed to promote a member").Error("the caller has no token with the root role");
     co_return call.respond(PromoteError(error));
   }
-  const auto write = [](const Reply& reply) -> CallResponse {
-    if (reply.error != Error::kOk) {
-      return PromoteError(reply.error);
-    }
-    return {kHttpOk, transport::kJsonBody,
-            MembersToJson(*std::get<MembersResult>(reply.body).members)};
+  const auto write = [](const Reply& reply) {
+    return MembersResponse(*std::get<MembersResult>(reply.body).members);
   };
   member.changes.Change({.kind = MemberChange::Kind::kPromote, .id = MemberId(*id)},
-                        RespondWith(std::move(call.respond), write));
+                        RespondWith(std::move(call.respond), write, PromoteError));
 }
 
 void ServeHashKv(Components& member, PeerCall call) {
@@ -166,11 +172,8 @@ void ServeHashKv(Components& member, PeerCall call) {
   if (!json.ok()) {
     return call.respond(Unreadable());
   }
-  const auto write = [](const Reply& reply) -> CallResponse {
-    return reply.error == Error::kOk ? CallResponse{kHttpOk, transport::kJsonBody, HashJson(reply)}
-                                     : HashError(reply.error);
-  };
-  member.HashKv(static_cast<int64_t>(revision), RespondWith(std::move(call.respond), write));
+  member.HashKv(static_cast<int64_t>(revision),
+                RespondWith(std::move(call.respond), HashResponse, HashError));
 }
 
 void ServeRenew(Components& member, PeerCall call) {
@@ -180,9 +183,6 @@ void ServeRenew(Components& member, PeerCall call) {
   }
   const LeaseId id(request.id());
   const auto write = [id](const Reply& reply) -> CallResponse {
-    if (reply.error != Error::kOk) {
-      return LeaseError(reply.error);
-    }
     const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
     if (ttl_s == 0) {
       return TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound));
@@ -193,7 +193,8 @@ void ServeRenew(Components& member, PeerCall call) {
     return {kHttpOk, transport::kProtobufBody, response.SerializeAsString()};
   };
   MS_FAILPOINT(beforeServeHTTPLeaseRenew);
-  member.leases.Renew(id, LeaseRouter::From::kMember, RespondWith(std::move(call.respond), write));
+  member.leases.Renew(id, LeaseRouter::From::kMember,
+                      RespondWith(std::move(call.respond), write, LeaseError));
 }
 
 void ServeTimeToLive(Components& member, PeerCall call) {
@@ -204,12 +205,6 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
   const auto write = [id](const Reply& reply) -> CallResponse {
-    if (reply.error == Error::kLeaderChanged) {
-      return TextResponse(kHttpInternalError, InternalErrorText(Error::kNotPrimaryLessor));
-    }
-    if (reply.error != Error::kOk) {
-      return LeaseError(reply.error);
-    }
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
     return result.ttl_s < 0
                ? TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound))
@@ -217,19 +212,19 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   };
   MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
   member.leases.TimeToLive(id, keys, LeaseRouter::From::kMember,
-                           RespondWith(std::move(call.respond), write));
+                           RespondWith(std::move(call.respond), write, TimeToLiveError));
 }
 
 void ServeDowngradeEnabled(Components& member, PeerCall call) {
-  const auto write = [&member](const Reply& reply) -> CallResponse {
-    if (reply.error != Error::kOk) {
-      return TextResponse(kHttpInternalError,
-                          "failed linearized read: " + std::string(ErrorText(Error::kTimeout)));
-    }
+  const auto write = [&member](const Reply&) -> CallResponse {
     return {kHttpOk, "text/plain",
             member.boot.cluster->view()->downgrade.enabled ? "true" : "false"};
   };
-  member.ReadBarrier(RespondWith(std::move(call.respond), write));
+  const auto fail = [](Error) {
+    return TextResponse(kHttpInternalError,
+                        "failed linearized read: " + std::string(ErrorText(Error::kTimeout)));
+  };
+  member.ReadBarrier(RespondWith(std::move(call.respond), write, fail));
 }
 
 void ServeQuotaVersion(Components& member, PeerCall call) {
