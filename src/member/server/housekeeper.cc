@@ -69,27 +69,27 @@ Housekeeper::Housekeeper(const Context& context,
 
 // ---- Results of proposals
 
-void Housekeeper::OnProposalDone(const ProposalResult& result, MonoTime now) {
-  const auto slot = static_cast<size_t>(result.task);
-  if (result.task == PeriodicTask::kRevoke) {
-    leases_expired_.Add(result.error == Error::kOk ? 1 : 0);
+void Housekeeper::OnProposalDone(PeriodicTask task, int64_t revision, Error error) {
+  const MonoTime now = c_.clock.Now();
+  const auto slot = static_cast<size_t>(task);
+  if (task == PeriodicTask::kRevoke) {
+    leases_expired_.Add(error == Error::kOk ? 1 : 0);
     // A failed revocation needs no retry here. If the lease still exists, the lessor reports it as
     // expired again.
     return;
   }
-  if (result.task == PeriodicTask::kPublish && result.error != Error::kOk) {
+  if (task == PeriodicTask::kPublish && error != Error::kOk) {
     publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
   outstanding_[slot] = false;
-  retry_at_[slot] = result.error == Error::kOk ? MonoTime{0} : now + kRetry;
-  if (result.task == PeriodicTask::kCompact) {
-    compactor_.Done(result.revision,
-                    result.error == Error::kOk || result.error == Error::kCompacted, now);
+  retry_at_[slot] = error == Error::kOk ? MonoTime{0} : now + kRetry;
+  if (task == PeriodicTask::kCompact) {
+    compactor_.Done(revision, error == Error::kOk || error == Error::kCompacted, now);
     MS_LOG(kInfo, "completed auto compaction")
-        .Num("revision", result.revision)
-        .Bool("success", result.error == Error::kOk);
+        .Num("revision", revision)
+        .Bool("success", error == Error::kOk);
   }
-  if (result.task == PeriodicTask::kPublish && result.error == Error::kOk && !ready()) {
+  if (task == PeriodicTask::kPublish && error == Error::kOk && !ready()) {
     MS_LOG(kInfo, "published local member to cluster through raft")
         .Hex("local-member-id", c_.self.value())
         .Hex("cluster-id", c_.cluster.view()->cluster_id.value())
@@ -135,8 +135,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
     outstanding_[slot] = true;
   }
   const auto done = [this, task, revision](const Reply& reply) {
-    const ProposalResult result{task, revision, reply.error};
-    c_.mailbox.Post([this, result] { OnProposalDone(result, c_.clock.Now()); });
+    c_.mailbox.Post([=, this, error = reply.error] { OnProposalDone(task, revision, error); });
   };
   consensus_.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
                         Responder::Calling(done));

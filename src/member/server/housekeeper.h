@@ -64,12 +64,6 @@ class Housekeeper : public Task {
   // The periodic tasks that propose Raft entries.
   enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kCheckpoint };
   static constexpr size_t kPeriodicTaskCount = 5;
-  // The result of a periodic task's proposal.
-  struct ProposalResult {
-    PeriodicTask task;
-    int64_t revision;  // The target revision, if the proposal was a compaction.
-    Error error;
-  };
   // State of the latest attempt to publish this member's name and client URLs.
   struct PublishAttempt {
     uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
@@ -81,7 +75,8 @@ class Housekeeper : public Task {
     std::chrono::nanoseconds pause{0};
   };
 
-  void OnProposalDone(const ProposalResult& result, MonoTime now);
+  // `revision` is the target revision, if the proposal was a compaction.
+  void OnProposalDone(PeriodicTask task, int64_t revision, Error error);
   bool Due(MonoTime* at, std::chrono::nanoseconds every, MonoTime now);
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
