@@ -1,5 +1,6 @@
 #include "member/datadir/etcd_v2.h"
 
+#include <array>
 #include <charconv>
 #include <map>
 #include <optional>
@@ -225,9 +226,10 @@ V2Request ReadV2Request(std::string_view data) {
   if (!data.starts_with(static_cast<char>(VarintTag(kV2IdField)))) {
     return {};
   }
-  uint64_t id = 0;
-  std::string_view method, path, value;
-  bool directory = false, conditional = false, recursive = false;
+  // The last value of each field, by field number.
+  std::array<uint64_t, kV2LastField + 1> numbers{};
+  std::array<std::string_view, kV2LastField + 1> texts{};
+  bool conditional = false;
   WireReader r(data);
   while (r.Next()) {
     const bool is_text = (r.field() >= kV2MethodField && r.field() <= kV2ValueField) ||
@@ -235,29 +237,18 @@ V2Request ReadV2Request(std::string_view data) {
     if (r.field() > kV2LastField || r.type() != (is_text ? WireType::kBytes : WireType::kVarint)) {
       return {};
     }
-    if (r.field() == kV2IdField) {
-      id = r.varint();
-    } else if (r.field() == kV2MethodField) {
-      method = r.bytes();
-    } else if (r.field() == kV2PathField) {
-      path = r.bytes();
-    } else if (r.field() == kV2ValueField) {
-      value = r.bytes();
-    } else if (r.field() == kV2DirField) {
-      directory = r.varint() != 0;
-    } else if (r.field() == kV2PrevValueField) {
-      conditional = conditional || !r.bytes().empty();
-    } else if (r.field() == kV2PrevIndexField) {
-      conditional = conditional || r.varint() != 0;
-    } else if (r.field() == kV2RecursiveField) {
-      recursive = r.varint() != 0;
-    }
+    numbers[r.field()] = r.varint();
+    texts[r.field()] = r.bytes();
+    conditional =
+        conditional || !texts[kV2PrevValueField].empty() || numbers[kV2PrevIndexField] != 0;
   }
   if (!r.ok()) {
     return {};
   }
-  if (method == "PUT" && !directory) {
-    return TranslateV2Put(id, path, value);
+  const uint64_t id = numbers[kV2IdField];
+  const std::string_view method = texts[kV2MethodField], path = texts[kV2PathField];
+  if (method == "PUT" && numbers[kV2DirField] == 0) {
+    return TranslateV2Put(id, path, texts[kV2ValueField]);
   }
   if (method == "POST") {
     // A POST creates a key below `path`, and etcd names the new key after the v2 store's current
@@ -273,7 +264,8 @@ V2Request ReadV2Request(std::string_view data) {
   V2Request out = TranslatedV2(id, RequestKind::kRange, "");
   if (method == "DELETE" && !conditional) {
     out.path = path;
-    out.removes = recursive ? V2Request::Removes::kTree : V2Request::Removes::kKey;
+    out.removes =
+        numbers[kV2RecursiveField] != 0 ? V2Request::Removes::kTree : V2Request::Removes::kKey;
   }
   return out;
 }
