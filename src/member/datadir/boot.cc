@@ -141,20 +141,11 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
     // store's other files, but not the checkpoint.
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
+  mvcc::Store::Options options = StoreOptionsOf(boot.options, boot.env.files, index_checkpoint);
   // An entry whose data was not loaded counts as a possible compaction.
-  MS_ASSIGN_OR_RETURN(
-      out.store,
-      mvcc::Store::Open(
-          *out.backend,
-          {.record_cache_bytes = boot.options.budgets.value_cache_bytes,
-           .compaction_batch = static_cast<size_t>(boot.options.compaction_batch_limit),
-           .batch_event_bytes_max = boot.options.budgets.batch_event_bytes,
-           .sort_bytes_max = boot.options.budgets.sort_bytes,
-           .held_view_bytes_max = boot.options.held_view_bytes_max,
-           .reader_growth_bytes_max = boot.options.reader_growth_bytes(),
-           .index_checkpoint = {&boot.env.files, index_checkpoint},
-           .last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to),
-           .check_files_synchronously = out.dir.fault_may_have_passed}));
+  options.last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to);
+  options.check_files_synchronously = out.dir.fault_may_have_passed;
+  MS_ASSIGN_OR_RETURN(out.store, mvcc::Store::Open(*out.backend, options));
   return LoadNonKeyState(out, log.identity.cluster, boot.options, boot.env.metrics);
 }
 

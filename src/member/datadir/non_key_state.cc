@@ -17,6 +17,18 @@ constexpr std::string_view kMembershipBuckets[] = {"members", "members_removed",
 
 }  // namespace
 
+mvcc::Store::Options StoreOptionsOf(const Options& options,
+                                    FileSystem& files,
+                                    const std::string& checkpoint) {
+  return {.record_cache_bytes = options.budgets.value_cache_bytes,
+          .compaction_batch = static_cast<size_t>(options.compaction_batch_limit),
+          .batch_event_bytes_max = options.budgets.batch_event_bytes,
+          .sort_bytes_max = options.budgets.sort_bytes,
+          .held_view_bytes_max = options.held_view_bytes_max,
+          .reader_growth_bytes_max = options.reader_growth_bytes(),
+          .index_checkpoint = {&files, checkpoint}};
+}
+
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
                                                            ClusterId cluster,
                                                            const Options& options,

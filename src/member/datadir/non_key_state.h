@@ -22,6 +22,12 @@
 
 namespace mainstay::member {
 
+// Returns the settings with which a member opens the keys of its store. `checkpoint` is the path of
+// the store's index checkpoint.
+mvcc::Store::Options StoreOptionsOf(const Options& options,
+                                    FileSystem& files,
+                                    const std::string& checkpoint);
+
 // Loads the membership from the backend snapshot `at`, or from the current state if `at` is null.
 StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backend& backend,
                                                            ClusterId cluster,

@@ -38,17 +38,9 @@ Status LoadImported(const PrepareParams& params,
     MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));
-  MS_ASSIGN_OR_RETURN(
-      out->store,
-      mvcc::Store::Open(
-          *out->backend,
-          {.record_cache_bytes = params.options.budgets.value_cache_bytes,
-           .compaction_batch = static_cast<size_t>(params.options.compaction_batch_limit),
-           .batch_event_bytes_max = params.options.budgets.batch_event_bytes,
-           .sort_bytes_max = params.options.budgets.sort_bytes,
-           .held_view_bytes_max = params.options.held_view_bytes_max,
-           .reader_growth_bytes_max = params.options.reader_growth_bytes(),
-           .index_checkpoint = {&params.files, out->dir + kIndexCheckpointFile}}));
+  const mvcc::Store::Options options =
+      StoreOptionsOf(params.options, params.files, out->dir + kIndexCheckpointFile);
+  MS_ASSIGN_OR_RETURN(out->store, mvcc::Store::Open(*out->backend, options));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor,
                       LoadLessor(*out->backend, *out->store, params.options, params.metrics));
