@@ -1,7 +1,6 @@
 #include "member/repair/corruption.h"
 
 #include <algorithm>
-#include <map>
 #include <string>
 #include <utility>
 
@@ -29,6 +28,16 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
 // data, but `own` does not. The result is then 0, because the current hash is always computed anew.
 int64_t ComparableRevision(const PeerHashResponse& own) {
   return own.hash.hash_revision != own.hash.compact_revision ? own.hash.hash_revision : 0;
+}
+
+void LogSkippedPeer(const mvcc::ReadView::KvHash& own,
+                    MemberId peer,
+                    const PeerHashResponse& theirs) {
+  MS_LOG(kWarn, "skipped checking hash of a peer")
+      .Num("revision", own.hash_revision)
+      .Num("leader-compact-revision", own.compact_revision)
+      .Hex("follower-peer-id", peer.value())
+      .Num("follower-compact-revision", theirs.hash.compact_revision);
 }
 
 }  // namespace
@@ -119,7 +128,7 @@ CorruptionMonitor::PeerResponses CorruptionMonitor::Parse(const MemberResponses&
   const PeerHashResponse none{.error = Error::kTimeout};
   PeerResponses all;
   for (const auto& [member, result] : responses) {
-    all.push_back({member, result.ok() ? ParseHashResponse(*result).value_or(none) : none});
+    all[member] = result.ok() ? ParseHashResponse(*result).value_or(none) : none;
   }
   return all;
 }
@@ -173,13 +182,12 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
     voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
   };
   count(c_.self, own.hash.hash);
-  for (const PeerResponse& peer : peers) {
-    const PeerHashResponse& theirs = peer.result;
+  for (const auto& [peer, theirs] : peers) {
     if (theirs.error != Error::kOk) {
       MS_LOG(kWarn, theirs.error == Error::kFutureRev ? "cannot fetch hash from slow remote peer"
                                                       : "cannot fetch hash from remote peer")
           .Hex("local-member-id", c_.self.value())
-          .Hex("remote-peer-id", peer.id.value())
+          .Hex("remote-peer-id", peer.value())
           .Num("local-member-revision", own.hash.hash_revision);
       continue;
     }
@@ -188,7 +196,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
     if (comparable) {
       ++out.compared;
       out.mismatches += equal ? 0 : 1;
-      count(peer.id, theirs.hash.hash);
+      count(peer, theirs.hash.hash);
     }
     if (equal) {
       continue;
@@ -199,7 +207,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
         .Num("local-member-revision", own.hash.hash_revision)
         .Num("local-member-compact-revision", own.hash.compact_revision)
         .Unsigned("local-member-hash", own.hash.hash)
-        .Hex("remote-peer-id", peer.id.value())
+        .Hex("remote-peer-id", peer.value())
         .Num("remote-peer-compact-revision", theirs.hash.compact_revision)
         .Unsigned("remote-peer-hash", theirs.hash.hash);
   }
@@ -289,14 +297,9 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
     found(c_.self, "found hash mismatch");
   }
   int checked = 0;
-  for (const PeerResponse& peer : peers) {
-    const PeerHashResponse& theirs = peer.result;
+  for (const auto& [peer, theirs] : peers) {
     if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
-      MS_LOG(kWarn, "skipped checking hash of a peer")
-          .Num("revision", before.hash.hash_revision)
-          .Num("leader-compact-revision", before.hash.compact_revision)
-          .Hex("follower-peer-id", peer.id.value())
-          .Num("follower-compact-revision", theirs.hash.compact_revision);
+      LogSkippedPeer(before.hash, peer, theirs);
     } else {
       ++checked;
     }
@@ -304,11 +307,11 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
       continue;
     }
     if (theirs.revision > after.revision) {
-      found(peer.id, "revision from follower must be less than or equal to leader's");
+      found(peer, "revision from follower must be less than or equal to leader's");
     } else if (theirs.hash.compact_revision > after.hash.compact_revision) {
-      found(peer.id, "compact revision from follower must be less than or equal to leader's");
+      found(peer, "compact revision from follower must be less than or equal to leader's");
     } else if (SameBase(theirs.hash, before.hash) && theirs.hash.hash != before.hash.hash) {
-      found(peer.id, "same compact revision then hashes must match");
+      found(peer, "same compact revision then hashes must match");
     }
   }
   if (wrong) {
@@ -342,17 +345,13 @@ bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
                                         const PeerResponses& peers) {
   std::map<uint32_t, std::vector<MemberId>> by_hash{{own.hash, {c_.self}}};
   size_t compared = 0;
-  for (const PeerResponse& peer : peers) {
-    if (peer.result.error != Error::kOk || !SameBase(peer.result.hash, own)) {
-      MS_LOG(kWarn, "skipped checking hash of a peer")
-          .Num("revision", own.hash_revision)
-          .Num("leader-compact-revision", own.compact_revision)
-          .Hex("follower-peer-id", peer.id.value())
-          .Num("follower-compact-revision", peer.result.hash.compact_revision);
+  for (const auto& [peer, theirs] : peers) {
+    if (theirs.error != Error::kOk || !SameBase(theirs.hash, own)) {
+      LogSkippedPeer(own, peer, theirs);
       continue;
     }
     ++compared;
-    by_hash[peer.result.hash.hash].push_back(peer.id);
+    by_hash[theirs.hash.hash].push_back(peer);
   }
   if (by_hash.size() == 1) {
     return compared == peers.size();

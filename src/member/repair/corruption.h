@@ -29,6 +29,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -80,11 +81,7 @@ class CorruptionMonitor {
  private:
   // The state of the initial check.
   enum class Initial : uint8_t { kDue, kRunning, kDone, kFailed };
-  struct PeerResponse {
-    MemberId id;
-    PeerHashResponse result;
-  };
-  using PeerResponses = std::vector<PeerResponse>;
+  using PeerResponses = std::map<MemberId, PeerHashResponse>;
   Pending<Reply> ReadBarrier();
   // Hashes this member's store at its current revision.
   Pending<PeerHashResponse> HashOwnStore();
