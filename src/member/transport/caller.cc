@@ -7,64 +7,92 @@
 
 namespace mainstay::transport {
 
-OutgoingCall::OutgoingCall(net::Loop& loop,
-                           net::Client& client,
-                           std::vector<net::Url> urls,
-                           Call call,
-                           RequestHeaders headers,
-                           std::chrono::nanoseconds timeout,
-                           Done done)
-    : loop_(loop),
-      client_(client),
-      urls_(std::move(urls)),
-      call_(std::move(call)),
-      headers_(std::move(headers)),
-      deadline_(loop.clock().Now() + timeout),
-      done_(std::move(done)) {
-  TryNext();
-}
+// One unfinished HTTP request to another member. It tries the member's URLs in order until one can
+// be reached.
+class OutgoingCall : public net::ResponseSink {
+ public:
+  using Done = absl::AnyInvocable<void(StatusOr<UrlResponse>)>;
+  // Starts the request. `done` is called once with the result, after the constructor has returned.
+  // `done` may destroy this object. Destroying this object while the request is unfinished cancels
+  // the request without calling `done`.
+  OutgoingCall(net::Loop& loop,
+               net::Client& client,
+               std::vector<net::Url> urls,
+               Call call,
+               RequestHeaders headers,
+               std::chrono::nanoseconds timeout,
+               Done done)
+      : loop_(loop),
+        client_(client),
+        urls_(std::move(urls)),
+        call_(std::move(call)),
+        headers_(std::move(headers)),
+        deadline_(loop.clock().Now() + timeout),
+        done_(std::move(done)) {
+    TryNext();
+  }
 
-void OutgoingCall::TryNext() {
-  net::ClientRequest request{.method = call_.method, .path = call_.path, .headers = headers_};
-  if (!call_.content_type.empty()) {
-    request.headers.emplace_back("Content-Type", call_.content_type);
+  void OnHead(int status, const net::Headers& headers) override {
+    response_.response.status = status;
+    response_.response.content_type = headers.Get("content-type");
+    response_.cluster = ClusterId(ParseMemberId(headers.Get("x-etcd-cluster-id")).value());
   }
-  if (!call_.authorization.empty()) {
-    request.headers.emplace_back("Authorization", call_.authorization);
-  }
-  request.body.Append(Buffer::Copy(call_.body));
-  request.timeout = std::max<std::chrono::nanoseconds>(deadline_ - loop_.clock().Now(), {});
-  request.reuse = true;
-  response_ = {};
-  exchange_ = client_.Start(urls_[next_url_++], std::move(request), *this);
-}
 
-void OutgoingCall::OnHead(int status, const net::Headers& headers) {
-  response_.response.status = status;
-  response_.response.content_type = headers.Get("content-type");
-  response_.cluster = ClusterId(ParseMemberId(headers.Get("x-etcd-cluster-id")).value());
-}
+  void OnBody(std::string_view bytes) override {
+    if (response_.response.body.size() + bytes.size() <= kCallResponseBytesMax) {
+      response_.response.body.append(bytes);
+      return;
+    }
+    exchange_ = nullptr;
+    std::exchange(done_, nullptr)(ResourceExhausted("the response is too large"));
+  }
 
-void OutgoingCall::OnBody(std::string_view bytes) {
-  if (response_.response.body.size() + bytes.size() <= kCallResponseBytesMax) {
-    response_.response.body.append(bytes);
-    return;
+  void OnEnd(const net::Ended& ended) override {
+    if (ended.ok()) {
+      return std::exchange(done_, nullptr)(std::move(response_));
+    }
+    if (ended.never_sent() && next_url_ < urls_.size()) {
+      return TryNext();
+    }
+    std::exchange(done_, nullptr)(ended.kind == net::Ended::Kind::kTimeout
+                                      ? absl::DeadlineExceededError(ToAbsl(ended.reason))
+                                      : Unavailable(ended.reason));
   }
-  exchange_ = nullptr;
-  std::exchange(done_, nullptr)(ResourceExhausted("the response is too large"));
-}
 
-void OutgoingCall::OnEnd(const net::Ended& ended) {
-  if (ended.ok()) {
-    return std::exchange(done_, nullptr)(std::move(response_));
+  // Moves the `done` callback out of this object, so that the owner can invoke it with an error
+  // while the request is still unfinished.
+  Done ReleaseDone() { return std::move(done_); }
+
+ private:
+  void TryNext() {
+    net::ClientRequest request{.method = call_.method, .path = call_.path, .headers = headers_};
+    if (!call_.content_type.empty()) {
+      request.headers.emplace_back("Content-Type", call_.content_type);
+    }
+    if (!call_.authorization.empty()) {
+      request.headers.emplace_back("Authorization", call_.authorization);
+    }
+    request.body.Append(Buffer::Copy(call_.body));
+    request.timeout = std::max<std::chrono::nanoseconds>(deadline_ - loop_.clock().Now(), {});
+    request.reuse = true;
+    response_ = {};
+    exchange_ = client_.Start(urls_[next_url_++], std::move(request), *this);
   }
-  if (ended.never_sent() && next_url_ < urls_.size()) {
-    return TryNext();
-  }
-  std::exchange(done_, nullptr)(ended.kind == net::Ended::Kind::kTimeout
-                                    ? absl::DeadlineExceededError(ToAbsl(ended.reason))
-                                    : Unavailable(ended.reason));
-}
+
+  net::Loop& loop_;
+  net::Client& client_;
+  const std::vector<net::Url> urls_;
+  const Call call_;
+  const RequestHeaders headers_;
+  const MonoTime deadline_;
+  Done done_;
+  size_t next_url_ = 0;
+  UrlResponse response_;
+  std::unique_ptr<net::Exchange> exchange_;
+};
+
+Caller::Caller(const LinkContext& context, net::ConnectionLimit* connections)
+    : context_(context), connections_(connections) {}
 
 Caller::~Caller() {
   // Fail each unfinished request. The loop terminates because each request's callback removes the
@@ -122,10 +150,8 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   if (parsed.tls) {
     MS_ASSIGN_OR_RETURN(dialer, net::NewTlsDialer(tls));
   }
-  struct Work {
-    std::unique_ptr<net::Client> client;
-    std::unique_ptr<OutgoingCall> call;
-  } work;
+  std::unique_ptr<net::Client> client;
+  std::unique_ptr<OutgoingCall> outgoing;
   std::promise<StatusOr<UrlResponse>> response;
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
@@ -133,17 +159,17 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
     // This callback runs inside the HTTP client, so it must not destroy the client. Post the
     // cleanup to run after the callback has returned.
     loop.Post([&, result = std::move(result)]() mutable {
-      work.call = nullptr;
-      work.client = nullptr;
+      outgoing = nullptr;
+      client = nullptr;
       response.set_value(std::move(result));
     });
   };
   loop.Post([&] {
-    work.client = std::make_unique<net::Client>(
+    client = std::make_unique<net::Client>(
         loop,
         net::ClientOptions{.tls = dialer.get(), .dial_timeout = timeout, .source_ip = source_ip});
-    work.call = std::make_unique<OutgoingCall>(loop, *work.client, std::vector{parsed}, call,
-                                               RequestHeaders{}, timeout, finish);
+    outgoing = std::make_unique<OutgoingCall>(loop, *client, std::vector{parsed}, call,
+                                              RequestHeaders{}, timeout, finish);
   });
   return response.get_future().get();
 }
