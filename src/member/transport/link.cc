@@ -8,43 +8,42 @@
 
 namespace mainstay::transport {
 
+// The metrics of one peer. They are exported only while its Link exists.
 struct Link::Metrics {
   Metrics(MetricRegistry& r, MemberId local, MemberId remote)
       : registry(r),
         both({{"Local", HexId(local.value())}, {"Remote", HexId(remote.value())}}),
         to({{"To", HexId(remote.value())}}),
-        from({{"From", HexId(remote.value())}}),
-        active(r.AddGauge(kActive, "The current number of active peer connections.", both)),
-        disconnected(r.AddCounter(kDisconnected, "The total number of disconnected peers.", both)),
-        sent_bytes(r.AddCounter(kSentBytes, "The total number of bytes sent to peers.", to)),
-        sent_failures(
-            r.AddCounter(kSentFailures, "The total number of send failures from peers.", to)),
-        received_bytes(
-            r.AddCounter(kReceivedBytes, "The total number of bytes received from peers.", from)),
-        received_failures(r.AddCounter(
-            kReceivedFailures, "The total number of receive failures from peers.", from)) {}
+        from({{"From", HexId(remote.value())}}) {}
   ~Metrics() {
     registry.Remove(kActive, both);
-    registry.Remove(kDisconnected, both);
-    registry.Remove(kSentBytes, to);
-    registry.Remove(kSentFailures, to);
-    registry.Remove(kReceivedBytes, from);
-    registry.Remove(kReceivedFailures, from);
+    for (const auto& [name, labels] : counters) {
+      registry.Remove(name, labels);
+    }
   }
+  Counter& Add(const char* name, const char* help, const MetricLabels& labels) {
+    counters.emplace_back(name, labels);
+    return registry.AddCounter(name, help, labels);
+  }
+
   static constexpr const char* kActive = "etcd_network_active_peers";
-  static constexpr const char* kDisconnected = "etcd_network_disconnected_peers_total";
-  static constexpr const char* kSentBytes = "etcd_network_peer_sent_bytes_total";
-  static constexpr const char* kSentFailures = "etcd_network_peer_sent_failures_total";
-  static constexpr const char* kReceivedBytes = "etcd_network_peer_received_bytes_total";
-  static constexpr const char* kReceivedFailures = "etcd_network_peer_received_failures_total";
   MetricRegistry& registry;
   const MetricLabels both, to, from;
-  Gauge& active;
-  Counter& disconnected;
-  Counter& sent_bytes;
-  Counter& sent_failures;
-  Counter& received_bytes;
-  Counter& received_failures;
+  std::vector<std::pair<const char*, MetricLabels>> counters;
+  Gauge& active =
+      registry.AddGauge(kActive, "The current number of active peer connections.", both);
+  Counter& disconnected =
+      Add("etcd_network_disconnected_peers_total", "The total number of disconnected peers.", both);
+  Counter& sent_bytes =
+      Add("etcd_network_peer_sent_bytes_total", "The total number of bytes sent to peers.", to);
+  Counter& sent_failures = Add(
+      "etcd_network_peer_sent_failures_total", "The total number of send failures from peers.", to);
+  Counter& received_bytes = Add("etcd_network_peer_received_bytes_total",
+                                "The total number of bytes received from peers.",
+                                from);
+  Counter& received_failures = Add("etcd_network_peer_received_failures_total",
+                                   "The total number of receive failures from peers.",
+                                   from);
 };
 
 Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> urls, Kind kind)

@@ -34,7 +34,6 @@ class Link : private StreamEvents, private ReaderEvents {
   ~Link() override;
 
   Kind kind() const { return kind_; }
-  const std::vector<std::string>& urls() const { return urls_; }
   void SetUrls(std::vector<std::string> urls);
 
   // Queues `message` for the peer, using the first of these routes that is available:
