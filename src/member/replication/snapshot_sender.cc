@@ -10,6 +10,22 @@
 namespace mainstay::member {
 namespace {
 
+// A follower that is being sent a snapshot will next need the WAL entries after that snapshot,
+// so the leader keeps them. They may be deleted if the transfer makes no progress for this
+// long.
+constexpr std::chrono::nanoseconds kTransferStallMax = std::chrono::hours(1);
+// After a follower has received its snapshot, old WAL entries are kept until it has caught up.
+// They are released if the follower makes no progress for this long.
+constexpr std::chrono::nanoseconds kCatchUpStallMax = std::chrono::seconds(30);
+// Limits on the disk space of the WAL entries that are kept for a follower that catches up from
+// a snapshot. The entries may be deleted once the WAL has grown by this many bytes since the
+// snapshot:
+//   min(kHeldLogBytesMin + 4 * snapshot size, max(kHeldLogBytesMax, snapshot size))
+constexpr uint64_t kHeldLogBytesMin = 256 << 20;
+constexpr uint64_t kHeldLogBytesMax = uint64_t{4} << 30;
+constexpr std::chrono::nanoseconds kSnapshotRetryMin = std::chrono::seconds(1);
+constexpr std::chrono::nanoseconds kSnapshotRetryMax = std::chrono::minutes(1);
+
 // Records the progress of a snapshot that is being sent. The destructor marks the transfer as
 // ended. The snapshot's byte streams own this object, so the destructor runs whether the transfer
 // succeeded or was abandoned.
@@ -84,7 +100,7 @@ void SnapshotSender::Sent(MemberId peer, bool ok) {
 }
 
 void SnapshotSender::BackOff(MemberId peer) {
-  retries_.try_emplace(peer, limits_.retry_min, limits_.retry_max)
+  retries_.try_emplace(peer, kSnapshotRetryMin, kSnapshotRetryMax)
       .first->second.Failed(c_.clock.Now());
 }
 
@@ -147,12 +163,11 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
 void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
     const FollowerProgress& need = *hold.need;
-    const auto patience = need.in_flight.load() ? limits_.stalled_max : limits_.after_sent;
-    const uint64_t snapshot_bytes =
-        need.snapshot_bytes.load();  // 0 until the snapshot's size is known.
-    uint64_t bytes_max = std::max(limits_.log_bytes_max, snapshot_bytes);
+    const auto patience = need.in_flight.load() ? kTransferStallMax : kCatchUpStallMax;
+    const uint64_t snapshot_bytes = need.snapshot_bytes.load();  // 0 until the size is known.
+    uint64_t bytes_max = std::max(kHeldLogBytesMax, snapshot_bytes);
     if (snapshot_bytes > 0) {
-      bytes_max = std::min(bytes_max, limits_.log_bytes_min + 4 * snapshot_bytes);
+      bytes_max = std::min(bytes_max, kHeldLogBytesMin + 4 * snapshot_bytes);
     }
     return c_.clock.Now() - need.progress_at.load() >= patience ||
            c_.shared.wal_bytes.load() - hold.log_bytes >= bytes_max;

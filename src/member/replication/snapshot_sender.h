@@ -10,9 +10,9 @@
 //             I3 After a failure, the follower is retried with exponential backoff.
 // Threads     Request() runs on the raft thread and HoldFrom() on the timer thread. The other
 //             methods are thread-safe.
-// Limits      One snapshot is prepared at a time. SnapshotSender::Limits bounds how long WAL
-//             entries are kept for a follower. A follower that exceeds those bounds needs a new
-//             snapshot.
+// Limits      One snapshot is prepared at a time. Constants in snapshot_sender.cc bound how
+//             long WAL entries are kept for a follower. A follower that exceeds those bounds needs
+//             a new snapshot.
 // Sources     etcd keeps its Raft log for 30 s after a snapshot was sent.
 #pragma once
 
@@ -37,23 +37,6 @@ namespace mainstay::member {
 
 class SnapshotSender {
  public:
-  struct Limits {
-    // A follower that is being sent a snapshot will next need the WAL entries after that snapshot,
-    // so the leader keeps them. They may be deleted if the transfer makes no progress for this
-    // long.
-    std::chrono::nanoseconds stalled_max = std::chrono::hours(1);
-    // After a follower has received its snapshot, old WAL entries are kept until it has caught up.
-    // They are released if the follower makes no progress for this long.
-    std::chrono::nanoseconds after_sent = std::chrono::seconds(30);
-    // Limits on the disk space of the WAL entries that are kept for a follower that catches up from
-    // a snapshot. The entries may be deleted once the WAL has grown by this many bytes since the
-    // snapshot:
-    //   min(log_bytes_min + 4 * snapshot size, max(log_bytes_max, snapshot size))
-    uint64_t log_bytes_min = 256 << 20;
-    uint64_t log_bytes_max = uint64_t{4} << 30;
-    std::chrono::nanoseconds retry_min = std::chrono::seconds(1);
-    std::chrono::nanoseconds retry_max = std::chrono::minutes(1);
-  };
   SnapshotSender(const Context& context, ReplicationHost& host, RaftDriver& driver)
       : c_(context), host_(host), driver_(driver) {}
 
@@ -98,7 +81,6 @@ class SnapshotSender {
   const Context& c_;
   ReplicationHost& host_;
   RaftDriver& driver_;
-  const Limits limits_{};
   // Cancels the scan of the store that computes a snapshot's size when the member stops.
   const WorkControl control_ = WorkControl::While([this] { return c_.shared.accepting.load(); });
   // Counts the calls to CancelSnapshots(). A snapshot stream fails when it sees this counter
