@@ -51,11 +51,6 @@ struct PeerHashResponse {
   Error error = Error::kOk;
   mvcc::ReadView::KvHash hash{};
   int64_t revision = 0;  // The member's current revision at the time of the response.
-  friend bool operator==(const PeerHashResponse& a, const PeerHashResponse& b) {
-    return a.error == b.error && a.revision == b.revision && a.hash.hash == b.hash.hash &&
-           a.hash.compact_revision == b.hash.compact_revision &&
-           a.hash.hash_revision == b.hash.hash_revision;
-  }
 };
 
 // Parses a response to GET /members/hashkv. Returns nullopt unless the response holds a hash or
