@@ -73,17 +73,15 @@ void ApplyMetrics::Count(const mvcc::Store::Counts& counts) {
   if (counts.total() > 1) {
     txns.Add();
   }
-  const auto add = [](Counter& counter, int64_t n) {
+  const auto add = [](auto& metric, int64_t n) {
     if (n != 0) {
-      counter.Add(static_cast<double>(n));
+      metric.Add(static_cast<double>(n));
     }
   };
   add(ranges, counts.ranges);
   add(puts, counts.puts);
   add(deletes, counts.deletes);
-  if (counts.put_bytes != 0) {
-    put_bytes.Add(static_cast<double>(counts.put_bytes));
-  }
+  add(put_bytes, counts.put_bytes);
 }
 
 void ApplyMetrics::ShowCluster(std::shared_ptr<const membership::View> view, MemberId self) {

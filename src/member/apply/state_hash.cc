@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <utility>
 
 #include "base/common/coding.h"
 #include "store/membership/buckets.h"
@@ -208,8 +209,7 @@ class Table {
       }
     }
     for (auto& [index, sums] : rows) {
-      if (std::count(sums.begin(), sums.end(), std::nullopt) + 2 <=
-          static_cast<ptrdiff_t>(sums.size())) {
+      if (std::count(sums.begin(), sums.end(), std::nullopt) + 2 <= std::ssize(sums)) {
         rows_.push_back({index, std::move(sums)});
       }
     }
@@ -261,8 +261,7 @@ class Table {
 };
 
 bool HasQuorum(const std::vector<const HashReport*>& members, size_t quorum) {
-  return static_cast<size_t>(std::count_if(members.begin(), members.end(),
-                                           [](const HashReport* r) { return r->votes; })) >= quorum;
+  return std::cmp_greater_equal(std::ranges::count(members, true, &HashReport::votes), quorum);
 }
 
 }  // namespace
