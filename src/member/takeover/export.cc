@@ -42,11 +42,17 @@ namespace {
 constexpr char kOwnFilesDir[] = "/files.mainstay";
 constexpr char kOwnLogDir[] = "/wal.mainstay";
 
-// All data to export, except for the keys.
+// All data to export.
 struct ExportPlan {
-  wal::Contents log;
-  membership::View cluster;
-  snapshot::BucketEntries buckets;
+  backend::Backend& store;  // The source of the keys.
+  wal::Contents log{};
+  membership::View cluster{};
+  snapshot::BucketEntries buckets{};
+};
+
+// The temporary directories in which an export builds etcd's files.
+struct ExportParts {
+  std::string member, wal;
 };
 
 // Returns the WAL entries after the store's applied index. Fails if the WAL is damaged or has lost
@@ -205,14 +211,10 @@ Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
   return absl::OkStatus();
 }
 
-Status WriteEtcdMember(FileSystem& files,
-                       backend::Backend& backend,
-                       const ExportPlan& plan,
-                       const std::string& member_dir,
-                       const std::string& wal_dir) {
-  const std::string snap_dir = member_dir + member::kSnapDir;
+Status WriteEtcdMember(FileSystem& files, const ExportPlan& plan, const ExportParts& parts) {
+  const std::string snap_dir = parts.member + member::kSnapDir;
   MS_RETURN_IF_ERROR(files.MakeDirs(snap_dir));
-  MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(backend, {}));
+  MS_ASSIGN_OR_RETURN(const auto store, mvcc::Store::Open(plan.store, {}));
   MS_RETURN_IF_ERROR(
       snapshot::ExportSnapshotFile(store->View(), plan.buckets, files, snap_dir + kEtcdDatabase));
   MS_ASSIGN_OR_RETURN(const auto database,
@@ -225,65 +227,50 @@ Status WriteEtcdMember(FileSystem& files,
   MS_RETURN_IF_ERROR(files.SyncDir(snap_dir));
   // Pass a segment size of 1 byte so that the WAL file is not preallocated. etcd extends the file
   // as it appends.
-  MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, wal_dir, plan.log, {.segment_bytes = 1}));
-  return files.SyncDir(member_dir);
+  MS_RETURN_IF_ERROR(wal::Writer::Rebuild(files, parts.wal, plan.log, {.segment_bytes = 1}));
+  return files.SyncDir(parts.member);
 }
 
-Status RemoveParts(FileSystem& files, const std::string& part, const std::string& wal_dir) {
+Status RemoveParts(FileSystem& files, const ExportParts& parts) {
   // Both directories must be temporary ones, and not the member's own.
-  MS_CHECK(part.ends_with(".part") &&
-           (wal_dir == part + "/wal" || wal_dir.ends_with(kWaitingLogDir)));
-  MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir));
-  return files.RemoveTree(part);
+  MS_CHECK(parts.member.ends_with(".part") &&
+           (parts.wal == parts.member + "/wal" || parts.wal.ends_with(kWaitingLogDir)));
+  MS_RETURN_IF_ERROR(files.RemoveTree(parts.wal));
+  return files.RemoveTree(parts.member);
 }
 
 // Removes the files of the export if `status` is an error. Returns `status`.
-Status RemovePartsOnError(Status status,
-                          FileSystem& files,
-                          const std::string& part,
-                          const std::string& wal_dir) {
-  if (const Status removed = status.ok() ? Status() : RemoveParts(files, part, wal_dir);
-      !removed.ok()) {
+Status RemovePartsOnError(Status status, FileSystem& files, const ExportParts& parts) {
+  if (const Status removed = status.ok() ? Status() : RemoveParts(files, parts); !removed.ok()) {
     MS_LOG(kWarn, "failed to remove the files of the incomplete export").Error(Message(removed));
   }
   return status;
 }
 
-Status WriteOrRemove(FileSystem& files,
-                     backend::Backend& store,
-                     const ExportPlan& plan,
-                     const std::string& part,
-                     const std::string& wal_dir) {
-  MS_RETURN_IF_ERROR(RemoveParts(files, part, wal_dir));
-  return RemovePartsOnError(WriteEtcdMember(files, store, plan, part, wal_dir), files, part,
-                            wal_dir);
+Status WriteOrRemove(FileSystem& files, const ExportPlan& plan, const ExportParts& parts) {
+  MS_RETURN_IF_ERROR(RemoveParts(files, parts));
+  return RemovePartsOnError(WriteEtcdMember(files, plan, parts), files, parts);
 }
 
-Status ExportTo(FileSystem& files,
-                backend::Backend& store,
-                const ExportPlan& plan,
-                const std::string& output_dir) {
+Status ExportTo(FileSystem& files, const ExportPlan& plan, const std::string& output_dir) {
   const std::string part = output_dir + member::kRestoringDir;
+  const ExportParts parts{part, part + "/wal"};
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, output_dir));
-  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, part + "/wal"));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, plan, parts));
   std::unique_ptr<FileLock> no_lock;
-  return RemovePartsOnError(member::PublishMemberDir(files, output_dir, no_lock), files, part,
-                            part + "/wal");
+  return RemovePartsOnError(member::PublishMemberDir(files, output_dir, no_lock), files, parts);
 }
 
 // Performs the first half of an in-place export. It writes etcd's files into temporary
 // subdirectories, and marks them as complete with one rename. FinishExport() later moves the files
 // into place. The export never renames member/ or the WAL directory, because they may be mount
 // points.
-Status ExportInPlace(FileSystem& files,
-                     backend::Backend& store,
-                     const ExportPlan& plan,
-                     const member::DataDir& dir) {
+Status ExportInPlace(FileSystem& files, const ExportPlan& plan, const member::DataDir& dir) {
   const std::string part = dir.member + "/export.part";
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
   MS_RETURN_IF_ERROR(member::KeepEtcdOut(files, dir.member));
-  MS_RETURN_IF_ERROR(WriteOrRemove(files, store, plan, part, dir.wal + kWaitingLogDir));
+  MS_RETURN_IF_ERROR(WriteOrRemove(files, plan, {part, dir.wal + kWaitingLogDir}));
   MS_RETURN_IF_ERROR(member::WriteMemberId(files, part, plan.log.metadata));
   MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal + kLogFence));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.wal));
@@ -319,7 +306,7 @@ Status ExportEtcdDir(FileSystem& files,
                      const member::DataDir& dir,
                      backend::Backend& store,
                      const ExportOptions& options) {
-  ExportPlan plan;
+  ExportPlan plan{store};
   MS_ASSIGN_OR_RETURN(plan.log, LogAfterStore(files, dir, store));
   MS_ASSIGN_OR_RETURN(plan.buckets,
                       member::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
@@ -342,8 +329,8 @@ Status ExportEtcdDir(FileSystem& files,
       .Bool("lowers-cluster-version", lowered)
       .Unsigned("applied-index", plan.log.snapshot.index.value())
       .Unsigned("entries-only-in-log", plan.log.entries.size());
-  return options.output_dir.empty() ? ExportInPlace(files, store, plan, dir)
-                                    : ExportTo(files, store, plan, options.output_dir);
+  return options.output_dir.empty() ? ExportInPlace(files, plan, dir)
+                                    : ExportTo(files, plan, options.output_dir);
 }
 
 Status FinishExport(FileSystem& files, const member::Options& member) {
