@@ -1,7 +1,5 @@
 #include "member/datadir/non_key_state.h"
 
-#include <utility>
-
 #include "base/common/coding.h"
 #include "member/datadir/conf_state_json.h"
 #include "member/request/alarms.h"

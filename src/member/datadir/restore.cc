@@ -3,13 +3,11 @@
 #include <algorithm>
 #include <filesystem>
 #include <memory>
-#include <utility>
 #include <vector>
 
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/conf_state_json.h"

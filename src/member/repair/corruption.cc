@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <string>
-#include <utility>
 
 #include "base/common/error_table.h"
 #include "base/common/fault_injection.h"

@@ -1,7 +1,5 @@
 #include "member/request/alarms.h"
 
-#include <algorithm>
-
 #include "base/common/coding.h"
 #include "base/wire/parse.h"
 #include "member/request/entry_codec.h"

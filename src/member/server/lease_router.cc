@@ -1,7 +1,6 @@
 #include "member/server/lease_router.h"
 
 #include <optional>
-#include <string>
 #include <utility>
 
 #include "base/common/failpoint.h"

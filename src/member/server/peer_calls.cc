@@ -1,7 +1,6 @@
 #include "member/server/peer_calls.h"
 
 #include <cstring>
-#include <memory>
 #include <string>
 #include <utility>
 

@@ -14,7 +14,6 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/non_key_state.h"
-#include "member/request/alarms.h"
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/swap.h"
 #include "store/snapshot/bolt_reader.h"
