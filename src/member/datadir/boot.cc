@@ -34,22 +34,6 @@ std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const 
   return std::move(who->initial_members);
 }
 
-Status LoadNonKeyState(BootResult& out,
-                       ClusterId cluster,
-                       const Options& options,
-                       MetricRegistry& metrics) {
-  MS_ASSIGN_OR_RETURN(auth::View users, LoadUsers(*out.backend));
-  out.users = std::make_unique<auth::Store>(std::move(users));
-  MS_ASSIGN_OR_RETURN(out.cluster, LoadCluster(*out.backend, cluster, options));
-  MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, metrics));
-  MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, LoadAlarmKeys(*out.backend));
-  out.alarms = std::make_unique<Alarms>(metrics);
-  for (const std::string& key : alarms) {
-    MS_RETURN_IF_ERROR(out.alarms->Load(key));
-  }
-  return absl::OkStatus();
-}
-
 // Completes a snapshot installation that a crash interrupted. An installation has two steps: the
 // snapshot becomes the current store, and then the WAL's old entries are discarded. If only the
 // first step happened, this function performs the second. See docs/internals/on-disk-format.md.
@@ -132,6 +116,20 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
       out.dir.store, last->index.value(), out.dir.wal));
 }
 
+Status LoadNonKeyState(const BootContext& boot, ClusterId cluster, BootResult& out) {
+  MS_ASSIGN_OR_RETURN(auth::View users, LoadUsers(*out.backend));
+  out.users = std::make_unique<auth::Store>(std::move(users));
+  MS_ASSIGN_OR_RETURN(out.cluster, LoadCluster(*out.backend, cluster, boot.options));
+  MS_ASSIGN_OR_RETURN(out.lessor,
+                      LoadLessor(*out.backend, *out.store, boot.options, boot.env.metrics));
+  MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, LoadAlarmKeys(*out.backend));
+  out.alarms = std::make_unique<Alarms>(boot.env.metrics);
+  for (const std::string& key : alarms) {
+    MS_RETURN_IF_ERROR(out.alarms->Load(key));
+  }
+  return absl::OkStatus();
+}
+
 Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckStoreWasAppliedFromLog(log, out));
   const std::string index_checkpoint = out.dir.store + kIndexCheckpointFile;
@@ -146,7 +144,7 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   options.last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to);
   options.check_files_synchronously = out.dir.fault_may_have_passed;
   MS_ASSIGN_OR_RETURN(out.store, mvcc::Store::Open(*out.backend, options));
-  return LoadNonKeyState(out, log.identity.cluster, boot.options, boot.env.metrics);
+  return LoadNonKeyState(boot, log.identity.cluster, out);
 }
 
 raft::DirectoryId NewDirectoryId(const BootContext& boot) {
