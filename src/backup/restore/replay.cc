@@ -14,7 +14,6 @@
 #include "base/common/live_migration.h"
 #include "base/common/sha256.h"
 #include "member/apply/state_machine.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/non_key_state.h"
 #include "raft/codec.h"

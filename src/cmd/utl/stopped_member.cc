@@ -20,7 +20,6 @@
 #include "backup/restore/replay.h"
 #include "base/common/log.h"
 #include "base/env/file_system.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/lineage_file.h"
 #include "member/datadir/live_copy.h"

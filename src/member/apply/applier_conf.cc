@@ -5,7 +5,7 @@
 
 #include "base/common/log.h"
 #include "member/apply/applier.h"
-#include "member/datadir/conf_state_json.h"
+#include "member/datadir/non_key_state.h"
 #include "raft/codec.h"
 #include "raft/conf_change.h"
 

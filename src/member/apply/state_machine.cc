@@ -11,7 +11,7 @@
 #include "base/common/semver.h"
 #include "base/wire/parse.h"
 #include "member/apply/expansion_guard.h"
-#include "member/datadir/conf_state_json.h"
+#include "member/datadir/non_key_state.h"
 #include "member/request/quota.h"
 #include "member/request/request_kinds.h"
 #include "member/space/quota_table.h"

@@ -1,7 +1,10 @@
 #include "member/datadir/non_key_state.h"
 
+#include <utility>
+
 #include "base/common/coding.h"
-#include "member/datadir/conf_state_json.h"
+#include "base/common/json.h"
+#include "base/common/json_writer.h"
 #include "member/request/alarms.h"
 #include "raft/conf_change.h"
 #include "store/auth/store.h"
@@ -12,6 +15,10 @@ namespace {
 
 constexpr std::string_view kLeaseBucket = "lease";
 constexpr std::string_view kMembershipBuckets[] = {"members", "members_removed", "cluster"};
+
+// The lists of a ConfState, in the order in which etcd writes them.
+constexpr std::pair<const char*, std::vector<MemberId> raft::ConfState::*> kConfLists[] = {
+    {"voters", &raft::ConfState::voters}, {"learners", &raft::ConfState::learners}};
 
 }  // namespace
 
@@ -152,6 +159,37 @@ Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster
   }
   MS_RETURN_IF_ERROR(backend.Write(batch, backend.applied()));
   return backend.Flush();
+}
+
+std::string ConfStateToJson(const raft::ConfState& state) {
+  JsonWriter out = JsonObject(JsonEscapes::kMarshal);
+  for (const auto& [name, list] : kConfLists) {
+    if (!(state.*list).empty()) {
+      out.Key(name).BeginArray();
+      for (const MemberId id : state.*list) {
+        out.Value(id.value());
+      }
+      out.End();
+    }
+  }
+  return out.Add("auto_leave", false).Finish();
+}
+
+StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
+  const Json object(json);
+  std::vector<std::string> unknown = object.FieldNames();
+  raft::ConfState out;
+  for (const auto& [name, list] : kConfLists) {
+    for (const Json& id : object[name].Items()) {
+      (out.*list).emplace_back(id.Unsigned());
+    }
+    std::erase(unknown, name);
+  }
+  std::erase(unknown, "auto_leave");
+  if (object["auto_leave"].Bool() || !object.ok() || !unknown.empty()) {
+    return DataLoss("the stored confState is not a valid configuration: " + std::string(json));
+  }
+  return out;
 }
 
 }  // namespace mainstay::member

@@ -1,12 +1,13 @@
 // Loads the state that a store holds in addition to the keys: membership, leases, alarms, auth
 // state and the Raft configuration. It is loaded at startup and when a snapshot replaces the store.
 //
-// Threads     All functions run on the caller's thread and do disk I/O.
+// Threads     All functions run on the caller's thread. Those that take a backend do disk I/O.
 // Errors      DataLoss means that a backend entry is invalid.
 #pragma once
 
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/common/metrics.h"
@@ -21,6 +22,12 @@
 #include "store/snapshot/export.h"
 
 namespace mainstay::member {
+
+inline constexpr std::string_view kMetaBucket = "meta";
+inline constexpr std::string_view kConfStateKey = "confState";
+// Holds ConfState::places, in the form of raft::PlacesToJson().
+inline constexpr std::string_view kPlacesKey = "mainstayPlaces";
+inline constexpr std::string_view kStorageVersionKey = "storageVersion";
 
 // Returns the settings with which a member opens the keys of its store. `checkpoint` is the path of
 // the store's index checkpoint.
@@ -53,5 +60,13 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
 // Overwrites the members stored in `backend` with those in `cluster`, and flushes the backend. Also
 // overwrites the cluster version if `cluster` has one. The store must not be in use yet.
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
+
+// Returns `state` as the JSON that etcd 3.7.1 stores in bucket "meta" under the key "confState".
+// Empty lists are omitted, and "auto_leave" is always false.
+std::string ConfStateToJson(const raft::ConfState& state);
+// Parses the JSON that ConfStateToJson() or etcd wrote. Returns DataLoss if the JSON is malformed
+// or has an unknown field. Ignoring an unknown field would be unsafe, because the field could list
+// more voters.
+StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json);
 
 }  // namespace mainstay::member

@@ -5,7 +5,6 @@
 
 #include "base/common/check.h"
 #include "base/common/log.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/non_key_state.h"

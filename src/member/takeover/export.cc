@@ -13,7 +13,6 @@
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/lineage_file.h"

@@ -10,7 +10,6 @@
 #include "base/common/log.h"
 #include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_guard.h"
 #include "member/datadir/non_key_state.h"

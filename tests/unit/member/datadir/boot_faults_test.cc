@@ -3,7 +3,6 @@
 #include <gmock/gmock.h>
 
 #include "base/common/coding.h"
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/lineage_file.h"
 #include "member/datadir/log_salvage.h"
 #include "member/datadir/non_key_state.h"

@@ -2,7 +2,6 @@
 // damaged entries are reported.
 #include <gtest/gtest.h>
 
-#include "member/datadir/conf_state_json.h"
 #include "member/datadir/non_key_state.h"
 #include "member/request/alarms.h"
 #include "proto/etcdserverpb/rpc.pb.h"
