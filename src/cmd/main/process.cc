@@ -57,7 +57,6 @@
 #include "cmd/main/process_metrics.h"
 #include "cmd/main/start_checks.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/etcd_guard.h"
 #include "member/datadir/initial_cluster.h"
 #include "member/replication/snapshot_file.h"
 #include "member/server/server.h"

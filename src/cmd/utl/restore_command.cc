@@ -18,7 +18,6 @@
 #include "kube/layout.h"
 #include "kube/objects.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/etcd_guard.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/initial_cluster.h"
 #include "member/datadir/log_salvage.h"

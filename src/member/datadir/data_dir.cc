@@ -12,7 +12,6 @@
 #include "base/common/text.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/ballast.h"
-#include "member/datadir/etcd_guard.h"
 #include "store/backend/value_log_segment.h"
 #include "store/membership/member.h"
 #include "store/mvcc/store.h"
@@ -614,6 +613,20 @@ Status SetCurrentStore(FileSystem& files,
   }
   return WriteFileAtomically(files, member_dir + kCurrentFile,
                              fmt::format("{} {} {}\n", name, at.index.value(), at.term.value()));
+}
+
+Status KeepEtcdOut(FileSystem& files, const std::string& member_dir) {
+  const std::string path = member_dir + kSnapDir;
+  if (files.Exists(path)) {
+    return files.List(path).ok()
+               ? FailedPrecondition(
+                     path + " is a directory: etcd was started here by mistake; move it away")
+               : absl::OkStatus();
+  }
+  return WriteFileAtomically(files, path,
+                             "This data directory belongs to Mainstay. Do not remove this file:\n"
+                             "it keeps etcd from starting here with old data or none.\n"
+                             "To return to etcd, see `mainstayutl export --help`.\n");
 }
 
 }  // namespace mainstay::member

@@ -57,6 +57,10 @@ inline constexpr char kSnapDir[] = "/snap";
 // The subdirectory of member/ in which Mainstay builds its own files while it converts an etcd data
 // directory.
 inline constexpr char kTakeoverDir[] = "/takeover.part";
+// The subdirectory of member/ that holds the output of `mainstayutl export --in-place` until the
+// files are moved to their final places. While this directory exists, the export is unfinished and
+// Mainstay refuses to start.
+inline constexpr char kExportedDir[] = "/export.ready";
 
 // Why a store must not be used.
 struct StoreFault {
@@ -185,5 +189,14 @@ Status SetCurrentStore(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        raft::EntryId at);
+
+// Keeps etcd from starting on this data directory, by creating a regular file named `snap` where
+// etcd needs a directory. Does nothing if the file exists. Returns FailedPrecondition if `snap` is
+// a directory.
+//
+// Without this file, an etcd that is started by mistake would find a WAL in its own format, but no
+// database. If the WAL begins at index 1, etcd would create an empty database and serve clients
+// from it.
+Status KeepEtcdOut(FileSystem& files, const std::string& member_dir);
 
 }  // namespace mainstay::member

@@ -11,7 +11,6 @@
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/etcd_guard.h"
 #include "member/datadir/first_entries.h"
 #include "member/datadir/lineage_file.h"
 #include "member/datadir/non_key_state.h"

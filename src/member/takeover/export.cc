@@ -13,7 +13,7 @@
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
-#include "member/datadir/etcd_guard.h"
+#include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/lineage_file.h"
 #include "member/datadir/live_copy.h"

@@ -11,7 +11,6 @@
 #include "base/common/log_limit.h"
 #include "base/env/disk_errors.h"
 #include "member/datadir/data_dir.h"
-#include "member/datadir/etcd_guard.h"
 #include "member/datadir/non_key_state.h"
 #include "member/takeover/etcd_dir.h"
 #include "member/takeover/swap.h"

@@ -16,7 +16,7 @@
 
 #include "base/common/coding.h"
 #include "base/common/log.h"
-#include "member/datadir/etcd_guard.h"
+#include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/request/request_kinds.h"
 #include "member/server/server.h"
