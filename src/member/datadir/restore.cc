@@ -145,89 +145,85 @@ raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMemb
   return meta;
 }
 
-StatusOr<snapshot::Imported> MakeStore(FileSystem& files,
-                                       const BackendFactory& open_backend,
-                                       const RestoreOptions& options,
-                                       const NewMember& who,
-                                       const raft::SnapshotMeta& meta,
-                                       const std::string& dir) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store, open_backend(dir));
-  snapshot::ImportOptions import;
-  import.position = {meta.index, meta.term};
-  import.digest =
-      options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
-  import.with_membership = false;
-  import.bump_revision = options.bump_revision;
-  for (const membership::Member& member : who.initial_members) {
-    import.entries.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
-                              membership::MemberToJson(member)});
+// Builds the restored member's store and WAL in the directories of `paths`.
+struct MemberBuilder {
+  Status Build() {
+    MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
+    MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part, who.ids));
+    if (options.make_snapshot) {
+      MS_RETURN_IF_ERROR(options.make_snapshot());
+    }
+    MS_ASSIGN_OR_RETURN(const snapshot::Imported imported, MakeStore());
+    const Lineage lineage{.parent = options.parent_lineage,
+                          .start = LineageStart::kRestored,
+                          .first_revision = imported.revision,
+                          .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
+                                                imported.revision, imported.content_crc)};
+    if (options.check_origin) {
+      MS_RETURN_IF_ERROR(options.check_origin(lineage.origin));
+    }
+    MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
+    MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
+    MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
+    // The cluster continues in the snapshot's term, because clients such as Patroni refuse members
+    // whose term has gone back. The entries stay in term 1, so they match those that etcdutl
+    // writes.
+    const Term term = std::clamp(imported.snapshot_position.term, kFirstTerm, kRestoredTermMax);
+    MS_RETURN_IF_ERROR(MakeLog(term));
+    MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
+    return files.SyncDir(paths.part);
   }
-  import.entries.push_back(
-      {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
-  if (options.disable_auth) {
-    import.entries.push_back({"auth", "authEnabled", std::string(1, '\0')});
-  }
-  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                      snapshot::ImportSnapshotFile(files, options.snapshot, *store, import));
-  if (options.bump_revision > 0) {
-    MS_LOG(kInfo, "bumping latest revision")
-        .Num("latest-revision", imported.snapshot_revision)
-        .Unsigned("bump-amount", options.bump_revision)
-        .Num("new-latest-revision", imported.revision);
-    MS_LOG(kInfo, "marking revision compacted").Num("revision", imported.compact_revision);
-  }
-  return imported;
-}
 
-Status MakeLog(FileSystem& files,
-               const NewMember& who,
-               const std::vector<raft::Entry>& entries,
-               const raft::SnapshotMeta& meta,
-               Term term,
-               const RestorePaths& paths) {
-  MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
-                      wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-  // Record that this member has already voted in `term`. The restored entries exist without an
-  // election, so the term must look as if its leader had been chosen. Every restored member records
-  // a vote for the same member, the first voter in the configuration.
-  const raft::HardState state{term, meta.conf_state.voters.front(), meta.index};
-  MS_RETURN_IF_ERROR(log->Append(entries, state));
-  MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
-  return log->Sync();
-}
+  StatusOr<snapshot::Imported> MakeStore() {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store,
+                        open_backend(paths.part + "/store"));
+    snapshot::ImportOptions import;
+    import.position = {meta.index, meta.term};
+    import.digest =
+        options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
+    import.with_membership = false;
+    import.bump_revision = options.bump_revision;
+    for (const membership::Member& member : who.initial_members) {
+      import.entries.push_back({std::string(membership::kMembersBucket), HexId(member.id.value()),
+                                membership::MemberToJson(member)});
+    }
+    import.entries.push_back(
+        {std::string(kMetaBucket), std::string(kConfStateKey), ConfStateToJson(meta.conf_state)});
+    if (options.disable_auth) {
+      import.entries.push_back({"auth", "authEnabled", std::string(1, '\0')});
+    }
+    MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
+                        snapshot::ImportSnapshotFile(files, options.snapshot, *store, import));
+    if (options.bump_revision > 0) {
+      MS_LOG(kInfo, "bumping latest revision")
+          .Num("latest-revision", imported.snapshot_revision)
+          .Unsigned("bump-amount", options.bump_revision)
+          .Num("new-latest-revision", imported.revision);
+      MS_LOG(kInfo, "marking revision compacted").Num("revision", imported.compact_revision);
+    }
+    return imported;
+  }
 
-Status MakeMember(FileSystem& files,
-                  const BackendFactory& open_backend,
-                  const RestoreOptions& options,
-                  const NewMember& who,
-                  const RestorePaths& paths) {
+  Status MakeLog(Term term) {
+    MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
+                        wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
+    // Record that this member has already voted in `term`. The restored entries exist without an
+    // election, so the term must look as if its leader had been chosen. Every restored member
+    // records a vote for the same member, the first voter in the configuration.
+    const raft::HardState state{term, meta.conf_state.voters.front(), meta.index};
+    MS_RETURN_IF_ERROR(log->Append(entries, state));
+    MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
+    return log->Sync();
+  }
+
+  FileSystem& files;
+  const BackendFactory& open_backend;
+  const RestoreOptions& options;
+  const NewMember& who;
+  const RestorePaths& paths;
   const std::vector<raft::Entry> entries = FirstEntries(who.initial_members);
   const raft::SnapshotMeta meta = MetaOf(entries, who);
-  MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
-  MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part, who.ids));
-  if (options.make_snapshot) {
-    MS_RETURN_IF_ERROR(options.make_snapshot());
-  }
-  MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
-                      MakeStore(files, open_backend, options, who, meta, paths.part + "/store"));
-  const Lineage lineage{.parent = options.parent_lineage,
-                        .start = LineageStart::kRestored,
-                        .first_revision = imported.revision,
-                        .origin = fmt::format("a snapshot of revision {} with checksum {:08x}",
-                                              imported.revision, imported.content_crc)};
-  if (options.check_origin) {
-    MS_RETURN_IF_ERROR(options.check_origin(lineage.origin));
-  }
-  MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
-  MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
-  MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
-  // The cluster continues in the snapshot's term, because clients such as Patroni refuse members
-  // whose term has gone back. The entries stay in term 1, so they match those that etcdutl writes.
-  const Term term = std::clamp(imported.snapshot_position.term, kFirstTerm, kRestoredTermMax);
-  MS_RETURN_IF_ERROR(MakeLog(files, who, entries, meta, term, paths));
-  MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
-  return files.SyncDir(paths.part);
-}
+};
 
 void LogInitialMembers(const NewMember& who) {
   for (const membership::Member& member : who.initial_members) {
@@ -280,7 +276,7 @@ Status RestoreMember(FileSystem& files,
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.part));
   MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));
   LogRestorePaths("restoring snapshot", options, paths);
-  Status made = MakeMember(files, open_backend, options, who, paths);
+  Status made = MemberBuilder{files, open_backend, options, who, paths}.Build();
   if (made.ok()) {
     made = PublishMemberDir(files, paths.data_dir, lock);
   }
