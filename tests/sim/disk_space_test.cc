@@ -249,8 +249,8 @@ TEST_F(DiskSpaceTest, AnOutdatedReportOfAFullDiskRefusesNoPut) {
   Pass(9);
   ASSERT_EQ(Put(leader, 0), Error::kNoSpace);
   At((leader + 1) % 3).disk().SetCapacity(kLarge);
-  // The follower measures its disk in this time, but the leader does not poll it.
-  cluster_->world.RunFor(std::chrono::milliseconds(200));
+  // The follower measures its disk and reports it in this time, although it has been idle.
+  cluster_->world.RunFor(std::chrono::milliseconds(250));
   EXPECT_EQ(Put(leader, 0), Error::kOk);
 }
 

@@ -501,7 +501,7 @@ TEST_F(OverloadTest, RulesStayOffUntilAllMembersSupportThem) {
   SetQuota({.pattern = "/limited/", .keys = 1});
   cluster_->network.ActAs(follower_, Network::Implementation::kEtcd);
   Pass(seconds(7));
-  EXPECT_THAT(At(leader_).server().space().unsupported_members(), ElementsAre(At(follower_).id()));
+  EXPECT_THAT(At(leader_).server().context().EtcdMembers(), ElementsAre(At(follower_).id()));
   EXPECT_EQ(Do(leader_, RequestKind::kTxn, PutAllBytes({{"/limited/a", ""}, {"/limited/b", ""}})),
             Error::kOk);
   cluster_->network.ActAs(follower_, Network::Implementation::kCurrent);

@@ -33,7 +33,7 @@ void FillSpace(PrefixSpace* to, std::string_view prefix, const mvcc::Usage& usag
 template <class Response>
 void ReplyWithUnsupported(const CallPtr& call, Response& response) {
   const std::shared_ptr<const membership::View> cluster = ServerOf(*call).Members();
-  for (const MemberId id : ServerOf(*call).space().unsupported_members()) {
+  for (const MemberId id : ServerOf(*call).context().EtcdMembers()) {
     const membership::Member* member = cluster->Find(id);
     response.add_unsupported_members(
         member != nullptr && !member->name.empty() ? member->name : HexId(id.value()));

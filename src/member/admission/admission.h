@@ -1,22 +1,28 @@
-// This header lists every reason for which a client's write waits or is refused, in the order in which
-// a write meets them. docs/internals/life-of-a-put.md has the same list.
+// This header lists the checks that a client's write meets, in their order.
 //
-// The event loop makes the checks that need the client's call (api/rpc):
-//    1. The member is ready, and the client has logged in.
-//    2. The request is valid (mvcc::CheckPut() and its siblings).
-//    3. The member is not stalled (StallGuard). Otherwise it sends the client to another member.
-//    4. The client has the permission (Authorizer).
-// AdmissionChecks then runs on the same thread:
-//    5. The member is not stopping, and its store is not faulty.        kStopped, kStoreFault
-//    6. Where the quota works as in etcd, the write fits into it.       kNoSpace
-//    7. Every member can apply the entry, and it is not too large.      kRequestTooLarge and others
-//    8. The write fits its prefix quota, or the budget for leases or    kPrefixQuota, kNoSpace
-//       users (WriteExaminer, QuotaChecker).
-// The raft thread holds a write for at most 5 seconds, and then refuses it with kTooManyRequests:
-//    9. It is the turn of the write's connection (WriteScheduler).
-//   10. The store and the disks have space for it (SpaceGate).          kNoSpace
-// The applier makes the checks on which all members must agree (member/apply/state_machine.cc):
-//   11. No alarm forbids the write, and the client still has the permission.
+// The event loop makes the checks that need the client's call, in etcd's order (api/rpc, api/etcd):
+//    1. The member is a ready voter with a sound store, and has a leader if the call requires one.
+//    2. The write fits the quota, if that raises a stored alarm as in etcd. It does so beside an etcd
+//       member, and if it is below 16 MiB. Otherwise kNoSpace.
+//    3. The request is valid, and a transaction is not too expensive.
+//    4. The member is not stalled (StallGuard). Otherwise it sends the client to another member.
+//    5. The client has logged in, and has the permission (Authorizer). A member that is about to deny
+//       either first catches up with the leader.
+// AdmissionChecks::Admit() then runs on the same thread. It repeats 1 and 2 for the writes that other
+// handlers make, such as those of locks:
+//    6. Every member can apply the entry, and it is within --max-request-bytes.
+//    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or for
+//       users (WriteExaminer, kNoSpace).
+// In the next two checks, the raft thread can make a write wait. It refuses the write with
+// kTooManyRequests if the queues are full or after 5 seconds, or with kNoLeader without a leader:
+//    8. It is the turn of the write's connection, and the applier is not far behind (WriteScheduler).
+//    9. The store and the disks of a quorum have space (SpaceGate). The write waits if space is being
+//       freed. Otherwise kNoSpace.
+// The write is now admitted. It can wait until its deadline for the following (member/replication):
+//   10. There is a leader, which is not handing over, and has memory and disk space for the entry.
+// The applier makes the checks on which all members must agree (member/apply):
+//   11. No alarm forbids the write, the client still has the permission, and the lease or key that the
+//       write refers to exists. A write that expands in the store also waits for disk space.
 //
 // Threads     All methods of AdmissionChecks are thread-safe, and never read the disk.
 #pragma once
@@ -36,14 +42,14 @@ class AdmissionChecks {
                   WriteExaminer& examiner)
       : options_(options), shared_(shared), space_(space), examiner_(examiner) {}
 
-  // Makes the checks 5 to 8 on `write`, which holds the entry for `proposal`. Fills in its claim.
+  // Makes the checks 1, 2, 6 and 7 on `write`, which holds the entry for `proposal`. Fills in its claim.
   Admission Admit(const Proposal& proposal, PendingProposal& write);
 
-  // Makes check 5, which also applies to reads.
+  // Returns kStopped or kStoreFault if the member serves no requests, and otherwise kOk.
   Error CheckServing() const;
-  // Returns true if `request` fails check 6. The caller must then raise the NOSPACE alarm.
+  // Returns true if `request` fails check 2. The caller must then raise the NOSPACE alarm.
   bool ExceedsEtcdQuota(RequestKind kind, std::string_view request) const;
-  // Makes check 7, which also applies to the member's own proposals. `id` is that of the request.
+  // Makes check 6, which also applies to the member's own proposals. `id` is that of the request.
   Error CheckEntry(const Proposal& proposal, uint64_t id) const;
 
  private:

@@ -1,7 +1,8 @@
 // SpaceGate decides whether the store has space for a client's write, just before the member
 // proposes it. It sees only the write's SpaceClaim, and never the request.
 //
-//   - A full store refuses ordinary puts. Vital writes use the reserve.
+//   - A full store refuses ordinary puts. Vital writes, such as the renewals of Kubernetes'
+//     Leases, use the reserve (see VitalKind in member/request/space_claim.h).
 //   - While an emergency compaction can free history, a put must leave a margin below the limit, and
 //     waits otherwise. The margin grows with the history at each level of its key (key_levels.h). So
 //     a flood waits for the compaction, and its neighbors write into the flood's margin.
@@ -11,8 +12,8 @@
 // Role        WriteScheduler calls Decide() for each write. A write that passes is an ordinary Raft
 //             entry, which every member applies in the same way, whatever its flags or its version.
 // Invariants  I1 A write without a put passes if the disk has space for it.
-//             I2 A write is refused only because of applied data or a used-up reserve. If it would
-//                fit but for this member's writes in flight, it waits for their outcome.
+//             I2 If a write would fit but for this member's writes in flight, it waits for their
+//                outcome. It is not refused.
 // Threads     The class is not thread-safe. It runs on the raft thread, and never reads the disk. A
 //             decision needs at most six lookups in the key index, and usually none.
 // Limits      The last ordinary write of each member may exceed the limit by --max-request-bytes.

@@ -4,6 +4,12 @@
 
 namespace mainstay::member {
 
+std::vector<MemberId> Context::EtcdMembers() const {
+  std::vector<MemberId> members = Others();
+  std::erase_if(members, [this](MemberId id) { return !peers.ReportOf(id).runs_etcd; });
+  return members;
+}
+
 Pending<MemberResponses> Context::Ask(const std::vector<MemberId>& members,
                                       const transport::Call& call,
                                       std::chrono::nanoseconds timeout) const {

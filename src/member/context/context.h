@@ -26,6 +26,8 @@ namespace mainstay::member {
 struct Context {
   // Returns the IDs of all other members, including learners, in ascending order.
   std::vector<MemberId> Others() const { return cluster.view()->Others(self); }
+  // Returns those of them that are known to run etcd (see LatestReport::runs_etcd).
+  std::vector<MemberId> EtcdMembers() const;
   // Starts FanOut() for a Round.
   Pending<MemberResponses> Ask(const std::vector<MemberId>& members,
                                const transport::Call& call,

@@ -27,8 +27,8 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
   }
   const bool judges = r.time >= history.ignores_delays_until;
   LinkRating rating;
-  // These count voters, including this member. A clean link is also steady, and a steady link is
-  // also sound.
+  // These count voters, including this member. A sound link is direct and not lossy. It is steady if
+  // no message was late just now, and clean if it has not been lossy for long either.
   size_t sound = 1, steady = 1, clean = 1, without_leader = 1;
   std::vector<Span> round_trips(1);
   bool any_lossy = false;

@@ -31,6 +31,8 @@ constexpr int kQuietPauses = 4;
 constexpr int kCampaignLateFor = 5;
 // For this long after a fault, a member does not get leadership back for its location.
 constexpr int kFaultyFor = 600;
+// A fault can begin this long before the readings show it. Loss shows only in repeated delays.
+constexpr int kStallUnnoticed = 1, kLossUnnoticed = 10;
 // A stall holds up clients, so the pause between its handovers is short. The other causes only
 // make the cluster slower.
 constexpr int kStallPauseMin = 5, kStallPauseMax = 60, kSpacePause = 10;
@@ -66,7 +68,8 @@ bool IsReady(const Readings& r, const PeerReading& peer) {
 bool HasBetterRival(const Readings& r, const Fitness& fitness) {
   return std::ranges::any_of(r.peers, [&](const PeerReading& rival) {
     const Fitness its = rival.fitness();
-    const bool follows = rival.voter && rival.active_since != kNever && rival.id != r.leader;
+    const bool follows =
+        rival.voter && rival.latest.recent && rival.active_since != kNever && rival.id != r.leader;
     return follows && !its.unfit && its.clean_quorum && !IsSlow(r, its.delay) &&
            (!fitness.clean_quorum || IsSlow(r, fitness.delay) || IsFarther(r, fitness, its));
   });
@@ -238,10 +241,12 @@ std::optional<Handover> DueHandover(PlacementState& state,
       {{kDiskStalled, for_wal}, tick, &state.stall_pause},
       {{kFullDisk, ForFullDisk(r)}, tick, &state.space_pause},
       {{kApplyStalled, for_apply}, 3 * tick, &state.stall_pause},
-      {{kCannotCommit, ForUndeliveredEntries(r), true}, timeout / 2, &state.stall_pause},
-      {{kRelayed, ForUndeliveredSnapshot(r)}, timeout, &state.stall_pause},
+      {{kCannotCommit, ForUndeliveredEntries(r), /*abdicates=*/true},
+       timeout / 2,
+       &state.stall_pause},
+      {{kCannotSendSnapshot, ForUndeliveredSnapshot(r)}, timeout, &state.stall_pause},
       {{kSlowDisk, ForSlowDisk(state, r)}, tick, &state.placement_pause},
-      {{kLossy, ForLoss(state, r, links, writes_wait), hurries},
+      {{kLossy, ForLoss(state, r, links, writes_wait), /*abdicates=*/hurries},
        hurries ? tick : 10 * timeout,
        &state.placement_pause},
       {{kDistant, ForDistance(state, r)}, 3 * timeout, &state.placement_pause},
@@ -252,12 +257,11 @@ std::optional<Handover> DueHandover(PlacementState& state,
     Span& held_for = state.rule_held_for[i];
     held_for = rule.handover.successor == MemberId(0) ? Span(0) : held_for + tick;
     if (held_for >= std::max(rule.patience, tick) && !rule.pause->Paused(r.time)) {
-      rule.pause->Failed(r.time);
+      rule.pause->Failed(r.time);  // Starts the pause.
       Handover handover = rule.handover;
       if (HoldsUpClients(handover.cause)) {
-        // A fault is noticed up to an election timeout after it has begun.
-        handover.held_up =
-            timeout + std::max({held_for, wal_stall, ApplyStall(health), r.commit_still});
+        handover.held_up = (handover.cause == kLossy ? kLossUnnoticed : kStallUnnoticed) * timeout +
+                           std::max({held_for, wal_stall, ApplyStall(health), r.commit_still});
       }
       return handover;
     }
@@ -304,7 +308,7 @@ void PlacementState::OnToldToLead(LeaderChangeCause cause, Term term) {
   } else if (cause == kLossy || cause == kDistant) {
     // If the load of leading causes the symptom, leadership must not go round in circles.
     placement_pause.Failed(time);
-  } else if (cause == kCannotCommit) {
+  } else if (cause == kCannotCommit || cause == kCannotSendSnapshot) {
     stall_pause.Failed(time);
   }
 }

@@ -1,6 +1,7 @@
 // PlaceLeader() decides when this member gives up leadership, who succeeds it, and how eagerly it
 // campaigns. A leader leaves only for a follower that is clearly better, so nothing moves when all
-// members have the same trouble. The table in placement.cc lists every reason for a handover.
+// members have the same trouble. DueHandover() in placement.cc has the table of its rules.
+// leader_change_cause.h lists the other reasons for a new leader.
 //
 // Sources     docs/internals/leader-placement.md. Decisions D109 and D154.
 #pragma once

@@ -29,10 +29,10 @@ struct PathStatus {
   bool bypassed = false;
   // True if even one message from the peer was late just now. That alone is no fault.
   bool unsteady = false;
-  // True if the members' own traffic has just filled some link, which can delay any message.
+  // True if the members' own traffic has just filled some link, or if either end of this path has
+  // just been short of processor time. Late messages then prove no fault of the network.
   bool congested = false;
-  bool dialed = false;     // A connection that this member has opened to the peer is up.
-  bool dependent = false;  // This member has recently relayed the peer's messages or calls.
+  bool dialed = false;  // A connection that this member has opened to the peer is up.
 };
 
 // What a member knows about another member.
@@ -68,7 +68,8 @@ struct Readings {
   }
 
   bool congested() const {
-    return std::ranges::any_of(peers, [](const PeerReading& peer) { return peer.path.congested; });
+    return std::ranges::any_of(
+        peers, [](const PeerReading& peer) { return peer.voter && peer.path.congested; });
   }
 
   // ---- Settings. See the fields and methods of Options that have the same names.

@@ -46,6 +46,8 @@ struct Report {
 
 // What another member has last said about itself.
 struct LatestReport {
+  bool needs_relay() const { return recent && report->fitness.relayed; }
+
   // It is kept while the member is down. It is unset before the first report, and with `runs_etcd`.
   std::optional<Report> report{};
   bool recent = false;  // True if `report` is at most a few election timeouts old.

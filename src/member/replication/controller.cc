@@ -15,20 +15,13 @@ Controller::Controller(DriverContext& context, ReplicationHost& host, MetricRegi
       slow_disk_handovers_(metrics.AddCounter(
           "mainstay_leader_slow_disk_handovers_total",
           "Times that this member began to hand over leadership because its disk was slow.")) {
-  using enum LeaderChangeCause;
-  constexpr std::pair<LeaderChangeCause, const char*> kLabels[] = {{kDiskStalled, "stalled_disk"},
-                                                                   {kFullDisk, "full_disk"},
-                                                                   {kApplyStalled, "stalled_apply"},
-                                                                   {kCannotCommit, "cannot_commit"},
-                                                                   {kSlowDisk, "slow_disk"},
-                                                                   {kLossy, "lossy"},
-                                                                   {kDistant, "distant"},
-                                                                   {kRelayed, "relayed"}};
-  for (const auto& [cause, label] : kLabels) {
-    handovers_[cause] = &metrics.AddCounter(
-        "mainstay_leader_handovers_total",
-        "Times that this member began to hand over leadership because another member was fitter.",
-        {{"cause", label}});
+  for (size_t i = 0; i < std::size(kLeaderChangeCauses); ++i) {
+    if (const char* const label = kLeaderChangeCauses[i].label) {
+      handovers_[static_cast<LeaderChangeCause>(i)] = &metrics.AddCounter(
+          "mainstay_leader_handovers_total",
+          "Times that this member began to hand over leadership because another member was fitter.",
+          {{"cause", label}});
+    }
   }
 }
 
@@ -85,7 +78,7 @@ void Controller::OnTimeoutNow(Term term, uint32_t cause) {
   using enum LeaderChangeCause;
   // A later version may know more causes.
   const LeaderChangeCause known =
-      cause <= static_cast<uint32_t>(kLast) ? static_cast<LeaderChangeCause>(cause) : kHandedOver;
+      cause < std::size(kLeaderChangeCauses) ? static_cast<LeaderChangeCause>(cause) : kHandedOver;
   c_.leader_log.Note(std::max(known, kHandedOver), c_.clock.Now());
   state_.OnToldToLead(known, term);
 }

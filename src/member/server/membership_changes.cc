@@ -106,11 +106,11 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
       .Error(detail->text);
 }
 
-// Returns true if `change` removes a member that bypasses a broken link for the member `id`.
+// Returns true if `change` removes a member that may bypass a broken link for the member `id`.
 bool RemovesRelayOf(const Context& context, const MemberChange& change, MemberId id) {
-  const transport::PathStatus path = context.peers.PathTo(id);
   return change.kind == MemberChange::Kind::kRemove && change.id != raft::kNoMember &&
-         (change.id == context.self ? path.dependent : path.via == change.id);
+         (change.id == context.self ? context.peers.ReportOf(id).needs_relay()
+                                    : context.peers.PathTo(id).via == change.id);
 }
 
 }  // namespace

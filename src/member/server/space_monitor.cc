@@ -70,17 +70,15 @@ void SpaceMonitor::Tick(MonoTime now) {
 // This member checks its own clients' writes until some member is known to lack the space rules.
 // Those checks need no support from the others, because they never affect how an entry is applied.
 void SpaceMonitor::NoticeUnsupportedMembers() {
-  const std::vector<MemberId> before = space_.unsupported_members();
-  std::vector<MemberId> unsupported = c_.Others();
-  std::erase_if(unsupported, [this](MemberId id) { return !c_.peers.ReportOf(id).runs_etcd; });
-  if (before.empty() && !unsupported.empty()) {
+  const std::vector<MemberId> unsupported = c_.EtcdMembers();
+  if (space_.supported() && !unsupported.empty()) {
     MS_LOG(kInfo, "the reserve and prefix quotas are off until all members support them")
         .Hex("unsupported-member-id", unsupported.front().value());
-  } else if (!before.empty() && unsupported.empty()) {
+  } else if (!space_.supported() && unsupported.empty()) {
     MS_LOG(kInfo, "all members now support the reserve and prefix quotas");
   }
   unsupported_members_.Set(static_cast<double>(unsupported.size()));
-  space_.SetUnsupportedMembers(std::move(unsupported));
+  space_.set_supported(unsupported.empty());
 }
 
 void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,

@@ -103,17 +103,6 @@ SpaceDemand SpaceState::TakeDemand() {
   return std::exchange(demand_, {});
 }
 
-std::vector<MemberId> SpaceState::unsupported_members() const {
-  MutexLock lock(mu_);
-  return unsupported_;
-}
-
-void SpaceState::SetUnsupportedMembers(std::vector<MemberId> members) {
-  MutexLock lock(mu_);
-  supported_.store(members.empty());
-  unsupported_ = std::move(members);
-}
-
 std::shared_ptr<const PrefixQuotas> SpaceState::quotas() const {
   MutexLock lock(mu_);
   return {table_, &table_->quotas};

@@ -12,10 +12,8 @@
 #include <cstdint>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "base/common/mutex.h"
-#include "base/common/types.h"
 #include "member/control/compaction_plan.h"
 #include "member/space/quota_table.h"
 #include "member/state/options.h"
@@ -65,10 +63,9 @@ class SpaceState {
 
   // ---- Mixed clusters
   //
-  // Returns the members that are known to lack the space rules, because they run etcd.
-  std::vector<MemberId> unsupported_members() const;
-  void SetUnsupportedMembers(std::vector<MemberId> members);
-  // Returns true if unsupported_members() is empty. Takes no lock.
+  // Records, and returns, whether no member is known to lack the space rules because it runs etcd.
+  // These methods take no lock.
+  void set_supported(bool supported) { supported_.store(supported); }
   bool supported() const { return supported_.load(); }
 
   // ---- Prefix quotas
@@ -94,7 +91,6 @@ class SpaceState {
   CompactionPolicy policy_ ABSL_GUARDED_BY(mu_);
   int64_t useless_at_ ABSL_GUARDED_BY(mu_) = 0;
   SpaceDemand demand_ ABSL_GUARDED_BY(mu_);
-  std::vector<MemberId> unsupported_ ABSL_GUARDED_BY(mu_);
   std::shared_ptr<const QuotaTable> table_ ABSL_GUARDED_BY(mu_) = std::make_shared<QuotaTable>();
 };
 

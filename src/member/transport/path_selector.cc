@@ -61,7 +61,8 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 bool PathSelector::SeesQueue() const {
   return behind_ticks_ >= kBehindTicksMin ||
          std::ranges::any_of(incoming_, [this](const auto& path) {
-           return path.second.full_ticks >= kFullTicksMin && Since(path.second.full_at) <= 1;
+           return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
+                  Since(path.second.full_at) <= 1;
          });
 }
 
@@ -120,8 +121,7 @@ void PathSelector::CountDelays() {
 
 bool PathSelector::Calm() const {
   return !reported_lossy_ &&
-         Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_, relayed_at_})) >
-             steady_;
+         Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_})) > steady_;
 }
 
 bool PathSelector::PlanPing(bool resting) {
@@ -153,7 +153,8 @@ Ping PathSelector::NextPing(MonoTime now) const {
 void PathSelector::Tick(bool congested) {
   congested_ = congested;
   const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
-  const bool behind = Since(appends.data_at) <= 1 && appends.peer_tick < newest_tick_;
+  const bool behind =
+      Since(appends.data_at) <= 1 && newest_tick_ - appends.peer_tick >= kLagPingsMin;
   behind_ticks_ = behind ? behind_ticks_ + 1 : 0;
   CountDelays();
   if (Since(detour_heard_at_) >= election_) {
@@ -269,7 +270,6 @@ PathStatus PathSelector::status() const {
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
   out.unsteady = delayed_ || Since(late_at_) <= steady_;
   out.congested = congested_;
-  out.dependent = Since(relayed_at_) <= memory_ + election_;
   if (!round_trips_.empty()) {
     out.round_trip = std::ranges::min(round_trips_);
   }

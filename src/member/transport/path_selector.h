@@ -67,8 +67,6 @@ class PathSelector {
   bool OnPing(Path path, const Ping& ping, MonoTime now);
   // Reads what a ping says about this process's pings, and may choose other paths.
   void OnEcho(const Ping& ping, MonoTime now);
-  // Records that this member has relayed a message or a call of the peer.
-  void OnRelayed() { relayed_at_ = *tick_; }
   // Records that a connection was lost or replaced.
   void OnInterrupted() { interrupted_at_ = *tick_; }
   // Records that the peer's address refuses connections.
@@ -156,7 +154,6 @@ class PathSelector {
   std::deque<int64_t> delays_;  // When the last few delays were counted.
   int64_t late_at_ = kLongAgo;
   int64_t lossy_at_ = kLongAgo;
-  int64_t relayed_at_ = kLongAgo;
 
   // From this member to the peer.
   std::map<Path, int64_t> working_;  // For each working path, the tick since which it works.

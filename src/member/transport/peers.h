@@ -133,7 +133,7 @@ class Host {
   // Reports that a part of a snapshot has arrived.
   virtual void OnSnapshotData() {}
   // Returns PathStatus::congested. A silent stream then need not be broken.
-  virtual bool Congested() const { return false; }
+  virtual bool Congested(MemberId) const { return false; }
   // Reports, again and again, that a peer's stream is open without Mainstay's extension.
   virtual void OnEtcdStream(MemberId) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that

@@ -125,7 +125,7 @@ class Router final : public Peers, private Host {
     std::array<Path, 2> announced{Path::Direct(Channel::kMessages),
                                   Path::Direct(Channel::kAppends)};
     member::LatestReport latest{};
-    int64_t reported_at = 0;  // A tick.
+    int64_t reported_at = 0, starved_at = INT64_MIN;  // These are ticks.
   };
   struct OpenCall {
     MemberId to;
@@ -153,9 +153,9 @@ class Router final : public Peers, private Host {
   // A snapshot is sent as fast as its link allows.
   void OnSnapshotData() override {
     MutexLock lock(mu_);
-    congestion_seen_at_ = tick_;
+    queue_seen_at_ = tick_;
   }
-  bool Congested() const override { return congested_; }
+  bool Congested(MemberId id) const override { return PathTo(id).congested; }
   void OnEtcdStream(MemberId id) override {
     MutexLock lock(mu_);
     if (Peer* const peer = Find(id)) {
@@ -197,6 +197,9 @@ class Router final : public Peers, private Host {
     const auto found = peers_.find(id);
     return found != peers_.end() ? &found->second : nullptr;
   }
+  bool IsRecent(int64_t tick) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    return tick >= tick_ - p_.election_ticks;
+  }
   template <class Action>
   void WithPaths(MemberId id, Action action) {
     MutexLock lock(mu_);
@@ -212,7 +215,8 @@ class Router final : public Peers, private Host {
   void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   EnvelopeHeader NextPing(const Peer& to, const member::Report& report, MonoTime now) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void NoteCongestion(MonoTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Returns true if all links of this member count as congested.
+  bool NoteCongestion(MonoTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Emit(Output out);
   void Search(MemberId id, const member::Report& report, MonoTime now, Output& out);
   void TickCalls(MonoTime now, Output& out);
@@ -231,16 +235,18 @@ class Router final : public Peers, private Host {
   MemberId self_;
   std::atomic<bool> running_{false};
   std::atomic<bool> any_detour_{false};
-  std::atomic<bool> congested_{false};
   std::atomic<bool> busy_{false};  // True if more than heartbeats were sent since the last tick.
 
   mutable Mutex mu_;
   int64_t tick_ ABSL_GUARDED_BY(mu_) = 0;
   MonoTime ticked_at_ ABSL_GUARDED_BY(mu_) = kNever;
+  bool was_unfit_ ABSL_GUARDED_BY(mu_) = false;
   int64_t busy_at_ ABSL_GUARDED_BY(mu_) = 0;
-  // The ticks at which this member last saw congestion, and at which a peer last reported it.
-  int64_t congestion_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
-  int64_t congestion_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  // The ticks at which this member was last starved, at which it last saw a queue on a link, and at
+  // which a peer last reported a queue.
+  int64_t starved_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  int64_t queue_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  int64_t queue_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
   // The calls that the host is serving, by the origin's process and its ID for the call.
   std::set<std::pair<uint64_t, uint64_t>> serving_ ABSL_GUARDED_BY(mu_);
@@ -386,7 +392,8 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   out.set_held_ns(ping.held.count());
   out.set_lossy(ping.lossy);
   out.set_resting(ping.resting);
-  out.set_congested(congestion_seen_at_ >= tick_ - p_.election_ticks);
+  out.set_sees_queue(IsRecent(queue_seen_at_));
+  out.set_starved(IsRecent(starved_at_));
   WriteReport(report, *out.mutable_report());
   for (const Path path : ping.working) {
     EnvelopeHeader::Path& added = *out.add_working();
@@ -396,17 +403,17 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   return header;
 }
 
-// The links of a host share its queue and its processors, so congestion anywhere can delay any link.
-void Router::NoteCongestion(MonoTime now) {
-  const bool starved = now - std::exchange(ticked_at_, now) > kStarvedHeartbeats * p_.heartbeat;
-  // etcd sends no pings that could be queued.
-  const bool queued = std::ranges::any_of(peers_, [](const auto& entry) {
-    return entry.second.latest.report && entry.second.paths.SeesQueue();
-  });
-  if (starved || queued) {
-    congestion_seen_at_ = tick_;
+// The links of a host share its queue, and an entry travels on several links. So a queue anywhere can
+// delay any link. A starved member delays only its own links.
+bool Router::NoteCongestion(MonoTime now) {
+  if (now - std::exchange(ticked_at_, now) > kStarvedHeartbeats * p_.heartbeat) {
+    starved_at_ = tick_;
   }
-  congested_ = std::max(congestion_seen_at_, congestion_reported_at_) >= tick_ - p_.election_ticks;
+  for (const auto& [id, peer] : peers_) {
+    // etcd sends no pings that could be queued.
+    queue_seen_at_ = peer.latest.report && peer.paths.SeesQueue() ? tick_ : queue_seen_at_;
+  }
+  return IsRecent(std::max({starved_at_, queue_seen_at_, queue_reported_at_}));
 }
 
 void Router::Tick(const member::Report& report) {
@@ -416,18 +423,19 @@ void Router::Tick(const member::Report& report) {
   {
     MutexLock lock(mu_);
     ++tick_;
-    if (busy_.exchange(false, std::memory_order_relaxed)) {
+    const bool has_news = std::exchange(was_unfit_, report.fitness.unfit) != report.fitness.unfit;
+    if (busy_.exchange(false, std::memory_order_relaxed) || has_news) {
       busy_at_ = tick_;
     }
     bool resting = tick_ - busy_at_ > kIdleElectionTimeouts * p_.election_ticks;
-    NoteCongestion(now);
+    const bool congested = NoteCongestion(now);
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
-      peer.paths.Tick(congested_);
+      peer.paths.Tick(congested || IsRecent(peer.starved_at));
       Announce(peer, out);
       peer.latest.recent &= tick_ - peer.reported_at <= kRecentElectionTimeouts * p_.election_ticks;
       bypassed += peer.paths.status().bypassed ? 1 : 0;
-      resting = resting && peer.paths.Calm();
+      resting = resting && peer.paths.Calm() && !peer.latest.needs_relay();
     }
     for (auto& [id, peer] : peers_) {
       if (!peer.paths.PlanPing(resting)) {
@@ -500,7 +508,8 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
     if (peer->paths.OnPing(path, ping, now)) {
       peer->latest = {.report = ReadReport(in.report()), .recent = true};
       peer->reported_at = tick_;
-      congestion_reported_at_ = in.congested() ? tick_ : congestion_reported_at_;
+      queue_reported_at_ = in.sees_queue() ? tick_ : queue_reported_at_;
+      peer->starved_at = in.starved() ? tick_ : peer->starved_at;
     }
     if (header.target_process() == process_) {
       peer->paths.OnEcho(ping, now);
@@ -586,9 +595,6 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
       return;
     }
     relayed_bytes_.Add(static_cast<double>(envelope.payload.size()));
-    if (!header.has_ping()) {
-      Find(envelope.from)->paths.OnRelayed();
-    }
     envelope.from = self_;
     envelope.to = target->id;
     envelope.channel = static_cast<uint8_t>(*channel);

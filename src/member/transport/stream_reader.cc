@@ -117,7 +117,7 @@ void StreamReader::CheckSilence() {
   }
   // A new stream costs a TLS handshake, and Raft sends again what was queued on the old one. That
   // would make starvation or congestion worse, so this member then waits longer.
-  if ((now < starved_until_ || context_.host.Congested()) &&
+  if ((now < starved_until_ || context_.host.Congested(remote_)) &&
       current_->silence < kPatienceFactor * current_->silence_max) {
     return;
   }

@@ -245,7 +245,7 @@ TEST_F(RouterTest, AQueueOnAnyLinkDelaysDetours) {
     At(kC).wire.router->OnData(kA, Channel::kAppends, 10'000);
     Pass(1);
   }
-  EXPECT_TRUE(PathToB().congested && At(kB).wire.router->Congested());
+  EXPECT_TRUE(PathToB().congested && At(kB).wire.router->Congested(kA));
   EXPECT_EQ(At(kA).CountOf(kB, "unreachable"), 0u);
   drops_ = BetweenAAndB;
   Pass(3 * kElection);
@@ -258,15 +258,19 @@ TEST_F(RouterTest, AStarvedMemberTellsTheOthersToWait) {
   Pass(3);
   At(kA).paused = false;
   Pass(2);
-  EXPECT_TRUE(At(kB).router->PathTo(kC).congested);
+  EXPECT_TRUE(At(kB).router->PathTo(kA).congested && PathToB().congested);
+  EXPECT_FALSE(At(kB).router->PathTo(kC).congested);
 }
 
 TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
-  for (int tick = 0; tick < kElection; ++tick) {
-    At(kB).wire.router->OnData(kA, Channel::kAppends, 10'000'000);
-    Pass(1);
+  for (const bool resting : {false, true}) {
+    for (int tick = 0; tick < kElection; ++tick) {
+      At(kB).wire.router->OnData(kA, Channel::kAppends, 10'000'000);
+      Pass(1);
+    }
+    EXPECT_FALSE(PathToB().congested) << resting;
+    Rest();
   }
-  EXPECT_FALSE(PathToB().congested);
 }
 
 TEST_F(RouterTest, AReportTakesAnyPathAndOutlivesAnOutageButNotARollback) {
