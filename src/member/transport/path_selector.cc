@@ -25,7 +25,7 @@ constexpr int kBehindTicksMin = 5;
 PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
     : tick_(&tick),
       election_(election_ticks),
-      patience_(std::max<int64_t>(2, election_ticks * 3 / 10)),
+      patience_(PatienceTicks(election_ticks)),
       rest_(std::max<int64_t>(1, std::min(election_ticks * 4 / 10, election_ticks - 5))),
       steady_(3 * election_ticks),
       memory_(5 * election_ticks),

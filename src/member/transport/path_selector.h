@@ -12,6 +12,7 @@
 // Sources     docs/internals/relay.md.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <compare>
@@ -26,6 +27,11 @@
 namespace mainstay::transport {
 
 inline constexpr std::array<Channel, 2> kStreamChannels{Channel::kMessages, Channel::kAppends};
+
+// Returns for how many ticks a path may be silent. That leaves time for a detour before an election.
+constexpr int64_t PatienceTicks(int64_t election_ticks) {
+  return std::max<int64_t>(2, election_ticks * 3 / 10);
+}
 
 // Paths sort in order of preference.
 struct Path {

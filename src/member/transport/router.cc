@@ -32,8 +32,6 @@ constexpr int64_t kRepeatTicks = 2;
 constexpr int64_t kIdleElectionTimeouts = 2;
 // A report counts as recent for this many election timeouts, which outlasts a detour's search.
 constexpr int64_t kRecentElectionTimeouts = 3;
-// A member that takes this many heartbeat intervals for one tick can make a path look broken.
-constexpr int kStarvedHeartbeats = 3;
 constexpr member::Span kReportedSpanMax = std::chrono::hours(1);
 
 Channel StreamForBody(const Buffer& body) {
@@ -406,7 +404,8 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
 // The links of a host share its queue, and an entry travels on several links. So a queue anywhere can
 // delay any link. A starved member delays only its own links.
 bool Router::NoteCongestion(MonoTime now) {
-  if (now - std::exchange(ticked_at_, now) > kStarvedHeartbeats * p_.heartbeat) {
+  // Only a pause of this length can make a path look broken.
+  if (now - std::exchange(ticked_at_, now) > PatienceTicks(p_.election_ticks) * p_.heartbeat) {
     starved_at_ = tick_;
   }
   for (const auto& [id, peer] : peers_) {
