@@ -51,8 +51,8 @@ struct LatestReport {
   // It is kept while the member is down. It is unset before the first report, and with `runs_etcd`.
   std::optional<Report> report{};
   bool recent = false;  // True if `report` is at most a few election timeouts old.
-  // True if the member has opened a stream without Mainstay's extension, as etcd and Mainstay 0.3.0
-  // do. Silence never sets this field.
+  // True if the member has opened a stream without Mainstay's headers. Silence never sets this field.
+  // Neither does Mainstay 0.3.0, which has the space rules but sends no reports.
   bool runs_etcd = false;
 };
 

@@ -3,6 +3,7 @@
 #include <cstring>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/common/error_table.h"
 #include "base/common/failpoint.h"
@@ -227,9 +228,11 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
 }
 
 void ServeQuotaVersion(Components& member, PeerCall call) {
+  // Without these names, a 0.3.0 member would stop the Leases of Kubernetes in a full store.
+  const std::vector<std::string> features{"space-rules", "quota-table"};
   const uint64_t version = member.space.quota_table()->version;
-  call.respond(
-      {kHttpOk, transport::kJsonBody, JsonObject().Add("quota-version", version).Finish()});
+  call.respond({kHttpOk, transport::kJsonBody,
+                JsonObject().Add("features", features).Add("quota-version", version).Finish()});
 }
 
 void ServeLineage(Components& member, PeerCall call) {

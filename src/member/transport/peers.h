@@ -134,7 +134,7 @@ class Host {
   virtual void OnSnapshotData() {}
   // Returns PathStatus::congested. A silent stream then need not be broken.
   virtual bool Congested(MemberId) const { return false; }
-  // Reports, again and again, that a peer's stream is open without Mainstay's extension.
+  // Reports, again and again, that a peer's stream is open without Mainstay's headers.
   virtual void OnEtcdStream(MemberId) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.

@@ -47,7 +47,7 @@ struct StreamReader::Request : net::ResponseSink {
   std::chrono::nanoseconds silence_max;
   std::chrono::nanoseconds silence{};
   bool sent = false;
-  bool from_etcd = false;  // True if the stream is open without Mainstay's extension.
+  bool from_etcd = false;  // True if the stream is open, and its sender is not Mainstay.
   int status = 0;          // HTTP status of the response, or 0 before it arrives.
   std::string refusal;     // The body of an error response.
   std::unique_ptr<StreamDecoder> decoder;  // Null until the stream is open.
@@ -163,7 +163,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   if (AgreesToCompress(headers)) {
     request.decoder = context_.compressor.Wrap(std::move(request.decoder));
   }
-  request.from_etcd = headers.Get(kExtensionHeader).empty();
+  request.from_etcd = promise.empty();
   if (request.from_etcd) {
     context_.host.OnEtcdStream(remote_);
   }

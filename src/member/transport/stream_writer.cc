@@ -92,8 +92,7 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
   net::FieldList fields{{"X-Server-Version", context_.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
                         {kLineageHeader, claim},
-                        {kHeartbeatHeader, beat},
-                        {kExtensionHeader, "1"}};
+                        {kHeartbeatHeader, beat}};
   encoder_ = NewStreamEncoder(type_);
   if (AgreesToCompress(stream.head().headers)) {
     fields.emplace_back(kCompressionHeader, kZstd);
