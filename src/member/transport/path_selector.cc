@@ -43,6 +43,7 @@ PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
 
 void PathSelector::OnData(Path path) {
   incoming_[path].data_at = *tick_;
+  incoming_[path].broken = false;
   // A peer without a Router sends data too, but only on the streams.
   if (!path.is_stream()) {
     heard_at_ = detour_heard_at_ = *tick_;
@@ -59,7 +60,8 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 }
 
 bool PathSelector::SeesQueue() const {
-  return behind_ticks_ >= kBehindTicksMin ||
+  const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
+  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin) ||
          std::ranges::any_of(incoming_, [this](const auto& path) {
            return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
                   Since(path.second.full_at) <= 1;
@@ -97,8 +99,8 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
-  return Since(path.data_at) + ahead > PatienceFor(path.resting) &&
-         newest_tick_ - path.peer_tick >= kLagPingsMin;
+  return path.broken || (Since(path.data_at) + ahead > PatienceFor(path.resting) &&
+                         newest_tick_ - path.peer_tick >= kLagPingsMin);
 }
 
 // Counts a delay when a stream falls behind, and again for each election timeout that this lasts.
@@ -153,9 +155,11 @@ Ping PathSelector::NextPing(MonoTime now) const {
 void PathSelector::Tick(bool congested) {
   congested_ = congested;
   const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
-  const bool behind =
-      Since(appends.data_at) <= 1 && newest_tick_ - appends.peer_tick >= kLagPingsMin;
+  const bool behind = Since(appends.data_at) <= 1 && appends.peer_tick < newest_tick_;
   behind_ticks_ = behind ? behind_ticks_ + 1 : 0;
+  for (auto& [path, incoming] : incoming_) {
+    incoming.broken = Lags(incoming, /*ahead=*/0);
+  }
   CountDelays();
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;

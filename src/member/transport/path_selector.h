@@ -121,6 +121,7 @@ class PathSelector {
     int64_t data_at = kLongAgo;
     int64_t peer_tick = 0;  // The tick of the newest ping on this path.
     bool resting = false;   // That ping announced a rest.
+    bool broken = false;    // The verdict stands until data arrives, even if congestion begins.
     // When the copy of a ping that has arrived on another path becomes late.
     MonoTime due = kNever;
     // The ticks since that ping in which much data arrived, the last of them, and the bytes since.

@@ -32,6 +32,8 @@ constexpr int64_t kRepeatTicks = 2;
 constexpr int64_t kIdleElectionTimeouts = 2;
 // A report counts as recent for this many election timeouts, which outlasts a detour's search.
 constexpr int64_t kRecentElectionTimeouts = 3;
+// A starved host has long pauses at irregular intervals, so each one counts for this much longer.
+constexpr int64_t kStarvedElectionTimeouts = 2;
 constexpr member::Span kReportedSpanMax = std::chrono::hours(1);
 
 Channel StreamForBody(const Buffer& body) {
@@ -240,9 +242,9 @@ class Router final : public Peers, private Host {
   MonoTime ticked_at_ ABSL_GUARDED_BY(mu_) = kNever;
   bool was_unfit_ ABSL_GUARDED_BY(mu_) = false;
   int64_t busy_at_ ABSL_GUARDED_BY(mu_) = 0;
-  // The ticks at which this member was last starved, at which it last saw a queue on a link, and at
+  // The ticks until which this member is starved, at which it last saw a queue on a link, and at
   // which a peer last reported a queue.
-  int64_t starved_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
+  int64_t starved_until_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   int64_t queue_seen_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   int64_t queue_reported_at_ ABSL_GUARDED_BY(mu_) = INT64_MIN;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mu_);  // It is empty unless `running_` is set.
@@ -391,7 +393,7 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   out.set_lossy(ping.lossy);
   out.set_resting(ping.resting);
   out.set_sees_queue(IsRecent(queue_seen_at_));
-  out.set_starved(IsRecent(starved_at_));
+  out.set_starved(IsRecent(starved_until_));
   WriteReport(report, *out.mutable_report());
   for (const Path path : ping.working) {
     EnvelopeHeader::Path& added = *out.add_working();
@@ -406,13 +408,13 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
 bool Router::NoteCongestion(MonoTime now) {
   // Only a pause of this length can make a path look broken.
   if (now - std::exchange(ticked_at_, now) > PatienceTicks(p_.election_ticks) * p_.heartbeat) {
-    starved_at_ = tick_;
+    starved_until_ = tick_ + kStarvedElectionTimeouts * p_.election_ticks;
   }
   for (const auto& [id, peer] : peers_) {
     // etcd sends no pings that could be queued.
     queue_seen_at_ = peer.latest.report && peer.paths.SeesQueue() ? tick_ : queue_seen_at_;
   }
-  return IsRecent(std::max({starved_at_, queue_seen_at_, queue_reported_at_}));
+  return IsRecent(std::max({starved_until_, queue_seen_at_, queue_reported_at_}));
 }
 
 void Router::Tick(const member::Report& report) {
