@@ -9,6 +9,7 @@
 
 #include "fmt/format.h"
 
+#include "member/context/context.h"
 #include "member/request/alarms.h"
 #include "member/space/prefix_quota.h"
 #include "proto/etcdserverpb/rpc.pb.h"

@@ -62,7 +62,7 @@ TEST(AutoCompactorTest, LongRetentionCompactsHourlyAfterTheFirstPeriod) {
 TEST(AutoCompactorTest, ShortPeriodCompactsEveryPeriod) {
   const auto got = RunClock(Periodic(minutes(10)), minutes(45));
   ASSERT_EQ(got.size(), 4u);
-  EXPECT_EQ(got[0], (Compaction{10, 1000}));
+  EXPECT_EQ(got[0], (Compacted{10, 1000}));
   EXPECT_EQ(got[1].minute, 20);
   EXPECT_EQ(got[3].minute, 40);
 }
