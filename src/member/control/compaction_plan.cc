@@ -40,6 +40,9 @@ std::string ObjectionTo(const CompactionReadings& r) {
       as_small += limit <= r.fill.limit ? 1 : 0;
     }
   }
+  if (voters == 0) {
+    return "no voter has reported its settings";  // This member has only just joined.
+  }
   return as_small > voters / 2
              ? ""
              : "member " + r.own_name + " has a smaller quota or disk than the majority";

@@ -347,7 +347,10 @@ void ExplainEmergencyCompaction(const ClusterFacts& facts, Findings& out) {
   }
   objections.erase("");
   for (const std::string& objection : objections) {
-    out.Add(VerdictOf(false, !objection.ends_with("--emergency-compaction=false")),
+    // A report is missing for a moment after each start. Other checks name a lasting cause.
+    out.Add(objection.ends_with("reported its settings")
+                ? Verdict::kUnknown
+                : VerdictOf(false, !objection.ends_with("--emergency-compaction=false")),
             "emergency compaction is off, because " + objection,
             "If history fills the store, writes are refused. With --emergency-compaction=true on "
             "all members, the oldest history is deleted instead, even within the retention. Set "

@@ -41,6 +41,8 @@ TEST(DecideCompactionPolicy, AnyMemberCanForbidCompactions) {
     readings.explicitly_allowed = row.explicitly_allowed;
     EXPECT_EQ(DecideCompactionPolicy(samples, readings).objection, row.objection);
   }
+  std::deque<RevisionSample> samples;
+  EXPECT_EQ(DecideCompactionPolicy(samples, {}).objection, "no voter has reported its settings");
 }
 
 TEST(DecideCompactionPolicy, KeepsTheLongestRetentionOfAnyMember) {

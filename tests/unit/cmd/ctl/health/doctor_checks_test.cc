@@ -306,6 +306,8 @@ TEST_F(DoctorTest, WarnsUnlessEmergencyCompactionIsOffByChoice) {
   EXPECT_THAT(Check("compaction"), Has("warning: emergency compaction is off, because member a"));
   member(1).mutable_compaction()->set_emergency_objection("a has --emergency-compaction=false");
   EXPECT_THAT(Check("compaction"), Has("ok: emergency compaction is off"));
+  member(1).mutable_compaction()->set_emergency_objection("a has not reported its settings");
+  EXPECT_THAT(Check("compaction"), Has("unknown: emergency compaction is off"));
 }
 
 TEST_F(DoctorTest, NeitherARestartNorARestoreCountsAsACompaction) {
