@@ -57,8 +57,9 @@ class Exchange::Connection : public Pollable {
   void Serve(Exchange& user);
   // Closes the connection without notifying the ResponseSink of the current request.
   void Close();
-  // Like Close(), but a TLS handshake for a reusable connection continues, for a later request. A
-  // server that is short of processor time would otherwise begin handshakes and never finish one.
+  // Like Close(), but a reusable connection finishes its TLS handshake and serves a later request.
+  // A server that is short of processor time would otherwise begin handshakes and never finish one.
+  // Such a connection counts towards ClientOptions::idle_max.
   void Abandon();
   bool kept() const { return user_ == nullptr && phase_ == Phase::kOpen; }
   MonoTime idle_since() const { return idle_since_; }
@@ -161,7 +162,12 @@ void Exchange::Connection::Close() {
 }
 
 void Exchange::Connection::Abandon() {
-  if (phase_ != Phase::kHandshake || !user_->request_.reuse) {
+  const auto is_spare = [this](const Connection* other) {
+    return other->user_ == nullptr && other->target_ == target_;
+  };
+  if (phase_ != Phase::kHandshake || !user_->request_.reuse ||
+      std::cmp_greater_equal(std::ranges::count_if(client_.all_, is_spare),
+                             client_.options_.idle_max)) {
     return Close();
   }
   std::exchange(user_, nullptr)->connection_ = nullptr;

@@ -157,21 +157,26 @@ TEST_F(ClientTest, OnlyAGetReusesAConnectionThatEtcdMayBeClosing) {
   }
 }
 
-TEST_F(ClientTest, AReusableConnectionContinuesItsHandshakeAfterItsRequestHasEnded) {
+TEST_F(ClientTest, AFewReusableConnectionsContinueTheirHandshakesAfterTheirRequestsHaveEnded) {
   std::string target;
   const int listener = BindLoopback(&target);
   ASSERT_EQ(::listen(listener, 10), 0);
   target.replace(0, 4, "https");
-  for (const bool reuse : {true, false}) {
+  // The first request is not reusable, and the last one exceeds the limit.
+  std::vector<int> accepted;
+  for (size_t i = 0; i <= ClientOptions().idle_max + 1; ++i) {
+    const bool reuse = i > 0, continues = reuse && i <= ClientOptions().idle_max;
     Record record;
     OnLoop([&] { record.exchange = client_->Start(*ParseUrl(target), {.reuse = reuse}, record); });
-    const int fd = ::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
+    const int fd = accepted.emplace_back(::accept4(listener, nullptr, nullptr, SOCK_CLOEXEC));
     char hello[16384];
     EXPECT_GT(::read(fd, hello, sizeof hello), 0);
     OnLoop([&] { record.exchange = nullptr; });
     // The loop closes a socket at the end of an iteration, and this request takes several.
     EXPECT_EQ(RoundTrip("unix:///nonexistent", {}), HowEnded(Ended::Kind::kRefused));
-    EXPECT_EQ(::recv(fd, hello, sizeof hello, reuse ? MSG_DONTWAIT : 0), reuse ? -1 : 0);
+    EXPECT_EQ(::recv(fd, hello, sizeof hello, MSG_DONTWAIT), continues ? -1 : 0) << i;
+  }
+  for (const int fd : accepted) {
     ::close(fd);
   }
   ::close(listener);
