@@ -18,7 +18,8 @@ namespace {
 // After a network error, the reader reconnects sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 constexpr size_t kRefusalBytesMax = 1024;
-// With the default flags, a stream from a Mainstay member may then be silent for as long as in etcd.
+// During congestion or starvation, a stream may be silent this many times longer. With the default
+// flags, that equals etcd's limit.
 constexpr int kPatienceFactor = 6;
 
 std::string_view StreamPath(StreamType type) {
@@ -180,7 +181,8 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
     return;
   }
   if (request.from_etcd) {
-    context_.host.OnEtcdStream(remote_);  // A late ping of its predecessor may have hidden that.
+    // Repeat this, because a late ping from a Mainstay process that etcd has replaced undoes it.
+    context_.host.OnEtcdStream(remote_);
   }
   // Return to a stream that has recovered, unless the peer may already be writing to its successor.
   if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {
