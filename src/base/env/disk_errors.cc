@@ -115,6 +115,7 @@ class RetryingFileSystem : public FileSystem {
   bool ShareSpace(const std::string& a, const std::string& b) override {
     return files_.ShareSpace(a, b);
   }
+  void HoldInodes(const std::string& dir) override { files_.HoldInodes(dir); }
   void Evict(const std::string& path) override { files_.Evict(path); }
   std::string Fingerprint(const std::string& path) override { return files_.Fingerprint(path); }
 

@@ -107,6 +107,9 @@ class FileSystem {
   // Returns the free space in bytes on the file system that holds `path`, or nullopt if it is
   // unknown.
   virtual std::optional<uint64_t> FreeBytes(const std::string& path) = 0;
+  // Holds back some inodes of the file system of `dir`, where that is possible. Open() uses them when
+  // all others are taken, and FreeBytes() returns 0 when few are left. A later call replaces used ones.
+  virtual void HoldInodes(const std::string& /*dir*/) {}
   // Returns the files directly in `dir` with their sizes, without opening them. Returns NotFound if
   // `dir` does not exist.
   virtual StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) = 0;

@@ -3,6 +3,7 @@
 #include <linux/magic.h>
 #include <pthread.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
@@ -16,9 +17,11 @@
 #include <csignal>
 #include <deque>
 #include <filesystem>
+#include <map>
 #include <system_error>
 #include <thread>
 #include <tuple>
+#include <vector>
 
 #include "fmt/format.h"
 
@@ -326,6 +329,70 @@ class PosixLock : public FileLock {
   const int fd_;
 };
 
+// Inodes that this process holds back. Each is an empty file without a name, which a memory mapping keeps
+// alive. So it needs no file descriptor, and it is free for the next startup when the process ends.
+class SpareInodes {
+ public:
+  void Refill(const std::string& dir) {
+    const auto [disk, free] = InodesOf(dir);
+    for (size_t held = CountOf(disk); held < kHeld && free > 2 * kHeld; ++held) {
+      const int fd = ::open(dir.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+      if (fd < 0) {
+        return;  // Not every file system has files without a name.
+      }
+      void* const mapping = ::mmap(nullptr, 1, PROT_NONE, MAP_PRIVATE, fd, 0);
+      ::close(fd);
+      if (mapping == MAP_FAILED) {
+        return;
+      }
+      MutexLock lock(mu_);
+      mappings_[disk].push_back(mapping);
+    }
+  }
+  // Frees one inode, if the file system of `dir` has no other.
+  void Release(const std::string& dir) {
+    const auto [disk, free] = InodesOf(dir);
+    MutexLock lock(mu_);
+    if (const auto held = mappings_.find(disk);
+        free == 0 && held != mappings_.end() && !held->second.empty()) {
+      ::munmap(held->second.back(), 1);
+      held->second.pop_back();
+    }
+  }
+  // Returns true if Release() has left only the inodes that finishing the accepted writes may need.
+  bool AlmostUsedUp(const std::string& path) {
+    const dev_t disk = InodesOf(path).first;
+    MutexLock lock(mu_);
+    return mappings_.contains(disk) && mappings_[disk].size() < kHeld / 4;
+  }
+
+ private:
+  // RocksDB merges its table files, and so frees inodes, before it has created half as many.
+  static constexpr size_t kHeld = 64;
+
+  // Returns the device of `path` and its number of free inodes, or zeros if they are unknown.
+  static std::pair<dev_t, uint64_t> InodesOf(const std::string& path) {
+    struct stat info{};
+    struct statvfs disk{};
+    if (::stat(path.c_str(), &info) != 0 || ::statvfs(path.c_str(), &disk) != 0) {
+      return {};
+    }
+    return {info.st_dev, disk.f_favail};
+  }
+  size_t CountOf(dev_t disk) {
+    MutexLock lock(mu_);
+    return mappings_.contains(disk) ? mappings_[disk].size() : 0;
+  }
+
+  Mutex mu_;
+  std::map<dev_t, std::vector<void*>> mappings_ ABSL_GUARDED_BY(mu_);
+};
+
+SpareInodes& ProcessSpareInodes() {
+  static SpareInodes& inodes = *new SpareInodes();
+  return inodes;
+}
+
 class Posix : public FileSystem {
  public:
   StatusOr<std::unique_ptr<File>> Open(const std::string& path, OpenMode mode) override {
@@ -335,7 +402,11 @@ class Posix : public FileSystem {
     } else if (mode == OpenMode::kCreateOrOpen) {
       flags |= O_CREAT;
     }
-    const int fd = ::open(path.c_str(), flags, 0600);
+    int fd = ::open(path.c_str(), flags, 0600);
+    if (fd < 0 && errno == ENOSPC) {
+      ProcessSpareInodes().Release(std::filesystem::path(path).parent_path());
+      fd = ::open(path.c_str(), flags, 0600);
+    }
     if (fd < 0 && errno == ELOOP && mode != OpenMode::kRead) {
       return FailedPrecondition("open " + path +
                                 ": will not write through a symbolic link; replace it with a file");
@@ -411,6 +482,9 @@ class Posix : public FileSystem {
     if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0) {
       return std::nullopt;
     }
+    if (disk.f_favail == 0 && ProcessSpareInodes().AlmostUsedUp(path)) {
+      return 0;
+    }
     static const bool owns_reserve = OwnsRootReserve(*this);
     uint64_t blocks = disk.f_bavail;
     if (struct statfs kind{};
@@ -421,6 +495,7 @@ class Posix : public FileSystem {
     }
     return blocks * disk.f_frsize;
   }
+  void HoldInodes(const std::string& dir) override { ProcessSpareInodes().Refill(dir); }
   StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, List(dir));
     std::vector<FileSize> out;
