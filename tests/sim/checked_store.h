@@ -58,7 +58,7 @@ class CheckedStore : public backend::Backend {
   Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
     // A store that has failed rejects every write. The member may repeat a batch before it exits.
     if (host_.powered() && batch.status().ok() && inner_->failure().ok()) {
-      history_.OnWrite(batch, position, &replica_);
+      Check(batch, position);
     }
     return inner_->Write(batch, position);
   }
@@ -123,6 +123,24 @@ class CheckedStore : public backend::Backend {
   Status read_error() const override { return read_failed_ ? ReadDisk() : Status(); }
 
  private:
+  // The steps of a large write take effect only with the batch that advances the position.
+  void Check(const backend::WriteBatch& batch, backend::AppliedPosition position) {
+    const bool is_step =
+        !replica_.loads && !batch.records().empty() && position.index == applied().index;
+    if (!is_step && steps_.empty()) {
+      return history_.OnWrite(batch, position, &replica_);
+    }
+    for (size_t i = 0; i < batch.count(); ++i) {
+      const backend::WriteBatch::Change change = batch.at(i);
+      change.is_delete ? steps_.Delete(change.key) : steps_.Put(change.key, change.value);
+    }
+    for (const backend::NewRecord& record : batch.records()) {
+      steps_.AddRecord(record);
+    }
+    if (!is_step) {
+      history_.OnWrite(std::exchange(steps_, {}), position, &replica_);
+    }
+  }
   // Passes `status` to the Host if it says that a record is corrupt or missing, and returns it.
   Status ReportDataLoss(Status status) const {
     if (absl::IsDataLoss(status) || absl::IsNotFound(status)) {
@@ -139,6 +157,7 @@ class CheckedStore : public backend::Backend {
   const std::unique_ptr<backend::Backend> inner_;
   History& history_;
   History::Replica replica_;
+  backend::WriteBatch steps_;
   const Host host_;
   mutable bool read_failed_ = false;
 };

@@ -70,6 +70,7 @@ void DrawStorage(Dice& dice, ClusterOptions* out) {
   if (dice.Chance(50)) {
     // Split each compaction into many steps, so that crashes and checkpoints fall between them.
     out->server.compaction_batch_limit = dice.Between(5, 50);
+    out->server.budgets.apply_step_bytes = 1000;  // Likewise for each batch of the applier.
   }
 }
 

@@ -221,6 +221,40 @@ TEST_F(DiskSpaceTest, AMemberThatOthersFillStaysUpAndCatchesUp) {
   EXPECT_EQ(At(small).server().GetStatus().revision, cluster_->history.revision());
 }
 
+TEST_F(DiskSpaceTest, AFollowerWithoutRoomForTwoStoresCatchesUpOrSaysWhyNot) {
+  Start({kLarge, kLarge, kLarge});
+  const int leader = cluster_->Leader();
+  const int follower = (leader + 1) % 3;
+  int keys = 0;
+  const auto write = [&](int count) {
+    for (int i = 0; i < count; ++i) {
+      ASSERT_EQ(Put(leader, keys++), Error::kOk);
+    }
+    // A brief shortage makes the members delete their WAL.
+    for (int node = 0; node < 3; ++node) {
+      At(node).disk().SetCapacity(kLarge);
+      Fill(node, 200 << 10);
+      Pass(3);
+      At(node).disk().SetCapacity(kLarge);
+    }
+    Pass(35);
+  };
+  write(30);
+  for (const bool fits : {true, false}) {
+    At(follower).Stop();
+    write(2);
+    Fill(follower, fits ? 1500 << 10 : 200 << 10);
+    cluster_->StartAll();
+    Pass(30);
+    EXPECT_TRUE(At(follower).server().store_ok()) << "a store is given up only if that helps";
+    EXPECT_EQ(At(follower).server().GetHealth().snapshot_lacks_space, !fits);
+    EXPECT_EQ(At(follower).server().GetStatus().revision == cluster_->history.revision(), fits);
+  }
+  At(follower).disk().SetCapacity(kLarge);
+  Pass(30);
+  EXPECT_TRUE(At(follower).server().GetHealth().serving);
+}
+
 TEST_F(DiskSpaceTest, DeletesCommitAfterOtherFilesFillTheFollowers) {
   Start({kLarge, kLarge, kLarge});
   const int leader = cluster_->Leader();

@@ -84,6 +84,8 @@ void Node::CheckStoreHealth() {
     // Startup has verified all records, so earlier damage cannot show up later.
     store_damaged_ = false;
     store_unreadable_ = reads_fail();
+  } else if (server().GetHealth().snapshot_lacks_space) {
+    store_damaged_ = true;  // The member gives up its store to make room for the snapshot.
   } else if (!store_damaged_ && !store_unreadable_ && disk_.powered()) {
     p_.world.Violation(
         fmt::format("member {} finds its store faulty although no fault damaged it", p_.number));

@@ -44,6 +44,10 @@ int64_t UnixSeconds(WallTime time) {
 }
 
 std::string ProblemOf(const member::HealthInfo& health) {
+  if (health.snapshot_lacks_space) {
+    return "has no disk space for the snapshot that it needs: free some space, enlarge the disk, "
+           "or replace the member";
+  }
   return health.stopping         ? "is stopping"
          : health.fatal          ? "is stopping after a fatal error"
          : health.store_faulty   ? "has a faulty store"

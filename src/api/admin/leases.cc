@@ -20,8 +20,8 @@ namespace {
 // A connection with fewer leases shares its row with the other such connections of its user and host.
 // A client that reconnects for every lease thus still appears as one holder.
 constexpr int64_t kOwnRowLeasesMin = 10;
-// Locks reads the keys of a lease under the lessor's lock, which delays writes. A session holds few locks.
-constexpr size_t kLockKeysPerLeaseMax = 10'000;
+// Locks examines this many bytes of keys for each lease, because a session holds few locks.
+constexpr size_t kLockKeyBytesPerLeaseMax = 1 << 20;
 
 std::string LeaseIdText(LeaseId id) {
   return fmt::format("{:016x}", id.value());
@@ -95,17 +95,16 @@ void AddLeases(const LeaseHolder& from, LeaseHolder& to) {
 }
 
 // Returns the sums of each connection's leases. The leases without a known client have the key null.
-std::map<const ClientName*, LeaseHolder> SumByConnection(const lease::Lessor& lessor,
+std::map<const ClientName*, LeaseHolder> SumByConnection(const member::Server& server,
                                                          const LeaseClients& clients) {
   std::map<const ClientName*, LeaseHolder> sums;
-  for (const LeaseId id : lessor.Leases()) {
-    LeaseHolder one;
-    const bool exists = lessor.Inspect(id, [&one](int64_t ttl_seconds, const lease::KeySet& keys) {
-      one.set_keys(std::ssize(keys));
-      one.set_longest_ttl_seconds(ttl_seconds);
-      one.set_example_key(keys.empty() ? "" : member::PrintablePrefix(*keys.begin()));
-    });
-    if (exists) {
+  for (const LeaseId id : server.Leases()) {
+    if (const std::optional<int64_t> ttl_seconds = server.lessor().GrantedTtl(id)) {
+      const std::vector<std::string> first = server.store().KeysOfLease(id, {}, /*bytes_max=*/1);
+      LeaseHolder one;
+      one.set_keys(server.store().UsageOfLease(id).keys);
+      one.set_longest_ttl_seconds(*ttl_seconds);
+      one.set_example_key(first.empty() ? "" : member::PrintablePrefix(first.front()));
       one.set_leases(1);
       one.set_example_lease(LeaseIdText(id));
       AddLeases(one, sums[clients.Find(id)]);
@@ -114,13 +113,13 @@ std::map<const ClientName*, LeaseHolder> SumByConnection(const lease::Lessor& le
   return sums;
 }
 
-LeaseHoldersResponse ListLeaseHolders(const lease::Lessor& lessor,
+LeaseHoldersResponse ListLeaseHolders(const member::Server& server,
                                       const LeaseClients& clients,
                                       int limit) {
   // The key is the host, the user, and the client ID if the connection has its own row.
   std::map<std::tuple<std::string, std::string, std::string>, LeaseHolder> rows;
   LeaseHoldersResponse response;
-  for (const auto& [client, sum] : SumByConnection(lessor, clients)) {
+  for (const auto& [client, sum] : SumByConnection(server, clients)) {
     response.set_leases(response.leases() + sum.leases());
     if (client == nullptr) {
       *response.add_holders() = sum;
@@ -158,24 +157,21 @@ using LockQueues = std::map<std::string, std::vector<LockKey>>;
 
 // Returns the queues of the first `limit` names that start with `prefix`. Adds the number of all such
 // keys to `*total`.
-LockQueues FindLockKeys(const lease::Lessor& lessor,
+LockQueues FindLockKeys(const member::Server& server,
                         const std::string& prefix,
                         size_t limit,
                         int64_t* total) {
   LockQueues queues;
-  for (const LeaseId id : lessor.Leases()) {
+  for (const LeaseId id : server.Leases()) {
     const std::string suffix = fmt::format("/{:x}", id.value());
-    lessor.Inspect(id, [&](int64_t ttl_seconds, const lease::KeySet& keys) {
-      size_t examined = 0;
-      for (auto key = keys.lower_bound(prefix);
-           key != keys.end() && key->starts_with(prefix) && ++examined <= kLockKeysPerLeaseMax;
-           ++key) {
-        if (key->ends_with(suffix)) {
-          ++*total;
-          queues[key->substr(0, key->size() - suffix.size())].push_back({*key, id, ttl_seconds});
-        }
+    const int64_t ttl_seconds = server.lessor().GrantedTtl(id).value_or(0);
+    for (const std::string& key :
+         server.store().KeysOfLease(id, prefix, kLockKeyBytesPerLeaseMax)) {
+      if (key.starts_with(prefix) && key.ends_with(suffix)) {
+        ++*total;
+        queues[key.substr(0, key.size() - suffix.size())].push_back({key, id, ttl_seconds});
       }
-    });
+    }
     while (queues.size() > limit) {
       queues.erase(std::prev(queues.end()));
     }
@@ -189,7 +185,7 @@ StatusOr<LocksResponse> ListLocks(const member::Server& server,
   const int limit = RowLimit(asked.limit());
   int64_t total = 0;
   const LockQueues queues =
-      FindLockKeys(server.lessor(), asked.prefix(), static_cast<size_t>(limit), &total);
+      FindLockKeys(server, asked.prefix(), static_cast<size_t>(limit), &total);
   const mvcc::ReadView view = server.View();
   LocksResponse response;
   for (auto queue = queues.begin(); queue != queues.end() && response.entries_size() < limit;
@@ -248,7 +244,7 @@ void LeaseHolders(const CallPtr& call, const LeaseHoldersRequest& asked) {
   ReplyFromLeases<LeaseHoldersResponse>(
       call,
       [limit = RowLimit(asked.limit())](const member::Server& server, const LeaseClients& clients) {
-        return ListLeaseHolders(server.lessor(), clients, limit);
+        return ListLeaseHolders(server, clients, limit);
       });
 }
 

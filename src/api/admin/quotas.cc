@@ -166,6 +166,7 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
   const member::SpaceState& space = server.space();
   response.set_used_bytes(space.fill().bytes);
   response.set_limit_bytes(space.fill_within_quota().limit);
+  response.set_limited_by_memory(space.fill_within_quota().limiter == member::Limiter::kMemory);
   response.set_reserve_bytes(
       space.quota_raises_alarm() && options.quota_bytes() >= 0 ? 0 : space.reserve_bytes());
   const member::CompactionPolicy policy = space.compaction_policy();

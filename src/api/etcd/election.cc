@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 
 #include "api/etcd/hub_stream.h"
@@ -66,7 +67,7 @@ void FindLeader(const CallPtr& call, const std::string& prefix, int64_t revision
     lookup->revision = view.revision();
     lookup->held = view.Hold(view.revision());
     InPoolInner(
-        call, [lookup, prefix] { lookup->Run(prefix); },
+        call, prefix, [lookup, prefix] { lookup->Run(prefix); },
         [call, lookup, then] {
           if (!lookup->status.ok()) {
             return FinishFailedRead(call, lookup->status, Error::kTimeout);
@@ -82,7 +83,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
 
   void OnMessage(Buffer message) override {
     v3electionpb::LeaderRequest request;
-    if (ParseRequest(call_.shared_from_this(), message, &request)) {
+    if (ParseRequest(call_.shared_from_this(), message, &request) && ReserveCopies(call_)) {
       prefix_ = request.name() + "/";
       Refresh(0);
     }
@@ -136,6 +137,8 @@ class ObserveHandler : public StreamHandler, public HubListener {
     BufferChain message(Buffer::Copy(response.SerializeAsString()));
     unwritten_ += message.size();
     call_.Send(std::move(message));
+    // Sending has ended the reservation. A failure ends the call, as a failed Send() does.
+    std::ignore = ReserveCopies(call_);
   }
 
   void OnHubMessage(BufferChain body) override {
@@ -178,7 +181,7 @@ class ObserveHandler : public StreamHandler, public HubListener {
 };
 
 void Campaign(const CallPtr& call, const v3electionpb::CampaignRequest& campaign) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite) || !ReserveCopies(*call)) {
     return;
   }
   WithLease(call, LeaseId(campaign.lease()), [call, campaign](LeaseId lease) {
@@ -206,7 +209,7 @@ void Campaign(const CallPtr& call, const v3electionpb::CampaignRequest& campaign
 }
 
 void Proclaim(const CallPtr& call, const v3electionpb::ProclaimRequest& proclaim) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite) || !ReserveCopies(*call)) {
     return;
   }
   if (!proclaim.has_leader()) {
@@ -225,7 +228,7 @@ void Proclaim(const CallPtr& call, const v3electionpb::ProclaimRequest& proclaim
 }
 
 void Resign(const CallPtr& call, const v3electionpb::ResignRequest& resign) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite) || !ReserveCopies(*call)) {
     return;
   }
   if (!resign.has_leader()) {
@@ -238,7 +241,7 @@ void Resign(const CallPtr& call, const v3electionpb::ResignRequest& resign) {
 }
 
 void Leader(const CallPtr& call, const v3electionpb::LeaderRequest& query) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kBarrier) || !ReserveCopies(*call)) {
     return;
   }
   FindLeader(call, query.name() + "/", 0, [call](const LeaderLookup& lookup) {

@@ -69,10 +69,21 @@ StatusOr<Buffer> FindByCreation(const mvcc::ReadView& view,
                                 const std::string& prefix,
                                 int64_t before = 0);
 
+// Reserves the memory for the copies that a lock or an election makes of its name and value. If that fails,
+// ends the call and returns false.
+[[nodiscard]] inline bool ReserveCopies(Call& call) {
+  constexpr size_t kCopies = 8;
+  return call.Reserve(kCopies * call.trace().request_bytes);
+}
+
 // Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
-// If the pool is full, the call ends with InnerStatus(kTooManyRequests).
+// If the pool is full, the call ends with InnerStatus(kTooManyRequests). `work` may sort the keys
+// under `prefix`.
 template <class Work, class Then>
-void InPoolInner(const CallPtr& call, Work work, Then then) {
+void InPoolInner(const CallPtr& call, std::string_view prefix, Work work, Then then) {
+  if (ServerOf(*call).View().UsageOfPrefix(prefix).bytes() > kShortReadBytesMax) {
+    return call->loop().services().long_reads().RunInPool(call, std::move(work), std::move(then));
+  }
   const bool taken = call->loop().RunInPool(
       std::move(work),
       [call, then = std::move(then)]() mutable {

@@ -1,5 +1,6 @@
 #include "api/etcd/kv.h"
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -11,6 +12,7 @@
 #include "api/etcd/txn_response.h"
 #include "api/rpc/handler_util.h"
 #include "api/rpc/service_builder.h"
+#include "base/common/failpoint.h"
 #include "store/mvcc/txn_work.h"
 
 namespace mainstay::api::kv {
@@ -18,6 +20,11 @@ namespace {
 
 using member::RequestKind;
 
+// A transaction may have this many comparisons and operations over all nesting levels, or three times
+// --max-txn-ops if that is more. Only a nested transaction can exceed that.
+constexpr size_t kTxnTotalOpsMax = 4096;
+// The memory of a decoded operation in a vector that has just grown.
+constexpr size_t kDecodedOpBytes = 2 * sizeof(mvcc::Op);
 // A transaction may have this many scans and lookups (mvcc::TxnWork), or twice --max-txn-ops if
 // that is more. Only a nested transaction can exceed that.
 constexpr size_t kTxnScansMax = 256;
@@ -83,8 +90,10 @@ void ServeReadTxn(const CallPtr& call, const std::shared_ptr<ReadTxn>& txn) {
     respond();
   } else {
     call->memory().Expect(txn->whole_bytes_max);
+    const int64_t visited_bytes = txn->VisitedBytes();
     txn->held = std::exchange(txn->view, {}).Hold();
-    InPool(call, [txn] { txn->RunHeld(); }, respond);
+    txn->control = call->control();
+    InPool(call, [txn] { txn->RunHeld(); }, respond, visited_bytes);
   }
 }
 
@@ -137,17 +146,22 @@ void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
   SendTxnResponse(call, MakeCurrentHeader(*call), result, Error::kTimeout);
 }
 
-// Runs `open` on the worker pool to open the deferred ranges of an applied write, and then runs
-// `send`.
+// Runs `open` on the worker pool to open the deferred ranges of an applied write, and then runs `send`.
+// `memory` is that of the write's result. See InPool() for `visited_bytes`.
 template <class Open, class Send>
-void RespondWithDeferred(const CallPtr& call, Open open, Send send) {
+void RespondWithDeferred(
+    const CallPtr& call, size_t memory, int64_t visited_bytes, Open open, Send send) {
+  if (!MS_FAILPOINT_ENABLED(plantedFreeOperations) && !call->Reserve(memory)) {
+    return;
+  }
   const auto status = std::make_shared<mainstay::Status>();
   call->trace().works_on = CallPhase::kRead;
   InPool(
-      call, [status, open] { *status = open(); },
+      call, [status, open, control = call->control()] { *status = open(control); },
       [call, status, send] {
         status->ok() ? send() : FinishFailedRead(call, *status, Error::kTimeout);
-      });
+      },
+      visited_bytes);
 }
 
 void RespondToDelete(const CallPtr& call, member::Reply&& reply) {
@@ -160,10 +174,10 @@ void RespondToDelete(const CallPtr& call, member::Reply&& reply) {
   }
   const auto result = std::make_shared<mvcc::DeleteResult>(std::move(deleted));
   RespondWithDeferred(
-      call,
-      [result] {
+      call, mvcc::MemoryOf(*result), /*visited_bytes=*/0,
+      [result](const WorkControl& control) {
         uint64_t bytes = 0;
-        return OpenPrevious(&bytes, result.get());
+        return OpenPrevious(&bytes, result.get(), control);
       },
       [call, header, result] {
         SendParts(call, EncodeDeleteParts(header, *result, &call->loop().arena()), Error::kTimeout);
@@ -180,10 +194,10 @@ void RespondToWriteTxn(const CallPtr& call, member::Reply&& reply) {
   }
   const ServicesOptions& options = call->loop().services().options();
   RespondWithDeferred(
-      call,
+      call, mvcc::MemoryOf(*result), result->deferred_bytes,
       [result, whole_max = options.whole_response_bytes_max,
-       response_max = options.response_bytes_max] {
-        return ReadDeferred(whole_max, response_max, &result->record_bytes, result.get());
+       response_max = options.response_bytes_max](const WorkControl& control) {
+        return ReadDeferred(whole_max, response_max, &result->record_bytes, result.get(), control);
       },
       [call, header, result] { SendTxnResponse(call, header, *result, Error::kTimeout); });
 }
@@ -271,6 +285,13 @@ void Txn(const CallPtr& call, Buffer request) {
   const size_t ops_max = call->loop().services().options().txn_ops_max;
   if (const Error error = mvcc::CheckTxn(txn->request, ops_max); error != Error::kOk) {
     return FinishError(call, error);
+  }
+  const size_t ops = MS_FAILPOINT_ENABLED(plantedFreeOperations) ? 0 : mvcc::CountOps(txn->request);
+  if (ops > std::max(kTxnTotalOpsMax, 3 * std::min<size_t>(ops_max, UINT32_MAX))) {
+    return FinishError(call, Error::kTooManyOps);
+  }
+  if (!call->Reserve(ops * kDecodedOpBytes)) {
+    return;
   }
   AddTxnKeys(txn->request, call->trace().subject);
   txn->bytes = std::move(request);

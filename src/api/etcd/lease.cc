@@ -1,6 +1,8 @@
 #include "api/etcd/lease.h"
 
 #include <deque>
+#include <memory>
+#include <span>
 #include <string>
 #include <utility>
 
@@ -8,6 +10,7 @@
 #include "api/rpc/handler_util.h"
 #include "api/rpc/protobuf.h"
 #include "api/rpc/service_builder.h"
+#include "store/lease/lessor.h"
 
 namespace mainstay::api::lease_service {
 namespace {
@@ -18,6 +21,10 @@ using member::RequestKind;
 // when the queue has shrunk to kRenewalsPendingResume.
 constexpr size_t kRenewalsPendingMax = 64;
 constexpr size_t kRenewalsPendingResume = 16;
+// A list of keys or leases is checked and encoded in parts of about this size.
+constexpr size_t kListPartBytes = 64 << 10;
+// The memory for listing one key, beside its own bytes, and for sorting and listing one lease.
+constexpr int64_t kListedKeyBytes = 4, kListedLeaseBytes = 24;
 
 // Handles a LeaseKeepAlive stream. It renews one lease at a time, so that the responses are in the
 // order of the requests.
@@ -106,19 +113,88 @@ class KeepAliveHandler : public StreamHandler {
   bool half_closed_ = false;
 };
 
-// Returns true if the client may read all `keys` of a lease. Otherwise ends the call and returns
-// false. `keys` must come from the leader's LeaseTimeToLive reply, because this member's own list
-// may be stale.
-bool MayReadKeys(const CallPtr& call, const std::vector<std::string>& keys) {
-  const member::Operation admin{.access = member::Access::kAdmin};
-  if (keys.empty() || CheckPermission(*call, {&admin, 1}) == Error::kOk) {
-    return true;
+// Encodes the repeated field of a response on the worker pool, and checks the permission for each element.
+struct LeaseListing {
+  // Appends `part`, a response with only that field, if the client may perform `operations`. Returns
+  // true if the listing may go on.
+  bool Append(const google::protobuf::Message& part,
+              std::span<const member::Operation> operations) {
+    error = server.Authorize(who, operations);
+    elements.Append(wire::Serialize(part));
+    return error == Error::kOk && control.Check().ok();
   }
-  std::vector<member::Operation> operations;
-  for (const std::string& key : keys) {
-    operations.push_back({.access = member::Access::kRead, .key = key});
+
+  void ListKeysOf(LeaseId id) {
+    const member::Operation admin{.access = member::Access::kAdmin};
+    const bool is_root = server.Authorize(who, {&admin, 1}) == Error::kOk;
+    for (std::string from;;) {
+      const std::vector<std::string> keys = server.store().KeysOfLease(id, from, kListPartBytes);
+      etcdserverpb::LeaseTimeToLiveResponse part;
+      std::vector<member::Operation> operations;
+      for (const std::string& key : keys) {
+        part.add_keys(key);
+        operations.push_back(is_root ? admin : member::Operation{member::Access::kRead, key});
+      }
+      if (keys.empty() || !Append(part, operations)) {
+        return;
+      }
+      from = keys.back() + '\0';
+    }
   }
-  return Permitted(call, operations);
+
+  void ListLeases() {
+    const std::vector<LeaseId> ids = server.Leases();
+    for (auto id = ids.begin(); id != ids.end();) {
+      etcdserverpb::LeaseLeasesResponse part;
+      std::vector<member::Operation> operations;
+      for (; id != ids.end() && operations.size() < kListPartBytes / kListedLeaseBytes; ++id) {
+        part.add_leases()->set_id(id->value());
+        operations.push_back({.access = member::Access::kReadLease, .lease = *id});
+      }
+      if (!Append(part, operations)) {
+        return;
+      }
+    }
+  }
+
+  const member::Server& server;
+  member::RequestInfo who;
+  WorkControl control;
+  Error error = Error::kOk;
+  BufferChain elements = {};
+};
+
+// Reserves `bytes`, runs `list` on the worker pool, and passes the encoded elements to `then`.
+template <class List, class Then>
+void ListInPool(const CallPtr& call, int64_t bytes, List list, Then then) {
+  ErrorOr<member::RequestInfo> who = IdentifyCaller(*call);
+  if (!who.ok()) {
+    return FinishError(call, who.error());
+  }
+  if (!call->Reserve(static_cast<size_t>(bytes))) {
+    return;
+  }
+  const auto listing = std::make_shared<LeaseListing>(
+      LeaseListing{ServerOf(*call), *std::move(who), call->control()});
+  InPool(
+      call, [listing, list] { list(*listing); },
+      [call, listing, then] {
+        if (listing->error != Error::kOk) {
+          FinishError(call, listing->error);
+        } else if (call->Reserve(listing->elements.size())) {  // The list may have grown.
+          then(std::move(listing->elements));
+        }
+      },
+      bytes);
+}
+
+// Ends the call with `response`, the current header, and the encoded `elements` of its last field.
+template <class Response>
+void ReplyWithList(const CallPtr& call, Response response, BufferChain elements) {
+  FillHeader(response.mutable_header(), MakeCurrentHeader(*call));
+  BufferChain message(wire::Serialize(response));
+  message.Append(std::move(elements));
+  call->Reply(std::move(message));
 }
 
 void Grant(const CallPtr& call, Buffer request) {
@@ -149,54 +225,47 @@ std::unique_ptr<StreamHandler> KeepAlive(const CallPtr& call) {
   return std::make_unique<KeepAliveHandler>(*call);
 }
 
-void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest& query) {
-  const LeaseId id(query.id());
-  const auto on_reply = [id](const CallPtr& c, member::Reply&& r) {
+// Asks the leader for the lease's remaining time, and responds with that and the encoded `keys`.
+void ReplyWithTimeToLive(const CallPtr& call, LeaseId id, BufferChain keys) {
+  auto on_reply = [id, keys = std::move(keys)](const CallPtr& c, member::Reply&& r) mutable {
     const auto& result = std::get<member::LeaseTimeToLiveResult>(r.body);
-    if (!MayReadKeys(c, result.keys)) {
-      return;
-    }
     etcdserverpb::LeaseTimeToLiveResponse response;
-    FillHeader(response.mutable_header(), MakeCurrentHeader(*c));
     response.set_id(id.value());
     response.set_ttl(result.ttl_s);
     response.set_grantedttl(result.granted_ttl_s);
-    response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
-    ReplyWith(c, response);
+    ReplyWithList(c, response, result.ttl_s < 0 ? BufferChain() : std::move(keys));
   };
-  if (!call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
-    return;
+  if (call->loop().stalls().Admit(*call, Awaits::kBarrier)) {
+    ServerOf(*call).LeaseTimeToLive(id, RespondTo(call, std::move(on_reply)));
   }
+}
+
+void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest& query) {
+  const LeaseId id(query.id());
   if (!query.keys()) {
-    return ServerOf(*call).LeaseTimeToLive(id, false, RespondTo(call, on_reply));
+    return ReplyWithTimeToLive(call, id, {});
   }
-  CallQueue& queue = call->loop().services().lease_key_lists();
-  queue.Enter(call, [&queue, call, id, on_reply] {
-    auto respond = [&queue, then = OnSuccess(call, on_reply)](member::Reply&& reply) mutable {
-      then(std::move(reply));
-      queue.Leave();
-    };
-    ServerOf(*call).LeaseTimeToLive(id, true, call->loop().Await(std::move(respond)));
+  // The keys come from this member's own store. The leader is asked afterward, so a revocation cannot cut
+  // the list short unnoticed.
+  AfterBarrier(call, [call, id] {
+    const mvcc::Usage keys = ServerOf(*call).store().UsageOfLease(id);
+    ListInPool(
+        call, keys.key_bytes + kListedKeyBytes * keys.keys,
+        [id](LeaseListing& listing) { listing.ListKeysOf(id); },
+        [call, id](BufferChain listed) { ReplyWithTimeToLive(call, id, std::move(listed)); });
   });
 }
 
 void Leases(const CallPtr& call, const etcdserverpb::LeaseLeasesRequest&) {
-  const std::vector<LeaseId> ids = ServerOf(*call).Leases();
-  std::vector<member::Operation> operations{{.access = member::Access::kAuthenticated}};
-  if (ServerOf(*call).authorizer().enabled()) {
-    for (const LeaseId id : ids) {
-      operations.push_back({.access = member::Access::kReadLease, .lease = id});
-    }
-  }
-  if (!Permitted(call, operations)) {
+  if (!Permitted(call, member::Access::kAuthenticated)) {
     return;
   }
-  etcdserverpb::LeaseLeasesResponse response;
-  FillHeader(response.mutable_header(), MakeCurrentHeader(*call));
-  for (const LeaseId id : ids) {
-    response.add_leases()->set_id(id.value());
-  }
-  ReplyWith(call, response);
+  ListInPool(
+      call, kListedLeaseBytes * std::ssize(ServerOf(*call).lessor()),
+      [](LeaseListing& listing) { listing.ListLeases(); },
+      [call](BufferChain listed) {
+        ReplyWithList(call, etcdserverpb::LeaseLeasesResponse(), std::move(listed));
+      });
 }
 
 }  // namespace

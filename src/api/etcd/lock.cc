@@ -12,7 +12,7 @@ namespace mainstay::api::lock {
 namespace {
 
 void Lock(const CallPtr& call, const v3lockpb::LockRequest& lock) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite) || !ReserveCopies(*call)) {
     return;
   }
   WithLease(call, LeaseId(lock.lease()), [call, name = lock.name()](LeaseId lease) {
@@ -28,7 +28,7 @@ void Lock(const CallPtr& call, const v3lockpb::LockRequest& lock) {
 
 // Unlock does not check who holds the lock. Any client that may write the key can delete it.
 void Unlock(const CallPtr& call, const v3lockpb::UnlockRequest& unlock) {
-  if (!call->loop().stalls().Admit(*call, Awaits::kWrite)) {
+  if (!call->loop().stalls().Admit(*call, Awaits::kWrite) || !ReserveCopies(*call)) {
     return;
   }
   if (const Error error = mvcc::CheckDeleteRange({.key = unlock.key()}); error != Error::kOk) {

@@ -100,7 +100,8 @@ class TurnHandler : public StreamHandler, public HubListener {
     job->held = view.Hold(job->revision);
     const CallPtr call = call_.shared_from_this();
     InPoolInner(
-        call, [job, prefix = prefix_, position = position_] { job->Run(prefix, position); },
+        call, prefix_,
+        [job, prefix = prefix_, position = position_] { job->Run(prefix, position); },
         [this, call, job] { Decide(call, *job); });
   }
 

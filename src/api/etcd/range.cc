@@ -37,17 +37,17 @@ struct RangeJob {
 
   // Opens the cursor over the range, and then frees the request and the read view. The cursor does
   // not need them, and a slow client can keep this job in memory for a long time.
-  void Open() {
-    status = OpenCursor();
+  void Open(const WorkControl& control) {
+    status = OpenCursor(control);
     held = {};
     request = {};
     bytes = {};
   }
 
  private:
-  Status OpenCursor() {
+  Status OpenCursor(const WorkControl& control) {
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView view, held.Resume());
-    MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeCursor> opened, view.OpenRange(request));
+    MS_ASSIGN_OR_RETURN(ErrorOr<mvcc::RangeCursor> opened, view.OpenRange(request, control));
     error = opened.error();
     if (!opened.ok()) {
       return absl::OkStatus();
@@ -60,6 +60,19 @@ struct RangeJob {
   }
 };
 using JobPtr = std::shared_ptr<RangeJob>;
+
+// Runs job->Open() on the worker pool, and then `then`.
+template <class Then>
+void OpenInPool(const CallPtr& call, const JobPtr& job, Then then) {
+  const mvcc::RangeRequest& range = job->request;
+  const int64_t sorted_bytes =
+      range.sorts() || range.has_filters()
+          ? ServerOf(*call).View().UsageOf({range.key, range.range_end}).bytes()
+          : 0;
+  InPool(
+      call, [job, control = call->control()] { job->Open(control); }, std::move(then),
+      sorted_bytes);
+}
 
 void TraceRange(CallTrace& trace, const mvcc::RangeRequest& range) {
   const ReadMethod of_range = range.count_only ? ReadMethod::kCountOnly : ReadMethod::kList;
@@ -189,7 +202,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   job->held = view.Hold();
   job->whole_bytes_max =
       scarce ? kFirstChunkBytes : call->loop().services().options().whole_response_bytes_max;
-  InPool(call, [job] { job->Open(); }, [call, job] { SendRangeResponse(call, job); });
+  OpenInPool(call, job, [call, job] { SendRangeResponse(call, job); });
 }
 
 // Validates a RangeStream request. Custom sort orders and revision filters are not supported. As in
@@ -244,13 +257,11 @@ class RangeStreamHandler : public StreamHandler {
                  end = std::string(job_->request.range_end)] {
       return caller.Check({member::Access::kRead, key, end});
     };
-    InPool(
-        call, [job = job_] { job->Open(); },
-        [this, call] {
-          if (!Failed(call, *job_)) {
-            StartStreamer(call);
-          }
-        });
+    OpenInPool(call, job_, [this, call] {
+      if (!Failed(call, *job_)) {
+        StartStreamer(call);
+      }
+    });
   }
   void StartStreamer(const CallPtr& call) {
     const Buffer head =

@@ -9,6 +9,9 @@
 namespace mainstay::api {
 namespace {
 
+// An event loop runs a transaction only if it has at most this many ranges of several keys.
+constexpr int kInlineRangesMax = 8;
+
 // Returns the range that `compare` has to read. Values are read only for a comparison of values.
 mvcc::RangeRequest CompareRange(const mvcc::Compare& compare) {
   mvcc::RangeRequest range;
@@ -16,6 +19,15 @@ mvcc::RangeRequest CompareRange(const mvcc::Compare& compare) {
   range.range_end = compare.range_end;
   range.keys_only = compare.target != mvcc::CompareTarget::kValue;
   return range;
+}
+
+// Calls `visit` for each range that `txn` may read.
+void ForEachRead(const mvcc::TxnRequest& txn,
+                 absl::FunctionRef<void(const mvcc::RangeRequest&)> visit) {
+  for (const mvcc::Compare& compare : txn.compare) {
+    visit(CompareRange(compare));
+  }
+  mvcc::ForEachOp<mvcc::RangeRequest>(txn, visit);
 }
 
 bool Matches(mvcc::CompareResult wanted, std::strong_ordering found) {
@@ -51,23 +63,26 @@ std::strong_ordering Order(const mvcc::Compare& compare, const mvcc::Record& rec
 }  // namespace
 
 bool ReadTxn::CanServeFromMemory() const {
-  for (const mvcc::Compare& compare : request.compare) {
-    if (!view.CanServeFromMemory(CompareRange(compare))) {
-      return false;
-    }
-  }
-  for (const auto* branch : {&request.success, &request.failure}) {
-    for (const mvcc::Op& op : *branch) {
-      if (!view.CanServeFromMemory(std::get<mvcc::RangeRequest>(op.request))) {
-        return false;
-      }
-    }
-  }
-  return true;
+  bool possible = true;
+  int ranges = 0;
+  ForEachRead(request, [&](const mvcc::RangeRequest& range) {
+    ranges += range.range_end.empty() ? 0 : 1;
+    possible = possible && ranges <= kInlineRangesMax && view.CanServeFromMemory(range);
+  });
+  return possible;
+}
+
+int64_t ReadTxn::VisitedBytes() const {
+  int64_t visited = 0;
+  ForEachRead(request, [&](const mvcc::RangeRequest& range) {
+    const mvcc::Usage usage = view.UsageOf({range.key, range.range_end});
+    visited += range.range_end.empty() ? usage.live_bytes : usage.bytes();
+  });
+  return visited;
 }
 
 bool ReadTxn::Holds(const mvcc::Compare& compare) {
-  StatusOr<ErrorOr<mvcc::RangeCursor>> found = view.OpenRange(CompareRange(compare));
+  StatusOr<ErrorOr<mvcc::RangeCursor>> found = view.OpenRange(CompareRange(compare), control);
   if (!found.ok()) {
     status = found.status();
     return false;
@@ -90,7 +105,8 @@ bool ReadTxn::Holds(const mvcc::Compare& compare) {
       status = kv.ok() ? DataLoss("a stored record does not decode") : kv.status();
       return false;
     }
-    if (!Matches(compare.result, Order(compare, record))) {
+    status = control.Check();
+    if (!status.ok() || !Matches(compare.result, Order(compare, record))) {
       return false;
     }
   }
@@ -126,7 +142,7 @@ void ReadTxn::Run() {
       error = Error::kCompacted;
       return;
     }
-    StatusOr<ErrorOr<mvcc::RangeCursor>> found = view.OpenRange(range);
+    StatusOr<ErrorOr<mvcc::RangeCursor>> found = view.OpenRange(range, control);
     if (!found.ok()) {
       status = found.status();
       return;

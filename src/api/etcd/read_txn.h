@@ -27,6 +27,7 @@ struct ReadTxn {
   // The maximum size of a response. Run() stops reading as soon as the response exceeds this size,
   // because such a response is rejected anyway.
   uint64_t response_bytes_max = 0;
+  WorkControl control;  // Cancels Run().
 
   // Run() sets the following fields. `error` reports a bad request, and `status` a failed read.
   mvcc::TxnResult result;
@@ -36,6 +37,8 @@ struct ReadTxn {
   // Returns true if the transaction needs no disk access, so that the event loop may call Run()
   // directly.
   bool CanServeFromMemory() const;
+  // Returns the size of the stored data that Run() may visit before the response is sent.
+  int64_t VisitedBytes() const;
   // Evaluates the comparisons and executes the ranges of the chosen branch.
   // REQUIRES: `request` is read-only and has passed CheckTxn(), and `view` is set.
   void Run();

@@ -93,20 +93,22 @@ bool HasDeferred(const mvcc::TxnResult& result) {
 Status ReadDeferred(uint64_t whole_max,
                     uint64_t response_max,
                     uint64_t* response_bytes,
-                    mvcc::TxnResult* result) {
+                    mvcc::TxnResult* result,
+                    const WorkControl& control) {
   for (mvcc::OpResult& op : result->responses) {
     if (*response_bytes > response_max) {
       return absl::OkStatus();
     }
     if (auto* nested = std::get_if<std::unique_ptr<mvcc::TxnResult>>(&op.result)) {
-      MS_RETURN_IF_ERROR(ReadDeferred(whole_max, response_max, response_bytes, nested->get()));
+      MS_RETURN_IF_ERROR(
+          ReadDeferred(whole_max, response_max, response_bytes, nested->get(), control));
     } else if (auto* put = std::get_if<mvcc::PutResult>(&op.result)) {
-      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, put));
+      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, put, control));
     } else if (auto* deleted = std::get_if<mvcc::DeleteResult>(&op.result)) {
-      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, deleted));
+      MS_RETURN_IF_ERROR(OpenPrevious(response_bytes, deleted, control));
     } else if (auto* range = std::get_if<mvcc::RangeResult>(&op.result);
                range != nullptr && range->deferred != nullptr) {
-      MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open());
+      MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, range->deferred->Open(control));
       range->deferred = nullptr;
       MS_RETURN_IF_ERROR(FinishRange(std::move(cursor), whole_max, response_bytes, range));
     }

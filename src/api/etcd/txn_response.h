@@ -33,20 +33,21 @@ bool HasDeferred(const mvcc::TxnResult& result);
 // Opens each deferred range in `result`, including those in nested transactions, and passes it to
 // FinishRange(). A deferred range is one that the store left unread when it applied the
 // transaction. Stops early if the response exceeds `response_max` bytes, because such a response is
-// rejected anyway.
+// rejected anyway. `control` can cancel the work.
 Status ReadDeferred(uint64_t whole_max,
                     uint64_t response_max,
                     uint64_t* response_bytes,
-                    mvcc::TxnResult* result);
+                    mvcc::TxnResult* result,
+                    const WorkControl& control);
 
 // Replaces the deferred previous key-values of a PutResult or a DeleteResult by a cursor, and adds
 // their encoded size to `*response_bytes`. Fails with the errors of DeferredRange::Open().
 template <class Result>
-Status OpenPrevious(uint64_t* response_bytes, Result* result) {
+Status OpenPrevious(uint64_t* response_bytes, Result* result, const WorkControl& control) {
   if (result->deferred == nullptr) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, result->deferred->Open());
+  MS_ASSIGN_OR_RETURN(mvcc::RangeCursor cursor, result->deferred->Open(control));
   result->deferred = nullptr;
   *response_bytes += cursor.encoded_bytes();
   result->rest = std::make_shared<mvcc::RangeCursor>(std::move(cursor));

@@ -98,7 +98,7 @@ class GatewayCall : public api::Call {
     // Reserve memory for the JSON form of the message. It is about a third larger than the message,
     // because keys and values are encoded in base64.
     if (length > loop().services().server().options().budgets.json_response_bytes ||
-        !Reserve(length / 3 * 4)) {
+        !DoReserve(length / 3 * 4)) {
       Finish(api::ToStatus(Error::kOverloaded));
     }
   }
@@ -130,7 +130,7 @@ class GatewayCall : public api::Call {
     if (!json.ok()) {
       return RespondStatus(*exchange_, Code::kInternal, Message(json.status()));
     }
-    if (!Reserve(json->size())) {
+    if (!DoReserve(json->size())) {
       const GrpcStatus failure = ForClient(api::ToStatus(Error::kOverloaded));
       return RespondStatus(*exchange_, failure.code, failure.message);
     }
@@ -148,7 +148,9 @@ class GatewayCall : public api::Call {
  private:
   bool unary() const { return method().type == MethodType::kUnary; }
   bool is_range() const { return method().name == "Range"; }
-  bool Reserve(size_t bytes) { return exchange_->alive() && exchange_->stream().Reserve(bytes); }
+  bool DoReserve(size_t bytes) override {
+    return exchange_->alive() && exchange_->stream().Reserve(bytes);
+  }
   // Writes the next part of a message, which is usually the whole message. Only a watch and a Range
   // send several parts. Each of them has one list of events or key-values, and these lists are joined.
   void WritePart(std::string_view bytes) {

@@ -18,6 +18,8 @@ namespace {
 // queued requests whose clients have disconnected. The queues have a maximum length, so requests
 // this small cannot use much memory.
 constexpr size_t kUncountedRequestBytesMax = 1 << 10;
+// The same for Reserve(). It covers every transaction that Kubernetes sends.
+constexpr size_t kUncountedReservedBytesMax = 4 << 10;
 
 void Count(Counter* counter, double n = 1) {
   if (counter != nullptr) {
@@ -102,15 +104,17 @@ Call::~Call() {
     loop_.stalls().Forget(*this);
   }
   if (abandoned_total_ != nullptr) {
-    *abandoned_total_ -= trace_.request_bytes;
+    abandoned_total_->requests -= trace_.request_bytes;
+    abandoned_total_->reserved -= reserved_bytes_;
   }
 }
 
 void Call::Release() {
-  if (trace_.request_bytes > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
-      weak_from_this().use_count() > 1) {
+  if (trace_.request_bytes + reserved_bytes_ > kUncountedRequestBytesMax &&
+      method_.type != MethodType::kBidiStream && weak_from_this().use_count() > 1) {
     abandoned_total_ = loop_.services().abandoned_bytes();
-    *abandoned_total_ += trace_.request_bytes;
+    abandoned_total_->requests += trace_.request_bytes;
+    abandoned_total_->reserved += reserved_bytes_;
   }
 }
 
@@ -123,6 +127,20 @@ void Call::set_handler(std::unique_ptr<StreamHandler> handler) {
 net::ResponseMemory& Call::memory() {
   static net::ResponseMemory unlimited;
   return unlimited;
+}
+
+bool Call::Reserve(size_t bytes) {
+  if (ended_ || bytes <= kUncountedReservedBytesMax) {
+    return !ended_;
+  }
+  Services& services = loop_.services();
+  if (services.abandoned_bytes()->reserved > services.options().abandoned_bytes_max ||
+      !DoReserve(bytes)) {
+    Finish(ToStatus(Error::kOverloaded));
+    return false;
+  }
+  reserved_bytes_ = bytes;
+  return true;
 }
 
 void Call::SetTimeout(std::chrono::nanoseconds timeout) {
@@ -150,6 +168,7 @@ bool Call::RefusedAsTooLarge(uint64_t bytes) {
 }
 
 void Call::CountSent(uint64_t bytes) {
+  reserved_bytes_ = 0;
   Count(method_.metrics.sent);
   Count(loop_.services().metrics().sent_bytes, static_cast<double>(bytes));
   ++trace_.uncharged.responses;
@@ -260,7 +279,8 @@ void Call::Incoming(Buffer message) {
   trace_.uncharged.received_bytes += message.size();
   trace_.request_bytes += message.size();
   if (message.size() > kUncountedRequestBytesMax && method_.type != MethodType::kBidiStream &&
-      *loop_.services().abandoned_bytes() > loop_.services().options().abandoned_bytes_max) {
+      loop_.services().abandoned_bytes()->requests >
+          loop_.services().options().abandoned_bytes_max) {
     return Finish(ToStatus(Error::kTooManyRequests));
   }
   const wire::Form form = method_.request_schema->Inspect(

@@ -25,6 +25,7 @@
 #include "api/rpc/call_trace.h"
 #include "api/rpc/status.h"
 #include "base/common/buffer.h"
+#include "base/common/work_control.h"
 #include "base/env/clock.h"
 #include "net/http/http.h"
 #include "net/io/response_memory.h"
@@ -44,6 +45,13 @@ enum class Awaits : uint8_t {
   kEvents,      // The events of a watch stream.
   kKeepAlives,  // The next request of a keep-alive stream.
   kRenewal,     // The renewal of a lease.
+};
+
+// The memory of all calls that still wait in a queue after their clients have gone. Each total has the
+// limit ServicesOptions::abandoned_bytes_max, and refuses only the calls that would add to it.
+struct AbandonedBytes {
+  std::atomic<size_t> requests{0};
+  std::atomic<size_t> reserved{0};  // See Call::Reserve().
 };
 
 // Handles the server side of one streaming call. It is destroyed after the call ends.
@@ -132,6 +140,11 @@ class Call : public std::enable_shared_from_this<Call> {
   // A handler checks it before producing more of a large response. The default implementation has
   // no limit.
   virtual net::ResponseMemory& memory();
+  // Charges the connection for `bytes` that the handler is about to allocate, until the call sends data
+  // or charges another amount. If they do not fit, ends the call with kOverloaded and returns false.
+  [[nodiscard]] bool Reserve(size_t bytes);
+  // Returns a WorkControl that cancels work on any thread once the call has ended.
+  WorkControl control() { return WorkControl(ended_); }
   // Ends the call with DeadlineExceeded after `timeout`. This method is for transports that do not
   // enforce deadlines themselves, such as the JSON gateway.
   void SetTimeout(std::chrono::nanoseconds timeout);
@@ -183,6 +196,7 @@ class Call : public std::enable_shared_from_this<Call> {
   virtual void DoSendPart(BufferChain part) = 0;
   virtual void DoFinish(const GrpcStatus& status) = 0;
   virtual void DoFinishUnread(const GrpcStatus& status) = 0;
+  virtual bool DoReserve(size_t bytes) { return memory().Reserve(bytes); }
   // Returns `status`, or the error that replaces it after MarkApplied() or within a message.
   GrpcStatus ForClient(GrpcStatus status) const;
 
@@ -198,13 +212,12 @@ class Call : public std::enable_shared_from_this<Call> {
   std::unique_ptr<StreamHandler> handler_;
   std::vector<std::unique_ptr<CallObserver>> observers_;
   uint64_t deadline_timer_ = 0, handler_timer_ = 0;  // Timer IDs; 0 means that no timer is set.
-  // The server-wide total size of queued requests whose clients have disconnected. This pointer is
-  // null until Release() adds this call's request to the total. The destructor subtracts the
-  // request again.
-  std::shared_ptr<std::atomic<size_t>> abandoned_total_;
+  size_t reserved_bytes_ = 0;
+  // Null until Release() adds this call to the totals. The destructor subtracts it again.
+  std::shared_ptr<AbandonedBytes> abandoned_total_;
   uint64_t unsent_part_bytes_ = 0;  // What is missing of the message that a stream has begun.
   bool started_request_ = false;
-  bool ended_ = false;
+  std::atomic<bool> ended_ = false;
   std::atomic<bool> abandoned_ = false;
   bool applied_ = false;
   bool working_ = false;

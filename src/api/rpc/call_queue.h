@@ -5,7 +5,7 @@
 // serving calls in arrival order would waste all the work. Every fourth turn still goes to the
 // oldest call, so that no call waits forever.
 //
-// Threads     All event loops share one CallQueue. Enter() and RunInPool() must be called on the
+// Threads     All event loops share one CallQueue. RunInPool() must be called on the
 //             call's event loop.
 // Limits      When `waiting_max` calls are waiting, further calls fail with kTooManyRequests.
 #pragma once
@@ -26,14 +26,9 @@ class CallQueue {
   CallQueue(size_t running_max, size_t waiting_max)
       : running_max_(running_max), waiting_max_(waiting_max) {}
 
-  // Runs `start` on the call's event loop as soon as fewer than `running_max` calls are running. If
-  // `start` runs, the caller must call Leave() exactly once afterwards.
-  void Enter(const CallPtr& call, Fn start);
-  // Marks one running call as finished, and starts a waiting call.
-  void Leave();
-  // Enters the queue, runs `work` on the worker pool when the call's turn comes, and then calls
-  // Leave(). Afterwards runs `then` on the call's event loop, unless the call has ended. Does not
-  // block. If the pool is full, the call ends with kTooManyRequests.
+  // Runs `work` on the worker pool when the call's turn comes. Afterwards runs `then` on the call's event
+  // loop, unless the call has ended. Does not block. If the pool is full, the call ends with
+  // kTooManyRequests.
   void RunInPool(const CallPtr& call, Fn work, Fn then);
 
  private:
@@ -41,6 +36,11 @@ class CallQueue {
     CallPtr call;
     Fn start;
   };
+  // Runs `start` on the call's event loop as soon as fewer than `running_max` calls are running. If
+  // `start` runs, the caller must call Leave() exactly once afterwards.
+  void Enter(const CallPtr& call, Fn start);
+  // Marks one running call as finished, and starts a waiting call.
+  void Leave();
   void Start(Job job);  // Must run on the event loop of the job's call.
 
   const size_t running_max_;

@@ -12,7 +12,7 @@ namespace {
 
 // A record takes a sample of its usage this often. A rate covers between one and two such periods.
 constexpr std::chrono::seconds kRateSamplePeriod{5};
-constexpr size_t kLeasesBetweenSweepsMin = 1024;
+constexpr int kSweptPerNewLease = 3;
 // Multiplying by an odd number maps distinct 32-bit numbers to distinct IDs. It also scatters them, so
 // that a mistyped ID is unlikely to name another connection.
 constexpr uint32_t kClientIdMultiplier = 0x9e3779b1;
@@ -169,12 +169,13 @@ void ClientTable::NoteLeaseUse(LeaseId lease,
     known->second = use;
     return;
   }
-  // A sweep reads the whole table, so the interval grows with the table. Each new lease then pays for
-  // a constant share of the work.
-  if (leases_until_sweep_-- == 0) {
-    absl::erase_if(lease_uses_,
-                   [&lessor](const auto& entry) { return !lessor.Exists(LeaseId(entry.first)); });
-    leases_until_sweep_ = std::max(kLeasesBetweenSweepsMin, lease_uses_.size() / 2);
+  // Each new lease checks a few of the others in turn, and forgets those that no longer exist.
+  for (int i = 0; i < kSweptPerNewLease && !lease_uses_.empty(); ++i) {
+    const auto after = lease_uses_.upper_bound(swept_lease_);
+    swept_lease_ = (after != lease_uses_.end() ? after : lease_uses_.begin())->first;
+    if (!lessor.Exists(LeaseId(swept_lease_))) {
+      lease_uses_.erase(swept_lease_);
+    }
   }
   if (lease_uses_.size() < kLeaseUsesMax) {
     lease_uses_.emplace(lease.value(), use);

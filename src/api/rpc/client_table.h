@@ -13,13 +13,12 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <set>
 #include <string_view>
 #include <utility>
 #include <vector>
-
-#include "absl/container/flat_hash_map.h"
 
 #include "api/rpc/call_trace.h"
 #include "api/rpc/recent_traffic.h"
@@ -155,9 +154,8 @@ class ClientTable {
   mutable Mutex mu_;
   std::vector<std::shared_ptr<LoopTotals>> totals_ ABSL_GUARDED_BY(mu_);
   std::vector<std::shared_ptr<RecentTraffic>> traffic_ ABSL_GUARDED_BY(mu_);
-  absl::flat_hash_map<int64_t, LeaseUse> lease_uses_ ABSL_GUARDED_BY(mu_);
-  // The number of new leases after which those that no longer exist are forgotten.
-  size_t leases_until_sweep_ ABSL_GUARDED_BY(mu_) = 0;
+  std::map<int64_t, LeaseUse> lease_uses_ ABSL_GUARDED_BY(mu_);
+  int64_t swept_lease_ ABSL_GUARDED_BY(mu_) = 0;  // The last lease that was checked for existence.
 };
 
 }  // namespace mainstay::api

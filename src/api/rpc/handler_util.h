@@ -184,23 +184,26 @@ void AfterBarrier(const CallPtr& call, Then then) {
   }
 }
 
-// Runs `work` on the worker pool, and then runs `then` on the event loop unless the call has ended.
-// If the pool is full, the call ends with kTooManyRequests.
+// A read that visits more than this many bytes of stored data waits in Services::long_reads().
+inline constexpr int64_t kShortReadBytesMax = 1 << 20;
+
+// Runs `work` on the worker pool, and then runs `then` on the event loop. Neither starts after the call
+// has ended. If the pool is full, the call ends with kTooManyRequests. `visited_bytes` is the size of the
+// stored data that `work` sorts, compares or lists.
 template <class Work, class Then>
-void InPool(const CallPtr& call, Work work, Then then) {
+void InPool(const CallPtr& call, Work work, Then then, int64_t visited_bytes = 0) {
   if (!call->loop().stalls().Admit(*call, Awaits::kDisk)) {
     return;
   }
-  const bool taken = call->loop().RunInPool(
-      std::move(work),
-      [call, then = std::move(then)]() mutable {
-        if (!call->ended()) {
-          call->loop().stalls().Track(*call, Awaits::kNothing);
-          then();
-        }
-      },
-      call);
-  if (!taken) {
+  auto next = [call, then = std::move(then)]() mutable {
+    if (!call->ended()) {
+      call->loop().stalls().Track(*call, Awaits::kNothing);
+      then();
+    }
+  };
+  if (visited_bytes > kShortReadBytesMax) {
+    call->loop().services().long_reads().RunInPool(call, std::move(work), std::move(next));
+  } else if (!call->loop().RunInPool(std::move(work), std::move(next), call)) {
     FinishError(call, Error::kTooManyRequests);
   }
 }

@@ -58,10 +58,6 @@ Error PermissionErrorOf(const member::Server& server, const member::Proposal& pr
                                           member::RequestScope::kAuth) {
     operations.push_back({.access = member::Access::kAdmin});
   }
-  // Checking a lease visits all of its keys, which is too slow here. The applier still does it.
-  std::erase_if(operations, [](const member::Operation& operation) {
-    return operation.access == member::Access::kWriteLease;
-  });
   // The handlers of all other requests check the permission themselves.
   return operations.empty() ? Error::kOk : server.Authorize(proposal.info, operations);
 }
@@ -148,9 +144,12 @@ void Loop::OnBatchEnd() {
 
 bool Loop::RunInPool(absl::AnyInvocable<void()> work, WorkFn then, CallPtr call) {
   auto observed = [&reads = services_.server().context().shared.health.reads,
+                   control = call != nullptr ? call->control() : WorkControl(),
                    read = std::move(work)]() mutable {
     const Activity::Scope working(reads);
-    read();
+    if (control.Check().ok()) {
+      read();
+    }
   };
   return RunInPool(services_.pool(), std::move(observed), std::move(then), std::move(call));
 }

@@ -133,7 +133,8 @@ class Loop : public member::ReplySink {
   // Runs `work` on a worker pool (Services::pool() by default), and then runs `then` on the event
   // loop. `then` is also destroyed on the event loop, so it may capture objects that are not
   // thread-safe. If `call` is given, the time that both functions take is added to the call's
-  // trace. Returns false, and runs neither function, if the pool is full.
+  // trace. Returns false, and runs neither function, if the pool is full. The default pool skips
+  // `work` if `call` has ended by then.
   [[nodiscard]] bool RunInPool(absl::AnyInvocable<void()> work,
                                WorkFn then,
                                CallPtr call = nullptr);

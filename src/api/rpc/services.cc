@@ -49,7 +49,7 @@ void Services::MakeMetrics() {
                     "that it kept old data from being freed.");
   r.AddGaugeFn("mainstay_abandoned_request_bytes",
                "Bytes of requests that still wait in a queue after their clients disconnected.",
-               [bytes = abandoned_bytes_] { return static_cast<double>(bytes->load()); });
+               [bytes = abandoned_bytes_] { return static_cast<double>(bytes->requests.load()); });
   ranges_ = &r.AddCounter("etcd_mvcc_range_total", "Total number of ranges seen by this member.");
   for (size_t ok = 0; ok < 2; ++ok) {
     range_seconds_[ok] = &r.AddHistogram(

@@ -164,13 +164,13 @@ class Services {
   // Returns the queue for password hashing. A hash takes tens of milliseconds, so only one runs at
   // a time and the rest of the pool stays free for reads.
   CallQueue& passwords() { return passwords_; }
-  // Returns the queue for LeaseTimeToLive requests that list the lease's keys. Only a few such
-  // requests may run at once, because each copies all of the keys without any memory limit.
-  CallQueue& lease_key_lists() { return lease_key_lists_; }
+  // Returns the queue for reads that sort, compare or list much data. It leaves a thread of the worker
+  // pool to the other reads.
+  CallQueue& long_reads() { return long_reads_; }
   // Returns the total size of the requests that still wait in a queue after their clients have
   // disconnected. The counter is a shared_ptr because a Call that updates it may outlive this
   // object.
-  const std::shared_ptr<std::atomic<size_t>>& abandoned_bytes() const { return abandoned_bytes_; }
+  const std::shared_ptr<AbandonedBytes>& abandoned_bytes() const { return abandoned_bytes_; }
   // Records the duration and the outcome of a finished read in the metrics.
   void ObserveRead(ReadType type, bool success, MonoTime started);
   // Reserves one of the ServicesOptions::snapshots_max slots for a snapshot download, or returns
@@ -195,9 +195,8 @@ class Services {
   std::atomic<bool> starting_{false};
   ServicesMetrics metrics_;
   CallQueue passwords_{/*running_max=*/1, /*waiting_max=*/1000};
-  CallQueue lease_key_lists_{/*running_max=*/4, /*waiting_max=*/10'000};
-  const std::shared_ptr<std::atomic<size_t>> abandoned_bytes_ =
-      std::make_shared<std::atomic<size_t>>(0);
+  CallQueue long_reads_{/*running_max=*/2, /*waiting_max=*/10'000};
+  const std::shared_ptr<AbandonedBytes> abandoned_bytes_ = std::make_shared<AbandonedBytes>();
   RequestLog request_log_{p_.options.log, p_.clock, p_.metrics};
   ClientTable clients_{p_.clock, p_.metrics};
   Counter* ranges_ = nullptr;

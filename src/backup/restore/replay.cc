@@ -66,11 +66,11 @@ class StoreReplay : public Replay {
     store_->KeepEvents(false);
     MS_ASSIGN_OR_RETURN(cluster_, member::LoadCluster(*backend_, ClusterId(0), options_));
     MS_ASSIGN_OR_RETURN(conf_state_, member::LoadConfState(*backend_));
-    MS_ASSIGN_OR_RETURN(lessor_, member::LoadLessor(*backend_, *store_, options_, metrics_));
+    MS_ASSIGN_OR_RETURN(lessor_, member::LoadLessor(*backend_, options_, metrics_));
     MS_ASSIGN_OR_RETURN(auth::View users, member::LoadUsers(*backend_));
     users_.emplace(std::move(users));
     logins_.emplace(options_, *users_, env_.clock, env_.random);
-    authorizer_.emplace(*users_, *lessor_);
+    authorizer_.emplace(*users_, *store_);
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, member::LoadAlarmKeys(*backend_));
     for (const std::string& key : alarms) {
       MS_RETURN_IF_ERROR(alarms_.Load(key));

@@ -11,6 +11,8 @@ constexpr size_t kValueCacheBytesMax = 256 << 20;
 // A host of 2 GB, which is the least for a Kubernetes control plane, reports more than this.
 constexpr size_t kOrdinaryHostBytes = 1536 << 20;
 constexpr size_t kFrugalBelowBytes = 1 << 30;
+// On a large host, the key index leaves this much to everything else.
+constexpr int64_t kBesideIndexBytes = 1 << 30;
 
 // A budget is at most the memory divided by `divisor`. The shares add up to more than the whole,
 // because the stages of a write share their buffers and each stage slows down the one before it.
@@ -29,6 +31,7 @@ constexpr BudgetShare kBudgetShares[] = {
     {&Budgets::batch_event_bytes, 64},   {&Budgets::watch_output_bytes, 8},
     {&Budgets::watcher_bytes, 8},        {&Budgets::unhashed_bytes, 256},
     {&Budgets::audit_queue_bytes, 64},   {&Budgets::event_loops, 128 << 20},
+    {&Budgets::reply_bytes, 32},
 };
 
 }  // namespace
@@ -36,6 +39,9 @@ constexpr BudgetShare kBudgetShares[] = {
 Budgets BudgetsFor(const Resources& resources) {
   const size_t memory = std::max(resources.memory_bytes, kBudgetedMemoryBytesMin);
   Budgets out;
+  // Two indexes must fit, because a member keeps its old store until it has loaded a snapshot.
+  const auto half = static_cast<int64_t>(std::min<size_t>(memory, INT64_MAX) / 2);
+  out.index_bytes = std::max(half / 2, half - kBesideIndexBytes / 2);
   out.value_cache_bytes = std::min(memory / 8, kValueCacheBytesMax);
   out.event_loops = std::min(out.event_loops, resources.processors);
   if (resources.memory_source == MemorySource::kHost && memory >= kOrdinaryHostBytes) {
@@ -55,6 +61,7 @@ void LogBudgets(const Resources& resources, const Budgets& budgets) {
       .Str("memory-source", MemorySourceName(resources.memory_source))
       .Unsigned("processors", resources.processors)
       .Unsigned("event-loops", budgets.event_loops)
+      .Num("index-bytes", budgets.index_bytes)
       .Unsigned("cache-bytes", budgets.value_cache_bytes)
       .Unsigned("client-memory-bytes", budgets.client_bytes)
       .Unsigned("connections", budgets.connections);

@@ -17,6 +17,8 @@ inline constexpr size_t kBudgetedMemoryBytesMin = 128 << 20;
 
 // Each default is also the largest value, except for the value cache.
 struct Budgets {
+  // The key index and the leases. The store is full when they reach it. It has no largest value.
+  int64_t index_bytes = INT64_MAX / 2;
   size_t value_cache_bytes = 64 << 20;
   size_t memtable_bytes = 8 << 20;  // For each of RocksDB's memtables.
   size_t sort_bytes = 512 << 20;    // Sorted and filtered ranges.
@@ -36,6 +38,9 @@ struct Budgets {
   size_t entry_queue_bytes = 64 << 20;
   // Messages that wait for one stream to a peer, and again the held proposals of other members.
   size_t peer_queue_bytes = 64 << 20;
+  size_t apply_step_bytes = 4 << 20;  // One step of an entry that changes many keys.
+  size_t reply_bytes =
+      64 << 20;  // Results of writes on their way from the applier to the event loops.
 
   size_t watch_log_bytes = 16 << 20;      // Recent events.
   size_t batch_event_bytes = 16 << 20;    // The events of one batch of the applier.

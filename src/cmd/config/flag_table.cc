@@ -195,7 +195,8 @@ const FlagRow kMemberFlags[] = {
     {.name = "snapshot-catchup-entries",
      .value = Into(&member::Options::snapshot_catchup_entries),
      .help = "Number of Raft entries to keep so that a slow follower can catch up without a "
-             "snapshot. They normally take at most half of the space that --max-wals allows."},
+             "snapshot. Unless this is lowered, the member also keeps as many bytes of entries as "
+             "its store has. They normally take at most half of the space that --max-wals allows."},
     {.name = "max-snapshots",
      .value = Discard<uint64_t>(5),
      .no_effect = "snapshots are not kept as files",

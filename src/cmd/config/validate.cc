@@ -369,7 +369,7 @@ void FillDefaults(Config* c, Notes* notes) {
     c->member.snapshot_count = 10000;
   }
   if (c->member.snapshot_catchup_entries == 0) {
-    c->member.snapshot_catchup_entries = 5000;
+    c->member.snapshot_catchup_entries = member::kDefaultCatchUpEntries;
   }
   const std::chrono::nanoseconds shortest = std::chrono::milliseconds(100);
   if (c->member.watch_progress_interval.count() == 0) {

@@ -4,7 +4,8 @@
 //    1. The member is a ready voter with a sound store, and has a leader if the call requires one.
 //    2. The write fits the quota, if that raises a stored alarm as in etcd. It does so beside an etcd
 //       member, and if it is below 16 MiB. Otherwise kNoSpace.
-//    3. The request is valid, and a transaction is not too expensive.
+//    3. The request is valid, and a transaction is not too expensive and gets the memory for its
+//       operations.
 //    4. The member is not stalled (StallGuard). Otherwise it sends the client to another member.
 //    5. The client has logged in, and has the permission (Authorizer). A member that is about to deny
 //       either first catches up with the leader.
@@ -12,12 +13,12 @@
 // handlers make, such as those of locks:
 //    6. Every member can apply the entry, and it is within --max-request-bytes.
 //    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or for
-//       users (WriteExaminer, kNoSpace).
+//       users (WriteExaminer, kNoSpace). Its keys are not too long for the memory.
 // In the next two checks, the raft thread can make a write wait. It refuses the write with
 // kTooManyRequests if the queues are full or after 5 seconds, or with kNoLeader without a leader:
 //    8. It is the turn of the write's connection, and the applier is not far behind (WriteScheduler).
-//    9. The store and the disks of a quorum have space (SpaceGate). The write waits if space is being
-//       freed. Otherwise kNoSpace.
+//    9. The store, and the disks and the memory of a quorum, have space (SpaceGate). The write waits
+//       if space is being freed. Otherwise kNoSpace.
 // The write is now admitted. It can wait until its deadline for the following (member/replication):
 //   10. There is a leader, which is not handing over, and has memory and disk space for the entry.
 // The applier makes the checks on which all members must agree (member/apply):

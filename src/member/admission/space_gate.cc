@@ -45,7 +45,7 @@ SpaceGate::SpaceGate(const Options& options,
           metrics.AddCounter("mainstay_reserve_writes_total",
                              "Vital writes that this member accepted while the store was full.")) {}
 
-SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
+SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
                                      size_t entry_bytes,
                                      uint64_t sequence,
                                      MonoTime now) {
@@ -60,7 +60,11 @@ SpaceGate::Verdict SpaceGate::Decide(const SpaceClaim& claim,
     return {.action = Action::kWait, .queue = small ? kSmallWriteQueue : kLargeWriteQueue};
   }
   if (claim.bytes > 0) {
-    if (Verdict verdict = DecidePut(claim, cost, now); verdict.action != Action::kPass) {
+    // A write counts with its share of the memory if that exceeds its share of the limit.
+    const Fill fill = space_.fill();
+    claim.bytes = std::max(claim.bytes, fill.SizeOfMemory(claim.memory));
+    claim.growth = std::max(claim.growth, fill.SizeOfMemory(claim.memory_growth));
+    if (Verdict verdict = DecidePut(claim, fill, cost, now); verdict.action != Action::kPass) {
       return verdict;
     }
   }
@@ -101,8 +105,10 @@ SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
                                        : Verdict{.action = Action::kWait, .queue = kPutQueue};
 }
 
-SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now) {
-  const Fill fill = space_.fill();
+SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim,
+                                        const Fill& fill,
+                                        int64_t disk_cost,
+                                        MonoTime now) {
   Verdict verdict = DecideOrdinary(claim, fill, now);
   const bool renews =
       claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
@@ -144,7 +150,12 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
   // A member that is behind the others with a compaction only seems to be full.
   if (fill.full() && !(store_.published_compacting() &&
                        fill.HistoryMatters(store_.View().UsageOfPrefix("").history_bytes))) {
-    return {.action = Action::kRefuse, .error = Error::kNoSpace};
+    return {.action = Action::kRefuse,
+            .error = Error::kNoSpace,
+            .detail = fill.limiter == Limiter::kMemory
+                          ? "the key index has used up its share of the memory; delete keys and "
+                            "compact, or give the members more memory"
+                          : ""};
   }
   const int64_t queue = std::min(margin / (fill.limit / (4 * kWaitQueues) + 1), kWaitQueues - 1);
   return {.action = Action::kWait, .queue = static_cast<int>(queue)};
@@ -200,7 +211,11 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
 int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
   const int64_t live = view.UsageOfPrefix("").live_bytes;
   live_bytes_min_ = std::min(live_bytes_min_.value_or(live), live);
-  return live - *live_bytes_min_;
+  // Memory counts as growth as far as the live keys exceed the index budget.
+  const Fill fill = space_.fill();
+  const StoreSizes sizes = space_.sizes();
+  return std::max(live - *live_bytes_min_,
+                  fill.SizeOfMemory(sizes.memory - sizes.history_memory - fill.index_budget));
 }
 
 void SpaceGate::ReleaseReserve() {

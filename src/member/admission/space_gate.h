@@ -57,7 +57,7 @@ class SpaceGate {
 
   // Returns whether a write may be proposed now. If it may, the caller must propose it, and report
   // its end to OnFinished() under the number `sequence`.
-  Verdict Decide(const SpaceClaim& claim, size_t entry_bytes, uint64_t sequence, MonoTime now);
+  Verdict Decide(SpaceClaim claim, size_t entry_bytes, uint64_t sequence, MonoTime now);
   // Reports that the writes up to `sequence` have been applied or lost.
   void OnFinished(uint64_t sequence);
   // Gives back the reserve that compactions and deletes have freed. Call this method regularly, and
@@ -76,7 +76,7 @@ class SpaceGate {
   bool FitsDisk(int64_t cost, int64_t budget);
   // Decides whether this member and a quorum have the disk space for a put with `cost`.
   Verdict DecideByDisks(int64_t cost);
-  Verdict DecidePut(const SpaceClaim& claim, int64_t disk_cost, MonoTime now);
+  Verdict DecidePut(const SpaceClaim& claim, const Fill& fill, int64_t disk_cost, MonoTime now);
   Verdict DecideOrdinary(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns the free space that a write must leave to others, and asks for a compaction if that
   // space is running out.

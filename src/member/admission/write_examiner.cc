@@ -18,6 +18,10 @@ constexpr int64_t kRenewalBytesMax = 4096;
 // An update that deletes a Kubernetes object adds only a timestamp, a finalizer or a few conditions.
 constexpr int64_t kDeletionGrowthBytesMax = 4096;
 
+// Each scan of RocksDB holds a whole key for each of hundreds of table files. So a key may take only this
+// fraction of the index budget, but at least kKeyBytesMin.
+constexpr int64_t kIndexBudgetToKeyRatio = 1024, kKeyBytesMin = 32 << 10;
+
 constexpr uint64_t kShortLeaseSeconds = 60;
 
 uint64_t TtlOf(std::string_view grant) {
@@ -28,18 +32,6 @@ uint64_t TtlOf(std::string_view grant) {
 
 using PutList = absl::InlinedVector<mvcc::PutRequest, 2>;
 
-void CollectPuts(const mvcc::TxnRequest& txn, PutList* out) {
-  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
-    for (const mvcc::Op& op : *branch) {
-      if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
-        out->push_back(*put);
-      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
-        CollectPuts(**nested, out);
-      }
-    }
-  }
-}
-
 // Returns the puts in all branches of a request, because it is not known yet which branch will run.
 // A malformed request has none.
 PutList PutsOf(RequestKind kind, std::string_view request) {
@@ -48,25 +40,10 @@ PutList PutsOf(RequestKind kind, std::string_view request) {
     puts.push_back(put);
   }
   if (mvcc::TxnRequest txn; kind == RequestKind::kTxn && mvcc::DecodeTxn(request, &txn)) {
-    CollectPuts(txn, &puts);
+    mvcc::ForEachOp<mvcc::PutRequest>(
+        txn, [&puts](const mvcc::PutRequest& put) { puts.push_back(put); });
   }
   return puts;
-}
-
-int64_t TxnTombstoneBytes(const mvcc::ReadView& view,
-                          const mvcc::TxnRequest& txn,
-                          int64_t all_bytes) {
-  int64_t bytes = 0;
-  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
-    for (const mvcc::Op& op : *branch) {
-      if (const auto* range = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
-        bytes += TombstoneBytes(view, *range, all_bytes);
-      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
-        bytes += TxnTombstoneBytes(view, **nested, all_bytes);
-      }
-    }
-  }
-  return std::min(bytes, all_bytes);
 }
 
 // Returns the effect of `put` on a key whose current version is `old`. An update keeps the old
@@ -93,13 +70,12 @@ Admission WriteExaminer::Examine(RequestKind kind,
                                  std::string_view user,
                                  MonoTime now,
                                  SpaceClaim* claim) {
-  if (const DiskPlan disk = space_.disk().plan.Get(); disk.short_of_space()) {
-    const int64_t all_bytes = disk.tombstone_bytes;
+  if (space_.disk().short_of_space()) {
     if (mvcc::DeleteRangeRequest range;
         kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
-      claim->tombstone_bytes = TombstoneBytes(store_.View(), range, all_bytes);
+      claim->tombstone_bytes = TombstoneBytes(store_.View().UsageOf({range.key, range.range_end}));
     } else if (mvcc::TxnRequest txn; kind == RequestKind::kTxn && mvcc::DecodeTxn(request, &txn)) {
-      claim->tombstone_bytes = TxnTombstoneBytes(store_.View(), txn, all_bytes);
+      claim->tombstone_bytes = TombstoneBytes(store_, txn);
     }
   }
   switch (kind) {
@@ -124,7 +100,7 @@ Admission WriteExaminer::Examine(RequestKind kind,
 // that they can neither fill the store nor take the leases of others away. The last quarter is for
 // root and for short leases, such as the API servers' own. Half of that is only for root.
 Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_view grant) const {
-  int64_t budget = space_.side_budget_bytes();
+  int64_t budget = space_.leases_max();
   if (users_.enabled()) {
     const std::shared_ptr<const auth::View> users = users_.view();
     const auth::Account* const account = users->Find(user);
@@ -138,7 +114,7 @@ Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_vie
       budget -= budget / (TtlOf(grant) > kShortLeaseSeconds ? 4 : 8);
     }
   }
-  return space_.lease_bytes() + kLeaseBytes * grants_.use_count() <= budget
+  return space_.sizes().leases + grants_.use_count() <= budget
              ? Admission{.hold = grants_}
              : Admission{Error::kNoSpace, "there are too many leases; revoke some of them"};
 }
@@ -188,6 +164,12 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
     return {};
   }
   const Fill fill = space_.fill();
+  const int64_t key_bytes_max = std::max(fill.index_budget / kIndexBudgetToKeyRatio, kKeyBytesMin);
+  if (std::ranges::any_of(puts,
+                          [=](const auto& put) { return std::ssize(put.key) > key_bytes_max; })) {
+    return {Error::kRequestTooLarge, "a key may have " + std::to_string(key_bytes_max) +
+                                         " bytes; shorten it, or give the members more memory"};
+  }
   const bool has_quotas = space_.enforces_quotas();
   const int64_t copies = std::ranges::count(puts, true, &mvcc::PutRequest::ignore_value);
   claim->store_bytes = fill.bytes;
@@ -220,6 +202,10 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   for (const PutEffect& effect : effects) {
     claim->bytes += effect.bytes;
     claim->growth += effect.growth;
+    // A new key pays for its tombstone too.
+    const int64_t lasting = effect.creates ? mvcc::IndexMemoryOf(1, std::ssize(effect.key), 2) : 0;
+    claim->memory += std::max(lasting, mvcc::IndexMemoryOf(0, 0, 1));
+    claim->memory_growth += lasting;
   }
   return has_quotas ? quotas_.Check(space_.quotas(), effects, now) : Admission();
 }

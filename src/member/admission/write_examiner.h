@@ -30,7 +30,7 @@ class WriteExaminer {
       : options_(options), space_(space), store_(store), users_(users), quotas_(metrics, store) {}
 
   // Examines the encoded `request` of `user`, and fills in `claim`, which points into `request`. The
-  // errors are kNoSpace and those of QuotaChecker.
+  // errors are kNoSpace, kRequestTooLarge for a key that is too long, and those of QuotaChecker.
   Admission Examine(RequestKind kind,
                     std::string_view request,
                     std::string_view user,

@@ -25,6 +25,11 @@ constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::millisecond
 // The delay before retrying a compaction step that made no progress. A step makes no progress while
 // a reader still needs the revisions that the step would remove.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
+// The index may grow by this fraction of its budget while a compaction takes its pauses.
+constexpr int64_t kBudgetToCompactionSlackRatio = 8;
+// A smaller result takes hardly more memory than its call, for which the connection has paid.
+constexpr size_t kUnchargedReplyBytesMax = 4 << 10;
+constexpr std::chrono::milliseconds kReplyRecheck{1};
 
 }  // namespace
 
@@ -42,11 +47,15 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
   p_.state.expansion = &expansion_;
+  p_.state.on_step = [this](const backend::WriteBatch& before) {
+    hash_.AddStep(applying_, before, std::exchange(unhashed_from_, batch_.count()));
+    batch_entries_ = kBatchEntriesMax;  // The batch ends with this entry.
+  };
   TrackCompaction(c_.clock.Now());
   c_.shared.applied_index.store(last_.index.value());
   c_.shared.applied_term.store(last_.term.value());
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
-  p_.space.SetSideBytes(p_.state.lessor.size(), p_.state.users.stored_bytes());
+  p_.space.Measure(p_.state.store, p_.state.lessor.size(), p_.state.users.stored_bytes());
   c_.shared.revision.store(p_.state.store.revision());
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
@@ -59,7 +68,8 @@ MonoTime Applier::NextWake() const {
   if (!c_.shared.repair.may_lead_and_apply() || c_.shared.fatal.raised()) {
     return kNever;
   }
-  return std::min(compacting_ ? next_compaction_step_ : kNever, expansion_.retry_at());
+  return std::min(
+      {compacting_ ? next_compaction_step_ : kNever, expansion_.retry_at(), recheck_replies_at_});
 }
 
 // Applies at most one batch of entries per call, so that replies go out promptly.
@@ -79,8 +89,13 @@ bool Applier::RunOnce() {
     return Park() || any;
   }
   if (compacting_) {
-    if (const MonoTime now = c_.clock.Now(); now >= next_compaction_step_) {
-      CompactStep(now);
+    // A member that catches up gets entries which the others accepted only after their compaction had
+    // freed the memory.
+    const bool goes_first =
+        HasMore() && p_.state.store.View().index_size().memory_bytes > compaction_memory_max_;
+    const MonoTime now = c_.clock.Now();
+    if ((goes_first || now >= next_compaction_step_) && CompactStep(now) && goes_first) {
+      return true;
     }
   }
   while (!pending_.empty() && !conf_wait_ && !Full() && !c_.shared.fatal.raised() &&
@@ -90,12 +105,32 @@ bool Applier::RunOnce() {
     HandleItem(std::move(item));
     any = true;
   }
+  // Nothing wakes this task when an event loop has taken over the replies.
+  const bool held_up = !pending_.empty() && !conf_wait_ && !expansion_.waiting();
+  recheck_replies_at_ = held_up ? c_.clock.Now() + kReplyRecheck : kNever;
   Commit();
   return any;
 }
 
 bool Applier::Full() const {
-  return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax;
+  return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax || RepliesPileUp();
+}
+
+// A small request can have a large result. The event loops take over results whether or not the clients
+// read them, so only a busy event loop makes the applier wait.
+void Applier::ChargeReply(Reply& reply) {
+  const size_t bytes = std::visit(
+      [](const auto& result) -> size_t {
+        if constexpr (requires { mvcc::MemoryOf(result); }) {
+          return mvcc::MemoryOf(result);
+        }
+        return 0;
+      },
+      reply.body);
+  if (bytes > kUnchargedReplyBytesMax) {
+    *reply_bytes_ += bytes;
+    reply.charge = {nullptr, [total = reply_bytes_, bytes](std::nullptr_t) { *total -= bytes; }};
+  }
 }
 
 void Applier::HandleItem(ApplyItem&& item) {
@@ -148,7 +183,8 @@ void Applier::HandleEntry(ApplyItem&& item) {
   if (batch_entries_ == 0) {
     p_.state.store.KeepEvents(p_.hub.has_open_streams());
   }
-  const size_t changes_before = batch_.count();
+  applying_ = item.entry.id();
+  unhashed_from_ = batch_.count();
   if (item.entry.is_conf_change()) {
     Commit();
     MS_FAILPOINT(beforeApplyOneConfChange);
@@ -174,7 +210,7 @@ void Applier::HandleEntry(ApplyItem&& item) {
   }
   last_ = item.entry.id();
   ++batch_entries_;
-  hash_.Add(last_, batch_, changes_before);
+  hash_.Add(last_, batch_, unhashed_from_);
   if (forget_hash) {
     hash_.Forget();
   }
@@ -248,6 +284,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
       reply = {.error = Error::kTimeout};
     }
     reply.raft_term = item.entry.term.value();
+    ChargeReply(reply);
     (effects.awaits_removal ? physical_waiting_ : pending_replies_)
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
@@ -258,6 +295,9 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 void Applier::TrackCompaction(MonoTime now) {
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
+    const int64_t budget = c_.options.budgets.index_bytes;
+    compaction_memory_max_ = std::max(budget, p_.state.store.View().index_size().memory_bytes) +
+                             budget / kBudgetToCompactionSlackRatio;
   }
 }
 
@@ -350,7 +390,7 @@ void Applier::Publish() {
 
 void Applier::PublishProgress() {
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
-  p_.space.SetSideBytes(p_.state.lessor.size(), p_.state.users.stored_bytes());
+  p_.space.Measure(p_.state.store, p_.state.lessor.size(), p_.state.users.stored_bytes());
   c_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
                            std::memory_order_release);
   if (c_.shared.applied_term.load() != last_.term.value()) {
@@ -405,7 +445,7 @@ void Applier::CompleteReads(std::vector<PendingRead>& reads) {
 
 // ---- Compaction
 
-void Applier::CompactStep(MonoTime now) {
+bool Applier::CompactStep(MonoTime now) {
   const int64_t removed_before = p_.state.store.entries_removed();
   const bool done_something = p_.state.store.CompactSome(batch_);
   metrics_.compaction_keys.Add(
@@ -416,7 +456,7 @@ void Applier::CompactStep(MonoTime now) {
     }
     MS_FAILPOINT(compactBeforeCommitBatch);
     if (!Write(written_)) {
-      return;
+      return false;
     }
     MS_FAILPOINT(compactAfterCommitBatch);
     if (!p_.state.store.compacting()) {
@@ -450,6 +490,7 @@ void Applier::CompactStep(MonoTime now) {
         std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow()).count()));
     SendReplies();
   }
+  return done_something;
 }
 
 // ---- Called from other threads

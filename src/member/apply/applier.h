@@ -80,7 +80,7 @@ class Applier : public Task {
   bool RunOnce() override;
   MonoTime NextWake() const override;
   bool HasMore() const override {
-    return !pending_.empty() && !conf_wait_ && !expansion_.waiting();
+    return !pending_.empty() && !conf_wait_ && !expansion_.waiting() && !RepliesPileUp();
   }
 
   // Returns a consistent view of the member's whole state, as readers currently see it. The view
@@ -152,7 +152,10 @@ class Applier : public Task {
   void SendReplies();
   void CompleteReads(std::vector<PendingRead>& reads);
   void FailWaiting(Error error);
-  void CompactStep(MonoTime now);
+  // Returns true if the step has made progress.
+  bool CompactStep(MonoTime now);
+  void ChargeReply(Reply& reply);
+  bool RepliesPileUp() const { return *reply_bytes_ > c_.options.budgets.reply_bytes; }
   bool Full() const;
   // Updates the learner flag, the metrics and other state that is derived from the membership.
   // Called at startup, after a membership change, and after a snapshot is installed.
@@ -170,7 +173,7 @@ class Applier : public Task {
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
-  ExpansionGuard expansion_{c_, p_.stores, p_.state.store, p_.state.lessor};
+  ExpansionGuard expansion_{c_, p_.stores, p_.state.store};
   // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
   raft::EntryId last_;
   raft::EntryId written_;  // The last entry written to the backend.
@@ -185,6 +188,13 @@ class Applier : public Task {
   bool saw_other_voters_ = false;
   backend::WriteBatch batch_;
   size_t batch_entries_ = 0;
+  // The entry that is being applied, and its first change in `batch_` that `hash_` lacks.
+  raft::EntryId applying_;
+  size_t unhashed_from_ = 0;
+  // The memory of the results that no event loop has taken over yet, and when to look at it again.
+  const std::shared_ptr<std::atomic<size_t>> reply_bytes_ =
+      std::make_shared<std::atomic<size_t>>(0);
+  MonoTime recheck_replies_at_ = kNever;
   std::vector<PendingReply> pending_replies_;
   std::vector<PendingRead> reads_ready_;
   std::multimap<uint64_t, std::vector<PendingRead>> reads_waiting_;  // Keyed by read index.
@@ -195,6 +205,7 @@ class Applier : public Task {
   bool conf_state_changed_ = false;
   MonoTime next_compaction_step_{0};
   MonoTime compaction_began_{0};
+  int64_t compaction_memory_max_ = 0;  // Entries wait for the compaction while the index is larger.
   std::vector<CompactionBegun> compactions_begun_;  // The compactions started by the current batch.
   bool compacting_ = false;
   ReplyBatch replies_;

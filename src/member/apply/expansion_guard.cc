@@ -1,9 +1,7 @@
 #include "member/apply/expansion_guard.h"
 
 #include <algorithm>
-#include <memory>
-#include <variant>
-#include <vector>
+#include <set>
 
 #include "base/common/log.h"
 #include "member/datadir/ballast.h"
@@ -19,57 +17,34 @@ int64_t UnwrittenBytesOf(const mvcc::Store& store) {
 
 }  // namespace
 
-ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::PutRequest& put) const {
-  if (!put.ignore_value) {
-    return {};
-  }
+int64_t ExpansionGuard::Of(const mvcc::PutRequest& put) const {
   // The view lacks the current batch, which may have enlarged the value. A retry sees that batch.
-  return {.values = store_.View().UsageOf({put.key, {}}).live_bytes + UnwrittenBytesOf(store_)};
+  return put.ignore_value
+             ? store_.View().UsageOf({put.key, {}}).live_bytes + UnwrittenBytesOf(store_)
+             : 0;
 }
 
-ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::DeleteRangeRequest& range) const {
-  if (range.range_end.empty()) {
-    return {};
-  }
-  return {.tombstones = TombstoneBytes(store_.View(), range, disk_.plan.Get().tombstone_bytes)};
+int64_t ExpansionGuard::Of(const mvcc::DeleteRangeRequest& range) const {
+  return range.range_end.empty()
+             ? 0
+             : TombstoneBytes(store_.View().UsageOf({range.key, range.range_end}));
 }
 
-ExpansionGuard::Expansion ExpansionGuard::Of(const mvcc::TxnRequest& txn) const {
-  Expansion most;
-  for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {
-    Expansion sum;
-    for (const mvcc::Op& op : *branch) {
-      if (const auto* put = std::get_if<mvcc::PutRequest>(&op.request)) {
-        sum.values += Of(*put).values;
-      } else if (const auto* range = std::get_if<mvcc::DeleteRangeRequest>(&op.request)) {
-        sum.tombstones += Of(*range).tombstones;
-      } else if (const auto* nested = std::get_if<std::unique_ptr<mvcc::TxnRequest>>(&op.request)) {
-        const Expansion inner = Of(**nested);
-        sum = {sum.values + inner.values, sum.tombstones + inner.tombstones};
-      }
-    }
-    most = {std::max(most.values, sum.values), std::max(most.tombstones, sum.tombstones)};
-  }
-  return most;
-}
-
-ExpansionGuard::Expansion ExpansionGuard::Of(LeaseId lease) const {
-  const mvcc::ReadView view = store_.View();
-  Expansion out;
-  lessor_.Inspect(lease, [&](int64_t, const lease::KeySet& keys) {
-    if (!keys.empty()) {
-      out.tombstones =
-          TombstoneBytes(view, std::ssize(keys), *keys.begin(), disk_.plan.Get().tombstone_bytes);
-    }
+int64_t ExpansionGuard::Of(const mvcc::TxnRequest& txn) const {
+  int64_t bytes = TombstoneBytes(store_, txn);
+  std::set<std::string_view> copied;  // Several branches may put the same key, but only one runs.
+  mvcc::ForEachOp<mvcc::PutRequest>(txn, [&](const mvcc::PutRequest& put) {
+    bytes += put.ignore_value && copied.insert(put.key).second ? Of(put) : 0;
   });
-  return out;
+  return bytes;
 }
 
-bool ExpansionGuard::Fits(Expansion expansion) {
+int64_t ExpansionGuard::Of(LeaseId lease) const {
+  return TombstoneBytes(store_.UsageOfLease(lease));
+}
+
+bool ExpansionGuard::Fits(int64_t bytes) {
   const int64_t unit = c_.options.disk_unit();
-  // Ranges can overlap, and a third of the space for all tombstones is only for their compaction.
-  const int64_t bytes =
-      expansion.values + std::min(expansion.tombstones, disk_.plan.Get().tombstone_bytes / 3 * 2);
   if (!waiting() && unchecked_bytes_ + bytes < unit / 2) {
     unchecked_bytes_ += bytes;
     return true;

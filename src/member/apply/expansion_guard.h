@@ -13,24 +13,20 @@
 #include "base/common/log_limit.h"
 #include "member/context/context.h"
 #include "member/datadir/store_registry.h"
-#include "store/lease/lessor.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::member {
 
 class ExpansionGuard {
  public:
-  ExpansionGuard(const Context& context,
-                 const StoreRegistry& stores,
-                 const mvcc::Store& store,
-                 const lease::Lessor& lessor)
-      : c_(context), stores_(stores), store_(store), lessor_(lessor) {}
+  ExpansionGuard(const Context& context, const StoreRegistry& stores, const mvcc::Store& store)
+      : c_(context), stores_(stores), store_(store) {}
 
   // Returns true if there is space to apply `request`. A LeaseId stands for its revocation.
   template <class Request>
   bool Admit(const Request& request) {
-    const Expansion expansion = Of(request);
-    return (expansion.values + expansion.tombstones == 0 && !waiting()) || Fits(expansion);
+    const int64_t bytes = Of(request);
+    return (bytes == 0 && !waiting()) || Fits(bytes);
   }
   // Returns true if the last request was not admitted.
   bool waiting() const { return retry_at_ != kNever; }
@@ -39,20 +35,17 @@ class ExpansionGuard {
   void StopWaiting();
 
  private:
-  struct Expansion {
-    int64_t values = 0, tombstones = 0;
-  };
-  Expansion Of(const mvcc::PutRequest& put) const;
-  Expansion Of(const mvcc::DeleteRangeRequest& range) const;
-  Expansion Of(const mvcc::TxnRequest& txn) const;
-  Expansion Of(LeaseId lease) const;
-  bool Fits(Expansion expansion);
+  // These functions return the expansion of a request in bytes.
+  int64_t Of(const mvcc::PutRequest& put) const;
+  int64_t Of(const mvcc::DeleteRangeRequest& range) const;
+  int64_t Of(const mvcc::TxnRequest& txn) const;
+  int64_t Of(LeaseId lease) const;
+  bool Fits(int64_t bytes);
 
   const Context& c_;
   DiskState& disk_ = c_.shared.disk;
   const StoreRegistry& stores_;
   const mvcc::Store& store_;
-  const lease::Lessor& lessor_;
   int64_t unchecked_bytes_ = 0;  // The expansion since the free space was last read.
   MonoTime retry_at_ = kNever;
   LogLimit warnings_{std::chrono::seconds(30)};

@@ -86,8 +86,8 @@ void StateHash::RecordSample() {
   }
 }
 
-void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from) {
-  uint64_t digest = Mix(id.index.value(), id.term.value());
+void StateHash::AddStep(raft::EntryId id, const backend::WriteBatch& batch, size_t from) {
+  uint64_t digest = steps_digest_.value_or(Mix(id.index.value(), id.term.value()));
   for (size_t i = from; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
     const char space = change.key.front();
@@ -103,7 +103,12 @@ void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t f
       digest = Mix(digest, change.value);
     }
   }
-  sum_ += Finish(digest);
+  steps_digest_ = digest;
+}
+
+void StateHash::Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from) {
+  AddStep(id, batch, from);
+  sum_ += Finish(*std::exchange(steps_digest_, std::nullopt));
   last_ = id.index;
   RecordSample();
 }

@@ -62,6 +62,8 @@ class StateHash {
   // Adds one applied Raft entry to the hash. `id` is the entry's index and term. The entry's writes
   // are the changes in `batch` from position `from` to the end.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
+  // Like Add(), for the writes of one step of a large entry. Add() must follow with the last writes.
+  void AddStep(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
   // Discards the checksums of all past Raft indexes, except that of the last applied entry. The
   // applier calls this method when a CORRUPT alarm is disarmed, so that the old mismatch between
   // members is not detected again. All members must call it at the same entry.
@@ -86,6 +88,7 @@ class StateHash {
   // with other members. It goes into each ring buffer sums_[L] for which `last_` is a multiple of
   // 64^L.
   void RecordSample();
+  std::optional<uint64_t> steps_digest_;  // Set between AddStep() and Add().
   // Ring buffers of the checksums at past Raft indexes. Buffer L covers the indexes that are
   // multiples of 64^L, so that even members far apart in the log have indexes in common. The
   // checksum at index n * 64^L is in sums_[L][n % kSlots]. The value 0 marks an empty slot.

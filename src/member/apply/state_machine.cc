@@ -170,12 +170,6 @@ class Execution : private mvcc::LeaseLookup {
     return s_.authorizer.Check({entry_.header.username, entry_.header.auth_revision}, operations);
   }
 
-  void ReattachLeasedKeys() {
-    for (const mvcc::LeaseChange& change : lease_changes_) {
-      s_.lessor.Reattach(change.key, change.from, change.to);
-    }
-  }
-
   template <class Result, class Request, class Method>
   Reply WriteKeys(bool (*decode)(std::string_view, Request*), Method write) {
     Request request;
@@ -192,9 +186,7 @@ class Execution : private mvcc::LeaseLookup {
     if (s_.expansion != nullptr && !s_.expansion->Admit(request)) {
       return {};
     }
-    Reply reply = ReplyOf<Result>((s_.store.*write)(request, context_));
-    ReattachLeasedKeys();
-    return reply;
+    return ReplyOf<Result>((s_.store.*write)(request, context_));
   }
 
   // Applies a compaction. There is no permission check here, because members also propose
@@ -232,12 +224,11 @@ class Execution : private mvcc::LeaseLookup {
     if (s_.expansion != nullptr && !s_.expansion->Admit(revoke.lease)) {
       return {};
     }
-    const ErrorOr<std::vector<std::string>> keys = s_.lessor.Revoke(revoke.lease, batch_);
-    if (keys.ok()) {
-      s_.store.DeleteKeys(*keys, context_);
-      ReattachLeasedKeys();
+    const Error error = s_.lessor.Revoke(revoke.lease, batch_);
+    if (error == Error::kOk) {
+      s_.store.DeleteLeasedKeys(revoke.lease, context_);
     }
-    return {.error = keys.error()};
+    return {.error = error};
   }
 
   Reply CheckpointLeases(const etcdserverpb::LeaseCheckpointRequest& request) {
@@ -362,8 +353,7 @@ class Execution : private mvcc::LeaseLookup {
   const MonoTime now_;
   backend::WriteBatch& batch_;
   ApplyEffects& effects_;
-  std::vector<mvcc::LeaseChange> lease_changes_;
-  mvcc::WriteContext context_{batch_, *this, lease_changes_};
+  mvcc::WriteContext context_{batch_, *this, s_.on_step};
 };
 
 // Returns kCorrupt or kNoSpace if an active alarm forbids the write in `entry`, and otherwise kOk.

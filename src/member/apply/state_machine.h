@@ -9,6 +9,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 
 #include "base/env/clock.h"
@@ -64,6 +65,7 @@ struct StateMachine {
   int64_t quota_bytes;
   // If set, a request that it does not admit has no effect, and must be applied again.
   ExpansionGuard* expansion = nullptr;
+  std::function<void(const backend::WriteBatch&)> on_step = nullptr;  // See mvcc::WriteContext.
 };
 
 // Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe. The

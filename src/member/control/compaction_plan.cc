@@ -37,7 +37,10 @@ std::string ObjectionTo(const CompactionReadings& r) {
           std::min(PercentOf(its.quota_bytes, kSimilarLimitPercent),
                    PercentOf(std::min(its.disk_limit, r.quorum_disk_limit), kSimilarDiskPercent));
       ++voters;
-      as_small += limit <= r.fill.limit ? 1 : 0;
+      const bool as_little_memory =
+          r.fill.limiter == Limiter::kMemory &&
+          PercentOf(its.index_budget, kSimilarLimitPercent) <= r.fill.index_budget;
+      as_small += limit <= r.fill.limit || as_little_memory ? 1 : 0;
     }
   }
   if (voters == 0) {
@@ -45,7 +48,7 @@ std::string ObjectionTo(const CompactionReadings& r) {
   }
   return as_small > voters / 2
              ? ""
-             : "member " + r.own_name + " has a smaller quota or disk than the majority";
+             : "member " + r.own_name + " has a smaller quota, disk or memory than the majority";
 }
 
 }  // namespace

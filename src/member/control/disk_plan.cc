@@ -20,8 +20,6 @@ constexpr int64_t kWorkingUnits = 16;
 
 // A version's logical size exceeds its size in the value log by at least this much.
 constexpr int64_t kLogicalOverheadBytes = 25;
-// A delete writes its key to the value log and to RocksDB, and a compaction lists it once more.
-constexpr int64_t kTombstoneCopies = 3;
 // Garbage collection copies one segment at a time. See the limits in store/backend/value_log.h.
 constexpr int64_t kValueLogSegments = 16, kValueLogSegmentBytesMax = 1 << 30;
 // The reserve for vital writes needs at most this part of the space for values.
@@ -52,9 +50,11 @@ Needs NeedsOf(DiskHistory& history, const DiskReadings& r) {
   const double live_share = static_cast<double>(live + 1) / static_cast<double>(r.record_bytes + 1);
   needs.values = std::min(r.version_bytes,
                           static_cast<int64_t>(static_cast<double>(r.files.values) * live_share));
+  // A compaction lists each key once more.
+  needs.tombstones =
+      TombstoneBytes(r.keys, r.key_bytes) + KeyCopyBytes(r.index_keys, r.index_key_bytes);
   // RocksDB and the index checkpoint hold each key once, so they need at most the logical size.
   const int64_t tables = std::min(r.live_table_bytes, r.store_bytes);
-  needs.tombstones = kTombstoneCopies * tables;
   needs.rest = tables + std::min(r.files.other, r.store_bytes);
   const int64_t excess = r.live_table_bytes + r.files.other - needs.rest;
   if (!r.collecting && std::exchange(history.awaits_collection, false)) {
@@ -104,7 +104,6 @@ int64_t SetBudgets(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
   // Puts must stop first, and small entries last, or a full store could not be emptied.
   MS_CHECK(plan.put_budget < plan.entry_budget + r.apply_wanted && plan.entry_budget < plan.budget);
   plan.measure_at = r.applied + std::max(kWalUnitsMin * r.unit, spare / kSpareToMeasurementRatio);
-  plan.tombstone_bytes = needs.tombstones;
   plan.critical = room < kKeptFromPutsUnits * r.unit;
   return spare;
 }
@@ -214,7 +213,8 @@ DiskVerdict JudgeDisks(const Readings& r) {
       .full = r.rejecting_for >= wait_max || r.apply_waits_for_space,
       .commit_stalled = r.commit_still >= r.election_timeout / 2 && r.unapplied_cost > r.disk_unit,
       .quorum_put_cost_max = QuorumAmount(r, &SpaceLimits::put_cost_max),
-      .quorum_disk_limit = QuorumAmount(r, &SpaceLimits::disk_limit)};
+      .quorum_disk_limit = QuorumAmount(r, &SpaceLimits::disk_limit),
+      .quorum_index_budget = QuorumAmount(r, &SpaceLimits::index_budget)};
   for (const PeerReading& peer : r.peers) {
     if (r.disk_short && peer.recently_active && peer.match_still < wait_max) {
       verdict.followers_index = std::min(verdict.followers_index, peer.match);

@@ -30,6 +30,16 @@ constexpr int64_t DiskCostOf(uint64_t bytes) {
   return 3 * static_cast<int64_t>(bytes);
 }
 
+// Returns the most disk space for one copy of `keys` keys with a total length of `key_bytes`. It assumes
+// that the keys do not compress, because the client chooses them and the order in which they are deleted.
+constexpr int64_t KeyCopyBytes(int64_t keys, int64_t key_bytes) {
+  return 32 * keys + key_bytes;
+}
+// Returns the most disk space for deleting those keys. The value log and RocksDB each get a copy.
+constexpr int64_t TombstoneBytes(int64_t keys, int64_t key_bytes) {
+  return 2 * KeyCopyBytes(keys, key_bytes);
+}
+
 // The disk space of a member's files, in bytes.
 struct DiskFiles {
   int64_t store() const { return values + tables + temporary + other; }
@@ -57,9 +67,11 @@ struct DiskReadings {
 
   // ---- The store
   int64_t unflushed = 0;
-  int64_t record_bytes = 0;      // The value log with its garbage, before compression.
-  int64_t live_table_bytes = 0;  // RocksDB's current tables.
-  int64_t keys = 0;
+  int64_t record_bytes = 0;         // The value log with its garbage, before compression.
+  int64_t live_table_bytes = 0;     // RocksDB's current tables.
+  int64_t keys = 0, key_bytes = 0;  // The number and the total length of the keys that exist.
+  int64_t index_keys = 0,
+          index_key_bytes = 0;   // The same, with deleted keys until their compaction.
   int64_t version_bytes = 0;     // The logical size of all their versions (see mvcc::Usage).
   int64_t store_bytes = 0;       // The same, with leases, users and roles.
   int64_t compactions = 0;       // The number of compactions since startup.
@@ -82,8 +94,7 @@ struct DiskPlan {
   int64_t disk_limit = kNoLimit;
   int64_t current_disk_limit = kUnlimitedDisk;  // The same, but it follows a loss of space at once.
   int64_t put_cost_max = kUnlimitedDisk;        // The highest cost of a put that fits at that time.
-  int64_t tombstone_bytes = 0;  // The space that is kept free for deleting all keys.
-  bool exhausted = false;       // True if the store has no space to grow.
+  bool exhausted = false;                       // True if the store has no space to grow.
   bool limit_may_rise = false;  // True if the requested garbage collection may raise the limit.
 
   // ---- The WAL
@@ -131,9 +142,10 @@ struct DiskVerdict {
   // On a leader that is short of space, the log index of the slowest follower that makes progress.
   // Without the WAL, that follower would need a snapshot, for which it may have no space.
   Index followers_index{UINT64_MAX};
-  // The highest `put_cost_max` and `disk_limit` that enough other voters have recently reported to
-  // form a quorum with this member. One small disk therefore limits nobody else.
-  int64_t quorum_put_cost_max = kNoLimit, quorum_disk_limit = kNoLimit;
+  // The highest `put_cost_max`, `disk_limit` and `index_budget` that enough other voters have recently
+  // reported to form a quorum with this member. One small member therefore limits nobody else.
+  int64_t quorum_put_cost_max = kNoLimit, quorum_disk_limit = kNoLimit,
+          quorum_index_budget = kNoLimit;
 };
 
 // Returns the verdict for one tick.

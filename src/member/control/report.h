@@ -37,6 +37,7 @@ struct SpaceLimits {
   // Why the member forbids emergency compactions, or empty if it allows them. The text continues a
   // sentence that begins with the member's name.
   std::string objection{};
+  int64_t index_budget = kNoLimit;  // See Budgets::index_bytes.
 };
 
 struct Report {

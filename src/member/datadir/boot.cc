@@ -120,8 +120,7 @@ Status LoadNonKeyState(const BootContext& boot, ClusterId cluster, BootResult& o
   MS_ASSIGN_OR_RETURN(auth::View users, LoadUsers(*out.backend));
   out.users = std::make_unique<auth::Store>(std::move(users));
   MS_ASSIGN_OR_RETURN(out.cluster, LoadCluster(*out.backend, cluster, boot.options));
-  MS_ASSIGN_OR_RETURN(out.lessor,
-                      LoadLessor(*out.backend, *out.store, boot.options, boot.env.metrics));
+  MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, boot.options, boot.env.metrics));
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> alarms, LoadAlarmKeys(*out.backend));
   out.alarms = std::make_unique<Alarms>(boot.env.metrics);
   for (const std::string& key : alarms) {
@@ -580,7 +579,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   MS_RETURN_IF_ERROR(out.backend->Write({}, {out.applied.index, out.applied.term}));
   MS_ASSIGN_OR_RETURN(out.store, mvcc::Store::Open(*out.backend, {}));
   out.users = std::make_unique<auth::Store>();
-  MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, *out.store, options, env.metrics));
+  MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
   MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/true, out));
   AdoptLog(std::move(log), out);

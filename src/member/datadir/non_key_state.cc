@@ -27,6 +27,7 @@ mvcc::Store::Options StoreOptionsOf(const Options& options,
                                     const std::string& checkpoint) {
   return {.record_cache_bytes = options.budgets.value_cache_bytes,
           .compaction_batch = static_cast<size_t>(options.compaction_batch_limit),
+          .step_bytes = options.budgets.apply_step_bytes,
           .batch_event_bytes_max = options.budgets.batch_event_bytes,
           .sort_bytes_max = options.budgets.sort_bytes,
           .held_view_bytes_max = options.held_view_bytes_max,
@@ -51,7 +52,6 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
 }
 
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
-                                                    const mvcc::Store& store,
                                                     const Options& options,
                                                     MetricRegistry& metrics) {
   lease::LessorOptions lessor;
@@ -64,7 +64,6 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
       backend, nullptr, kLeaseBucket,
       [&](std::string_view key, std::string_view value) { return out->LoadEntry(key, value); }));
-  store.ForEachLeasedKey([&](std::string_view key, LeaseId id) { out->LoadAttachment(key, id); });
   return out;
 }
 

@@ -40,9 +40,8 @@ StatusOr<std::unique_ptr<membership::Cluster>> LoadCluster(const backend::Backen
                                                            ClusterId cluster,
                                                            const Options& options,
                                                            const backend::Snapshot* at = nullptr);
-// Loads the leases from `backend`, and finds the keys in `store` that are attached to each lease.
+// Loads the leases from `backend`.
 StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& backend,
-                                                    const mvcc::Store& store,
                                                     const Options& options,
                                                     MetricRegistry& metrics);
 // Validates and returns the keys of the bucket "alarm", for Alarms::Load().

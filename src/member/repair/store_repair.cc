@@ -24,6 +24,9 @@ constexpr nanoseconds kRequestRetryInterval = seconds(2);
 constexpr nanoseconds kCopyAgain = seconds(10);
 constexpr nanoseconds kPauseMin = minutes(1);
 constexpr nanoseconds kPauseMax = hours(1);
+// A snapshot must leave this many disk units free anyway. Giving up a smaller store gains little. So does
+// giving up any store on a disk with less free space, because a snapshot of its size would not fit.
+constexpr int64_t kBlockingStoreUnitsMin = 32;
 
 StoreFault DamageFrom(const Status& error) {
   return {StoreFault::Kind::kDamaged, std::string(Message(error))};
@@ -88,9 +91,25 @@ void StoreRepair::Tick(MonoTime now) {
   if (const Status status = stores_.backend()->failure(); absl::IsDataLoss(status)) {
     return Fence(DamageFrom(status));
   }
+  if (BlocksSnapshot()) {
+    return Fence(
+        {.detail = "the store is outdated, and the leader's snapshot does not fit beside it"});
+  }
   if (!WatchReadErrors(now) && !comparison_.running()) {
     comparison_ = Compare();
   }
+}
+
+// Returns true if the store must make room for a snapshot. No committed data depends on such a store,
+// because a quorum of other members has committed entries that this member lacks. etcd cannot send a
+// store on request, so the operator decides in a mixed cluster.
+bool StoreRepair::BlocksSnapshot() const {
+  const DiskState& disk = c_.shared.disk;
+  const int64_t bytes_min = kBlockingStoreUnitsMin * c_.options.disk_unit();
+  const int64_t free = disk.plan.Get().budget - disk.applied.load() - disk.expanded.load();
+  return c_.shared.commit_index.load() < disk.oversized_snapshot.load() &&
+         c_.shared.leadership.has_leader() && c_.EtcdMembers().empty() && free > bytes_min &&
+         std::cmp_greater(stores_.backend()->FilesBytes(), bytes_min);
 }
 
 bool StoreRepair::WatchReadErrors(MonoTime now) {

@@ -10,6 +10,8 @@
 // voter's store is readable. A leader must transfer leadership first, so at least one member always
 // keeps its store.
 //
+// Lack of space: a follower also gives up its store if the leader's snapshot does not fit beside it.
+//
 // Fencing: a member with a faulty store serves neither reads nor writes, and gives up leadership.
 // Its Raft log is intact, so it continues to accept entries and to vote.
 //
@@ -99,6 +101,7 @@ class StoreRepair {
   void NoticeReplacement();
   // Tracks read errors of the store and reacts if they persist. Returns true while reads fail.
   bool WatchReadErrors(MonoTime now);
+  bool BlocksSnapshot() const;
   Round GiveUpUnreadableStore(Status error);
   Round Compare();
   void Judge(const MemberResponses& responses);

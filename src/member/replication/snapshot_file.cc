@@ -41,8 +41,7 @@ Status LoadImported(const PrepareParams& params,
       StoreOptionsOf(params.options, params.files, out->dir + kIndexCheckpointFile);
   MS_ASSIGN_OR_RETURN(out->store, mvcc::Store::Open(*out->backend, options));
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
-  MS_ASSIGN_OR_RETURN(out->lessor,
-                      LoadLessor(*out->backend, *out->store, params.options, params.metrics));
+  MS_ASSIGN_OR_RETURN(out->lessor, LoadLessor(*out->backend, params.options, params.metrics));
   MS_ASSIGN_OR_RETURN(out->alarm_keys, LoadAlarmKeys(*out->backend));
   // Make the directory entry of the new store durable.
   return params.files.SyncDir(params.member_dir);

@@ -124,14 +124,14 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Unsigned("snapshot-term", sent.meta.term.value());
     store_.reset();  // The partial store of a superseded snapshot must not count as the new one.
     received_bytes_ = faulty_bytes_ = 0;
-    MS_RETURN_IF_ERROR(EnsureFreeSpace(0));
+    MS_RETURN_IF_ERROR(EnsureFreeSpace(arrival, 0));
     MS_RETURN_IF_ERROR(store_.emplace(prepare_, sent).Begin(arrival.form));
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
     const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
     const uint64_t step = std::min(kSpaceCheckBytes, static_cast<uint64_t>(c_.options.disk_unit()));
     if (before / step != received_bytes_ / step) {
-      MS_RETURN_IF_ERROR(EnsureFreeSpace(chunks[i].size()));
+      MS_RETURN_IF_ERROR(EnsureFreeSpace(arrival, chunks[i].size()));
     }
     MS_RETURN_IF_ERROR(store_->Feed(chunks[i].view()));
     fed_bytes_ += chunks[i].size();
@@ -150,7 +150,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 //   - Both stores together take at most 1.5 times the old store's original size. However, the old
 //     store is not cut below kFaultyBytesKept just to meet this second condition.
 // All of these sizes are sizes on disk, after compression.
-Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
+Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes) {
   const std::string& member_dir = prepare_.member_dir;
   const std::string in_use = c_.shared.repair.apply_stopped() ? "" : stores_.dir();
   const uint64_t new_store_bytes = store_ ? store_->DiskBytes() : 0;
@@ -173,6 +173,10 @@ Status SnapshotReceiver::EnsureFreeSpace(uint64_t bytes) {
   if (!space.ok()) {
     c_.shared.disk.Want(static_cast<int64_t>(bytes + reserve));
     c_.shared.disk.needs_ballast.store(true);
+    const uint64_t index = arrival.message.snapshot->meta.index.value();
+    if (std::exchange(last_without_space_, index) > c_.shared.applied_index.load()) {
+      c_.shared.disk.oversized_snapshot.store(index);
+    }
   }
   return space;
 }
@@ -188,7 +192,7 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
     // temporary file, and importing that file takes up to as much space again. A snapshot in
     // Mainstay's own format (kEntryStream) was imported as it arrived, and needs no more space.
     const Status space = EnsureFreeSpace(
-        arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : received_bytes_);
+        arrival, arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : received_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }
   store_.reset();

@@ -61,7 +61,7 @@ class SnapshotReceiver {
   bool Wanted(const Arrival& arrival) const;
   // ---- Jobs that run on the pool
   Status Write(const Arrival& arrival, const std::vector<Buffer>& chunks);
-  Status EnsureFreeSpace(uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  Status EnsureFreeSpace(const Arrival& arrival, uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   StatusOr<std::unique_ptr<PreparedStore>> FinishStore(const Arrival& arrival);
   void Install(const Arrival& arrival, Done done);
   void Discard(uint64_t number);
@@ -95,6 +95,8 @@ class SnapshotReceiver {
   // began to arrive, or 0 if there is no such store. EnsureFreeSpace() uses it to decide how far to
   // truncate that store.
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
+  uint64_t last_without_space_ ABSL_GUARDED_BY(mu_) =
+      0;  // The last snapshot index that did not fit.
   // The sequence number (Arrival::number) of the snapshot that `store_` is built from. Data with a
   // different number belongs to a new snapshot, which needs a new store.
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;

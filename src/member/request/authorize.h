@@ -3,7 +3,7 @@
 // their Raft entry is applied.
 //
 // Threads     All methods are thread-safe.
-// Ownership   Authorizer borrows the auth store and the lessor.
+// Ownership   Authorizer borrows the auth store and the MVCC store.
 // Sources     etcd, server/etcdserver/apply/auth.go.
 #pragma once
 
@@ -17,8 +17,8 @@
 #include "store/auth/store.h"
 #include "store/mvcc/request.h"
 
-namespace mainstay::lease {
-class Lessor;
+namespace mainstay::mvcc {
+class Store;
 }
 
 namespace mainstay::member {
@@ -51,8 +51,7 @@ struct Identity {
 // Decides whether a user may perform a list of operations.
 class Authorizer {
  public:
-  Authorizer(const auth::Store& users, const lease::Lessor& lessor)
-      : users_(users), lessor_(lessor) {}
+  Authorizer(const auth::Store& users, const mvcc::Store& store) : users_(users), store_(store) {}
 
   // Returns true if authentication is enabled. If it is disabled, Check() allows everything, so
   // callers may skip both Flatten() and Check().
@@ -64,10 +63,11 @@ class Authorizer {
   Error Check(const Identity& who, std::span<const Operation> operations) const;
 
  private:
+  Error CheckLease(const auth::View& view, const Identity& who, auth::Use use, LeaseId lease) const;
   Error CheckOne(const auth::View& view, const Identity& who, const Operation& operation) const;
 
   const auth::Store& users_;
-  const lease::Lessor& lessor_;
+  const mvcc::Store& store_;
 };
 
 // Appends the operations of `request` to `out`. For a transaction this includes the compares and

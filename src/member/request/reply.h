@@ -35,7 +35,6 @@ struct LeaseRenewResult {
 struct LeaseTimeToLiveResult {
   int64_t ttl_s = -1;  // Remaining TTL in whole seconds, or -1 if the lease does not exist.
   int64_t granted_ttl_s = 0;
-  std::vector<std::string> keys;  // The attached keys, if the client requested them.
 };
 // Mirrors etcdserverpb.AlarmType. Other values can occur, because etcd lets clients raise an alarm
 // with any number.
@@ -116,6 +115,8 @@ struct Reply {
   uint64_t raft_term = 0;  // Term of the last applied entry at the time of the reply.
   ReplyBody body = {};
   WriteTimes times = {};
+  // While this object exists, a large result of a write counts against Budgets::reply_bytes.
+  std::shared_ptr<const void> charge = {};
 };
 
 }  // namespace mainstay::member

@@ -31,6 +31,8 @@ struct SpaceClaim {
   std::optional<VitalKind> vital = {};
   // An estimate of the tombstones that the deletes add. It is known only while disk space is short.
   int64_t tombstone_bytes = 0;
+  // The memory that the puts add to the key index, and the part of it that no compaction will free.
+  int64_t memory = 0, memory_growth = 0;
   bool goes_first = false;  // True if the write may overtake others under overload.
 };
 

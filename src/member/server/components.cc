@@ -88,7 +88,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
               .member_dir = boot.dir.member},
       health_monitor(context, boot.dir.wal),
       logins(options, *boot.users, env.clock, env.random),
-      authorizer(*boot.users, *boot.lessor),
+      authorizer(*boot.users, *boot.store),
       routes([this] { return CheckStoreForPeers(); }),
       lineage_guard(context, boot.lineage, boot.initial.hard_state.commit),
       store_history([this] { return boot.store->View(); }),

@@ -119,8 +119,12 @@ Status DiskMonitor::ReadDisks() {
   }
   r.record_bytes = static_cast<int64_t>(backend->ValueLogBytes());
   r.live_table_bytes = static_cast<int64_t>(backend->LiveTableBytes());
-  const mvcc::Usage usage = store_.View().UsageOfPrefix("");
+  const mvcc::ReadView view = store_.View();
+  const mvcc::Usage usage = view.UsageOfPrefix("");
   r.keys = usage.keys;
+  r.key_bytes = usage.key_bytes;
+  r.index_keys = view.index_size().keys;
+  r.index_key_bytes = view.index_size().key_bytes;
   r.version_bytes = usage.bytes();
   r.store_bytes = space_.fill().bytes;
   r.compactions = c_.shared.compactions.load();
@@ -148,6 +152,8 @@ Status DiskMonitor::Measure(MonoTime now) {
   }
   Status listed;
   if (!MayKeepReadings(now)) {
+    c_.files.HoldInodes(c_.member_dir);
+    c_.files.HoldInodes(wal_dir_);
     listed = ReadDisks();
     readings_expire_ = now + kIdleReadingAgeMax;
   }

@@ -14,16 +14,19 @@ constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // If startup replays more than this many entries, the store is flushed right after the replay.
 // Otherwise a member in a crash loop would replay a longer WAL at every start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
-// For a store of at least kLargeStoreBytesMin bytes, the member keeps at least (store size /
-// kLogPartOfStore) bytes of WAL for slow followers. With a large store, restarts and snapshot
-// transfers are slow, so a follower can fall far behind. A small store needs no minimum, because
-// its snapshot can be sent in seconds.
+// A large store keeps this fraction of its size in the WAL, whatever --max-wals says. Its restarts and
+// snapshot transfers are slow, so a follower can fall far behind.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
 constexpr uint64_t kSamplesPerSegment = 8, kSamplesPerSegmentInShortage = 64;
 // Upper limit on the value of --max-wals in CatchUpBytesMax(). Also used if the flag is 0
 // (unlimited).
 constexpr uint64_t kSegmentsMax = 1024;
+
+uint64_t LargeStoreWalBytes(int64_t store_bytes) {
+  return store_bytes < kLargeStoreBytesMin ? 0
+                                           : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
+}
 
 }  // namespace
 
@@ -86,12 +89,14 @@ Index FlushScheduler::IndexBefore(uint64_t bytes) const {
   return std::prev(too_new)->index;
 }
 
-// Returns the minimum number of WAL bytes to retain for slow followers, regardless of
-// --snapshot-catchup-entries.
+// Returns the minimum number of WAL bytes to retain for slow followers, as far as CatchUpBytesMax()
+// allows. Entries are the cheaper way to catch up until they are as large as the store. A lowered
+// --snapshot-catchup-entries asks for earlier snapshots.
 uint64_t FlushScheduler::CatchUpBytesMin() const {
   const int64_t store_bytes = c_.shared.store_used_bytes.load();
-  return store_bytes < kLargeStoreBytesMin ? 0
-                                           : static_cast<uint64_t>(store_bytes) / kLogPartOfStore;
+  return c_.options.snapshot_catchup_entries < kDefaultCatchUpEntries
+             ? LargeStoreWalBytes(store_bytes)
+             : static_cast<uint64_t>(store_bytes);
 }
 
 // Returns the maximum number of WAL bytes to retain for slow followers. This is normally half of
@@ -99,7 +104,8 @@ uint64_t FlushScheduler::CatchUpBytesMin() const {
 uint64_t FlushScheduler::CatchUpBytesMax() const {
   const uint64_t segments =
       c_.options.max_wals == 0 ? kSegmentsMax : std::min(c_.options.max_wals, kSegmentsMax);
-  return std::min(std::max(CatchUpBytesMin(), segments * c_.options.wal_segment_bytes / 2),
+  return std::min(std::max(LargeStoreWalBytes(c_.shared.store_used_bytes.load()),
+                           segments * c_.options.wal_segment_bytes / 2),
                   static_cast<uint64_t>(c_.shared.disk.plan.Get().catch_up_bytes_max));
 }
 

@@ -33,10 +33,9 @@ LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
 
 // Builds the HTTP request with which a follower forwards a time-to-live query to the leader. An
 // etcd follower sends the same request.
-LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool keys) {
+LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id) {
   leasepb::LeaseInternalRequest request;
   request.mutable_leasetimetoliverequest()->set_id(id.value());
-  request.mutable_leasetimetoliverequest()->set_keys(keys);
   const auto read = [&shared,
                      id](const transport::CallResponse& from_leader) -> std::optional<Reply> {
     if (from_leader.status == kHttpNotFound) {
@@ -48,8 +47,7 @@ LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id, bool 
       return std::nullopt;
     }
     const etcdserverpb::LeaseTimeToLiveResponse& r = outer.leasetimetoliveresponse();
-    return CurrentReply(
-        shared, LeaseTimeToLiveResult{r.ttl(), r.grantedttl(), {r.keys().begin(), r.keys().end()}});
+    return CurrentReply(shared, LeaseTimeToLiveResult{r.ttl(), r.grantedttl()});
   };
   return {CallOf(transport::kLeaseTimeToLiveRoute, request.SerializeAsString()), read};
 }
@@ -157,13 +155,13 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   }
 }
 
-Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder responder) {
+Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
   Step step;
   while (!c_.shared.leadership.leads()) {
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
-    leader_calls_.SendCall(TimeToLiveCall(c_.shared, id, keys), step.responder());
+    leader_calls_.SendCall(TimeToLiveCall(c_.shared, id), step.responder());
     Reply from_leader = co_await step;
     if (from_leader.error != Error::kLeaderChanged) {
       co_return responder.Send(std::move(from_leader));
@@ -179,16 +177,14 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, bool keys, From from, Responder res
   Reply reply = CurrentReply(c_.shared, LeaseTimeToLiveResult{});
   MS_FAILPOINT(beforeLookupWhenLeaseTimeToLive);
   bool primary = false;
-  std::optional<lease::TimeToLive> found =
-      lessor_.GetTimeToLive(id, keys, c_.clock.Now(), &primary);
+  std::optional<lease::TimeToLive> found = lessor_.GetTimeToLive(id, c_.clock.Now(), &primary);
   // Fail if this member lost leadership in the meantime, because only the leader knows the
   // remaining TTL. The client has to retry, as with etcd.
   if (!c_.shared.leadership.leads() || (found && !primary)) {
     co_return responder.Send(Error::kLeaderChanged);
   }
   if (found) {
-    reply.body = LeaseTimeToLiveResult{found->remaining_ttl_seconds, found->granted_ttl_seconds,
-                                       std::move(found->keys)};
+    reply.body = LeaseTimeToLiveResult{found->remaining_ttl_seconds, found->granted_ttl_seconds};
   }
   responder.Send(std::move(reply));
 }

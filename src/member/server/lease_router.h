@@ -32,8 +32,8 @@ class LeaseRouter {
   // Renews the lease and responds with a LeaseRenewResult, whose TTL is 0 if the lease does not
   // exist.
   Sequence Renew(LeaseId id, From from, Responder responder);
-  // Responds with a LeaseTimeToLiveResult, which includes the attached keys if `keys` is true.
-  Sequence TimeToLive(LeaseId id, bool keys, From from, Responder responder);
+  // Responds with a LeaseTimeToLiveResult.
+  Sequence TimeToLive(LeaseId id, From from, Responder responder);
 
  private:
   bool ApplyLags() const;

@@ -91,14 +91,16 @@ CallResponse MembersResponse(const membership::View& view) {
   return {kHttpOk, transport::kJsonBody, out.Finish() + "\n"};
 }
 
-std::string TimeToLiveBytes(LeaseId id, const LeaseTimeToLiveResult& result) {
+std::string TimeToLiveBytes(LeaseId id,
+                            const LeaseTimeToLiveResult& result,
+                            const std::vector<std::string>& keys) {
   leasepb::LeaseInternalResponse outer;
   etcdserverpb::LeaseTimeToLiveResponse& response = *outer.mutable_leasetimetoliveresponse();
   response.mutable_header();  // Include an empty response header, as etcd does.
   response.set_id(id.value());
   response.set_ttl(result.ttl_s);
   response.set_grantedttl(result.granted_ttl_s);
-  response.mutable_keys()->Add(result.keys.begin(), result.keys.end());
+  response.mutable_keys()->Add(keys.begin(), keys.end());
   return outer.SerializeAsString();
 }
 
@@ -204,14 +206,18 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
-  const auto write = [id](const Reply& reply) -> CallResponse {
+  // Only etcd and Mainstay 0.3.0 ask for the keys.
+  const auto write = [&boot = member.boot, id, keys](const Reply& reply) -> CallResponse {
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-    return result.ttl_s < 0
+    const auto attached = boot.store->KeysOfLease(id, {}, keys ? SIZE_MAX : 0);
+    // A revocation removes the lease before its keys, so it cannot cut the list short unnoticed.
+    return result.ttl_s < 0 || !boot.lessor->Exists(id)
                ? TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound))
-               : CallResponse{kHttpOk, transport::kProtobufBody, TimeToLiveBytes(id, result)};
+               : CallResponse{kHttpOk, transport::kProtobufBody,
+                              TimeToLiveBytes(id, result, attached)};
   };
   MS_FAILPOINT(beforeLookupWhenForwardLeaseTimeToLive);
-  member.leases.TimeToLive(id, keys, LeaseRouter::From::kMember,
+  member.leases.TimeToLive(id, LeaseRouter::From::kMember,
                            RespondWith(std::move(call.respond), write, TimeToLiveError));
 }
 

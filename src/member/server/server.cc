@@ -150,6 +150,7 @@ HealthInfo Server::GetHealth() const {
   health.stopping = parts_->shared.stopping.load();
   health.disk_stalled = parts_->shared.health.Stalled(Stage::kWal);
   health.disk_full = parts_->shared.disk.verdict.Get().full;
+  health.snapshot_lacks_space = parts_->shared.SnapshotLacksSpace();
   health.store_faulty = !store_ok();
   health.log_incomplete = parts_->shared.repair.log() != LogPhase::kComplete;
   health.serving = parts_->health_monitor.serving();
@@ -295,8 +296,8 @@ void Server::LeaseRenew(LeaseId id, Responder responder) {
   parts_->leases.Renew(id, LeaseRouter::From::kClient, std::move(responder));
 }
 
-void Server::LeaseTimeToLive(LeaseId id, bool keys, Responder responder) {
-  parts_->leases.TimeToLive(id, keys, LeaseRouter::From::kClient, std::move(responder));
+void Server::LeaseTimeToLive(LeaseId id, Responder responder) {
+  parts_->leases.TimeToLive(id, LeaseRouter::From::kClient, std::move(responder));
 }
 
 std::vector<LeaseId> Server::Leases() const {
@@ -305,6 +306,10 @@ std::vector<LeaseId> Server::Leases() const {
 
 const lease::Lessor& Server::lessor() const {
   return *parts_->boot.lessor;
+}
+
+const mvcc::Store& Server::store() const {
+  return *parts_->boot.store;
 }
 
 watch::Hub& Server::hub() {

@@ -16,6 +16,12 @@ namespace {
 
 constexpr std::chrono::seconds kQuotaExportInterval{5};
 constexpr size_t kPrefixesInWarning = 3;
+// These texts are in the order of Limiter.
+constexpr const char* kLimiterNames[] = {"quota", "disk", "memory"};
+constexpr const char* kAlmostFullWarnings[] = {
+    "the store is almost full; compact it, delete keys or raise --quota-backend-bytes",
+    "the store is almost full; compact it, delete keys or enlarge the disk",
+    "the store is almost full; compact it, delete keys or give the members more memory"};
 
 }  // namespace
 
@@ -34,14 +40,22 @@ SpaceMonitor::SpaceMonitor(const Context& context,
           "Size of the old versions and deleted keys, which a compaction can free.")),
       used_ratio_(c_.metrics.AddGauge("mainstay_store_used_ratio",
                                       "Size of the store as a fraction of the quota, or of what "
-                                      "the disks can hold if that is less.")),
+                                      "the disks or the memory can hold if that is less.")),
       // This metric has no labels, because metrics need no login and prefixes are parts of keys.
       quota_used_ratio_(c_.metrics.AddGauge(
           "mainstay_prefix_quota_used_ratio",
           "Used fraction of the prefix quota that is closest to its limit, or 0 without quotas.")),
       unsupported_members_(c_.metrics.AddGauge("mainstay_space_rules_unsupported_members",
                                                "Members that run etcd. The reserve and "
-                                               "prefix quotas are off unless this is 0.")) {}
+                                               "prefix quotas are off unless this is 0.")) {
+  c_.metrics.AddGaugeFn("mainstay_index_memory_used_ratio",
+                        "Memory of the key index and the leases as a fraction of their budget. The "
+                        "store is full at 1.",
+                        [&space] {
+                          return static_cast<double>(space.sizes().memory) /
+                                 static_cast<double>(space.fill().index_budget);
+                        });
+}
 
 void SpaceMonitor::Tick(MonoTime now) {
   NoticeUnsupportedMembers();
@@ -98,10 +112,7 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                   HumanBytes(static_cast<uint64_t>(usage.live_bytes)),
                                   HumanBytes(static_cast<uint64_t>(usage.history_bytes))));
   }
-  MS_LOG(kWarn,
-         fill.limit == c_.options.quota_bytes()
-             ? "the store is almost full; compact it, delete keys or raise --quota-backend-bytes"
-             : "the store is almost full; compact it, delete keys or enlarge the disk")
+  MS_LOG(kWarn, kAlmostFullWarnings[static_cast<size_t>(fill.limiter)])
       .Num("store-used-bytes", total.bytes())
       .Num("quota-size-bytes", c_.options.quota_bytes())
       .Num("limit-bytes", fill.limit)
@@ -122,7 +133,7 @@ void SpaceMonitor::ReportIfFull() {
                : "the store is no longer full")
         .Num("store-used-bytes", fill.bytes)
         .Num("limit-bytes", fill.limit)
-        .Str("limited-by", fill.limit == c_.options.quota_bytes() ? "quota" : "disk");
+        .Str("limited-by", kLimiterNames[static_cast<size_t>(fill.limiter)]);
   }
 }
 

@@ -11,6 +11,8 @@ namespace {
 constexpr int64_t kLimitToReserveRatio = 16;
 constexpr int64_t kReserveBytesMax = 512 << 20;
 constexpr int64_t kLimitToSideBudgetRatio = 8;
+// The memory of one lease with its timers. All leases may take a quarter of the index budget.
+constexpr int64_t kLeaseMemoryBytes = 160, kIndexBudgetToLeasesRatio = 4;
 
 std::string_view ObjectionOf(const Options& options) {
   if (!options.emergency_compaction) {
@@ -35,22 +37,18 @@ SpaceLimits OwnSpaceLimits(const Options& options, const DiskState& disk) {
           .current_disk_limit = disk.verdict.Get().full ? 0 : plan.current_disk_limit,
           .put_cost_max = plan.put_cost_max,
           .retention = options.emergency_retention,
-          .objection = std::string(ObjectionOf(options))};
+          .objection = std::string(ObjectionOf(options)),
+          .index_budget = options.budgets.index_bytes};
 }
 
-Fill SpaceState::fill() const {
-  return {.bytes = shared_.store_used_bytes.load() + lease_bytes_.load() + auth_bytes_.load(),
-          .limit = std::min({quota_raises_alarm() ? kNoLimit : options_.quota_bytes(),
-                             shared_.disk.plan.Get().disk_limit,
-                             shared_.disk.verdict.Get().quorum_disk_limit})};
-}
-
-Fill SpaceState::fill_within_quota() const {
-  Fill out = fill();
-  if (options_.quota_bytes() >= 0) {
-    out.limit = std::min(out.limit, options_.quota_bytes());
-  }
-  return out;
+Fill SpaceState::FillWith(int64_t quota) const {
+  const StoreSizes now = sizes();
+  const DiskVerdict others = shared_.disk.verdict.Get();
+  return FillOf(
+      shared_.store_used_bytes.load() + kLeaseBytes * now.leases + now.auth_bytes, now,
+      {.quota_bytes = quota < 0 ? kNoLimit : quota,
+       .disk_limit = std::min(shared_.disk.plan.Get().disk_limit, others.quorum_disk_limit),
+       .index_budget = std::min(options_.budgets.index_bytes, others.quorum_index_budget)});
 }
 
 int64_t SpaceState::reserve_bytes() const {
@@ -62,9 +60,29 @@ int64_t SpaceState::side_budget_bytes() const {
   return std::max(fill().limit, options_.managed_quota_bytes_min) / kLimitToSideBudgetRatio;
 }
 
-void SpaceState::SetSideBytes(size_t leases, int64_t auth_bytes) {
-  lease_bytes_.store(kLeaseBytes * static_cast<int64_t>(leases));
-  auth_bytes_.store(auth_bytes);
+int64_t SpaceState::leases_max() const {
+  return std::min(side_budget_bytes() / kLeaseBytes,
+                  fill().index_budget / kIndexBudgetToLeasesRatio / kLeaseMemoryBytes);
+}
+
+void SpaceState::Measure(const mvcc::Store& store, size_t leases, int64_t auth_bytes) {
+  const mvcc::ReadView view = store.View();
+  const mvcc::IndexSize index = view.index_size();
+  StoreSizes next = sizes();
+  next.leases = static_cast<int64_t>(leases);
+  next.auth_bytes = auth_bytes;
+  next.memory = index.memory_bytes + kLeaseMemoryBytes * next.leases;
+  next.history_memory = index.history_memory_bytes;
+  if (!store.compacting() &&
+      std::exchange(leftover_revision_, view.compact_revision()) != view.compact_revision()) {
+    next.leftover_bytes = next.leftover_memory = 0;
+    sizes_.Set(next);
+    if (view.revision() == view.compact_revision() && fill().almost_full()) {
+      next.leftover_bytes = view.UsageOfPrefix("").history_bytes;
+      next.leftover_memory = next.history_memory;
+    }
+  }
+  sizes_.Set(next);
 }
 
 CompactionPolicy SpaceState::compaction_policy() const {

@@ -5,7 +5,7 @@
 //             WriteExaminer, SpaceGate and the API read them.
 // Invariants  I1 Nothing in this class affects how a Raft entry changes the store. Members may
 //                therefore disagree about it without diverging.
-// Threads     LoadQuotas() runs on the apply thread. The rest is thread-safe.
+// Threads     LoadQuotas() and Measure() run on the apply thread. The rest is thread-safe.
 #pragma once
 
 #include <atomic>
@@ -36,19 +36,21 @@ class SpaceState {
   // ---- Sizes. These methods take no lock.
   //
   // Returns true if the quota works as in etcd, through a stored NOSPACE alarm. fill() then
-  // considers only the disks.
+  // considers only the disks and the memory.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
-  Fill fill() const;
-  // Like fill(), but the limit is never above the quota.
-  Fill fill_within_quota() const;
+  Fill fill() const { return FillWith(quota_raises_alarm() ? -1 : options_.quota_bytes()); }
+  // Like fill(), but it always considers the quota.
+  Fill fill_within_quota() const { return FillWith(options_.quota_bytes()); }
   const DiskState& disk() const { return shared_.disk; }
   // Returns how much this member accepts in vital writes while the store is full.
   int64_t reserve_bytes() const;
-  // Returns how much the leases may take. Users and roles together have the same budget.
+  // Returns how much the users and roles may take together.
   int64_t side_budget_bytes() const;
-  int64_t lease_bytes() const { return lease_bytes_.load(); }
-  // Records the size of the state other than keys.
-  void SetSideBytes(size_t leases, int64_t auth_bytes);
+  // Returns how many leases there may be.
+  int64_t leases_max() const;
+  StoreSizes sizes() const { return sizes_.Get(); }
+  // Records the sizes of the published state of `store`, and of the state other than keys.
+  void Measure(const mvcc::Store& store, size_t leases, int64_t auth_bytes);
 
   // ---- Emergency compaction
   CompactionPolicy compaction_policy() const;
@@ -80,9 +82,13 @@ class SpaceState {
   void LoadQuotas(const std::string& stored);
 
  private:
+  // A negative `quota` means none.
+  Fill FillWith(int64_t quota) const;
+
   const Options& options_;
   const SharedState& shared_;
-  std::atomic<int64_t> lease_bytes_{0}, auth_bytes_{0};
+  Published<StoreSizes> sizes_;
+  int64_t leftover_revision_ = 0;  // The revision of the tombstones in StoreSizes::leftover_bytes.
   std::atomic<bool> supported_{true};
   std::atomic<bool> has_quotas_{false};
   std::string stored_table_;

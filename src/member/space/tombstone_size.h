@@ -1,31 +1,29 @@
-// Estimates of the disk space for deleting and compacting keys. `all_bytes` is that space for all
-// keys, from DiskPlan::tombstone_bytes. The functions are thread-safe and do not use the disk.
+// The most disk space that the deletes of a request need. The functions are thread-safe, take O(log n)
+// time for each range, and do not use the disk.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
-#include <string_view>
 
+#include "member/control/disk_plan.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::member {
 
-// Returns the space for `count` keys that are as long as `key`.
-inline int64_t TombstoneBytes(const mvcc::ReadView& view,
-                              int64_t count,
-                              std::string_view key,
-                              int64_t all_bytes) {
-  constexpr int64_t kOverheadBytes = 64;
-  return count * std::min(kOverheadBytes + 2 * std::ssize(key),
-                          all_bytes / (view.UsageOfPrefix("").keys + 1));
+inline int64_t TombstoneBytes(const mvcc::Usage& usage) {
+  return TombstoneBytes(usage.keys, usage.key_bytes);
 }
 
-// Returns the space for the keys in `range`.
-inline int64_t TombstoneBytes(const mvcc::ReadView& view,
-                              const mvcc::DeleteRangeRequest& range,
-                              int64_t all_bytes) {
-  return TombstoneBytes(view, view.UsageOf({range.key, range.range_end}).keys,
-                        view.FirstKeyFrom(range.key).value_or(""), all_bytes);
+// Returns the space for the deletes in all branches of `txn`. Their ranges can overlap.
+inline int64_t TombstoneBytes(const mvcc::Store& store, const mvcc::TxnRequest& txn) {
+  int64_t bytes = 0;
+  mvcc::ForEachOp<mvcc::DeleteRangeRequest>(txn, [&](const mvcc::DeleteRangeRequest& range) {
+    // The request's own size covers a single key.
+    bytes += range.range_end.empty()
+                 ? 0
+                 : TombstoneBytes(store.View().UsageOf({range.key, range.range_end}));
+  });
+  return bytes == 0 ? 0 : std::min(bytes, TombstoneBytes(store.View().UsageOfPrefix("")));
 }
 
 }  // namespace mainstay::member

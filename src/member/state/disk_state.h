@@ -45,6 +45,9 @@ struct DiskState {
   // Set when work that frees space, or that the cluster waits for, does not fit.
   std::atomic<bool> needs_ballast{false};
 
+  // The index of the last snapshot that did not fit, although the one before it had asked for space.
+  std::atomic<uint64_t> oversized_snapshot{0};
+
   // ---- Requests from DiskMonitor
   // Set to request a collection of all garbage. StoreJobs clears it afterward.
   std::atomic<bool> collecting{false};

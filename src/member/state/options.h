@@ -58,6 +58,8 @@ enum class TokenKind : uint8_t { kSimple, kJwt, kNone };
 
 enum class AutoCompactionMode : uint8_t { kOff, kPeriodic, kRevision };
 
+inline constexpr uint64_t kDefaultCatchUpEntries = 5000;
+
 // A member's settings. Most fields correspond to the flag of the same name.
 struct Options {
   std::string name = "default";
@@ -97,7 +99,7 @@ struct Options {
   int64_t quota_backend_bytes = 0;  // 0 means 2 GiB. A negative value disables the quota.
   uint64_t max_request_bytes = 1572864;
   uint64_t snapshot_count = 10000;
-  uint64_t snapshot_catchup_entries = 5000;
+  uint64_t snapshot_catchup_entries = kDefaultCatchUpEntries;
   uint64_t wal_segment_bytes = 64000000;
   // Number of WAL segments to keep even if the store no longer needs them. 0 keeps all.
   uint64_t max_wals = 5;

@@ -107,6 +107,8 @@ struct SharedState {
     const uint64_t from = leadership.sole_voter_from().value();
     return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
   }
+  // Returns true if this member is behind a snapshot for which its disk has no space.
+  bool SnapshotLacksSpace() const { return applied_index.load() < disk.oversized_snapshot.load(); }
 
   // ---- Written by the raft thread
   Leadership leadership;

@@ -238,7 +238,7 @@ class Takeover {
         mvcc::Store::Open(
             backend, {.index_checkpoint = {&files_, new_store_ + member::kIndexCheckpointFile}}));
     MS_RETURN_IF_ERROR(member::LoadUsers(backend).status());
-    MS_RETURN_IF_ERROR(member::LoadLessor(backend, *store, options_, unused).status());
+    MS_RETURN_IF_ERROR(member::LoadLessor(backend, options_, unused).status());
     MS_RETURN_IF_ERROR(member::LoadAlarmKeys(backend).status());
     // Save the key index that was just built, so that the member's startup does not have to scan
     // the store again.

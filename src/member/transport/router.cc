@@ -55,6 +55,7 @@ void WriteReport(const member::Report& report, PeerReport& out) {
   out.set_disk_limit(space.disk_limit);
   out.set_current_disk_limit(space.current_disk_limit);
   out.set_put_cost_max(space.put_cost_max);
+  out.set_index_budget(space.index_budget);
   out.set_retention_ns(static_cast<uint64_t>(space.retention.count()));
   out.set_objection(space.objection);
 }
@@ -77,7 +78,8 @@ member::Report ReadReport(const PeerReport& in) {
                     .current_disk_limit = in.current_disk_limit(),
                     .put_cost_max = in.put_cost_max(),
                     .retention = span(in.retention_ns()),
-                    .objection = in.objection()}};
+                    .objection = in.objection(),
+                    .index_budget = in.index_budget() > 0 ? in.index_budget() : member::kNoLimit}};
 }
 
 // Returns true if Raft passes on messages of this type in the name of another member.

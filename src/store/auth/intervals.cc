@@ -46,21 +46,22 @@ void Intervals::Build() {
   intervals_ = std::move(joined);
 }
 
-bool Intervals::Cover(std::string_view key, std::string_view range_end) const {
+const Intervals::Interval* Intervals::LastFrom(std::string_view key) const {
   const auto after = std::upper_bound(
       intervals_.begin(), intervals_.end(), key,
       [](std::string_view k, const Interval& interval) { return k < interval.begin; });
-  if (after == intervals_.begin()) {
-    return false;
-  }
-  const Interval& around = *std::prev(after);
-  if (!around.end.empty() && key >= around.end) {
+  return after != intervals_.begin() ? &*std::prev(after) : nullptr;
+}
+
+bool Intervals::Cover(std::string_view key, std::string_view range_end) const {
+  const Interval* const around = LastFrom(key);
+  if (around == nullptr || (!around->end.empty() && key >= around->end)) {
     return false;
   }
   if (range_end == kToTheEnd) {
-    return around.end.empty();
+    return around->end.empty();
   }
-  return range_end.empty() || !EndsBefore(around.end, range_end);
+  return range_end.empty() || !EndsBefore(around->end, range_end);
 }
 
 }  // namespace mainstay::auth

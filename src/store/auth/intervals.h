@@ -23,6 +23,9 @@ class Intervals {
   // Returns true if the added ranges together contain every key of [key, range_end).
   // REQUIRES: Build() was called.
   bool Cover(std::string_view key, std::string_view range_end) const;
+  // Returns the first key after `key` that the ranges do not contain, or an empty string if there is
+  // none. REQUIRES: Cover(key, "").
+  std::string_view EndOfRangeAround(std::string_view key) const { return LastFrom(key)->end; }
   bool empty() const { return intervals_.empty(); }
 
  private:
@@ -30,6 +33,9 @@ class Intervals {
     std::string begin;
     std::string end;  // Exclusive end. Empty means that there is no upper bound.
   };
+  // Returns the last range that begins at or before `key`, or null if there is none.
+  const Interval* LastFrom(std::string_view key) const;
+
   // The ranges. Build() sorts them and merges those that overlap or touch.
   std::vector<Interval> intervals_;
 };

@@ -101,8 +101,6 @@ class WriteBatch {
   // Adds a record to be appended to the value log. REQUIRES: the record's address is the end
   // address of the previous record.
   void AddRecord(NewRecord record);
-  // Removes and returns the value log records. They still count toward bytes().
-  std::vector<NewRecord> TakeRecords() { return std::exchange(records_, {}); }
   // Marks the batch as invalid, so that Backend::Write() rejects it with the error `why`. Call this
   // if a read failed while the batch was being built. Does nothing if `why` is OK.
   void Invalidate(const Status& why) { status_.Update(why); }
@@ -244,13 +242,6 @@ class Backend {
   // invalidated. Any other error comes from the disk. After a failure, the on-disk backend returns
   // the same error from every later Write().
   virtual Status Write(const WriteBatch& batch, AppliedPosition position) = 0;
-  // Moves the records of an unfinished `batch` to the value log, to free their memory.
-  // ReadRecords() can then read them. They are discarded if the process ends before the batch is
-  // written. If the disk fails, the next Write() returns the error. A backend may also leave the
-  // batch unchanged.
-  // REQUIRES: the caller adds at least one more record to the batch, and writes no other batch
-  // first.
-  virtual void SpillRecords(WriteBatch& /*batch*/) {}
   // Returns the position that was passed to the last Write(). Before the first Write(), returns the
   // position that was read from disk. A new store is at index 0 and term 0.
   virtual AppliedPosition applied() const = 0;

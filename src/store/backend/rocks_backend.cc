@@ -63,9 +63,6 @@ constexpr size_t kCheckedBytes = 256 << 10;
 // When this many bytes of value log records are buffered in memory, Write() wakes the background
 // "records" thread, which writes them to the files.
 constexpr uint64_t kPendingWakeBytes = 256 << 10;
-// The limit on value log records that are buffered in memory. At this size, Write() no longer
-// relies on the background thread, and blocks while it writes the buffer to the files.
-constexpr uint64_t kPendingBytesMax = 16 << 20;
 
 // A RocksDB snapshot together with the value log segments that its entries refer to.
 class RocksSnapshot : public Snapshot {
@@ -246,8 +243,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     // read-ahead. Most reads are sequential scans.
     o.advise_random_on_open = false;
     o.info_log = NewRocksDbLogger();
-    // Compress all levels alike, so that the size of the tables tells how much space the tombstones
-    // of their keys would take.
     o.compression = rocksdb::kLZ4Compression;
     o.table_factory.reset(rocksdb::NewBlockBasedTableFactory(TableOptions()));
     o.statistics = nullptr;
@@ -272,12 +267,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     }
     return write_failure_;
   }
-  void SpillRecords(WriteBatch& batch) override {
-    if (write_failure_.ok() && batch.status().ok()) {
-      value_log_->Append(batch.TakeRecords());
-      write_failure_ = value_log_->WriteOut();
-    }
-  }
   Status WriteOnce(const WriteBatch& batch, AppliedPosition position) {
     if (absl::IsDataLoss(batch.status())) {
       faults_.Record(batch.status());
@@ -288,7 +277,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
           ConvertWrite(db_->EnableAutoCompaction({db_->DefaultColumnFamily()}), "open"));
     }
     const uint64_t pending = value_log_->Append(batch.records());
-    if (pending >= kPendingBytesMax || records_failed_) {
+    // If the background thread falls this far behind, block and write the buffer here.
+    if (pending >= 2 * options_.memtable_bytes || records_failed_) {
       MS_RETURN_IF_ERROR(value_log_->WriteOut());
     }
     const uint64_t end =

@@ -3,13 +3,10 @@
 #include "store/lease/lessor.h"
 
 #include <algorithm>
-#include <set>
 #include <utility>
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
-#include "base/common/fault_injection.h"
-#include "base/common/log.h"
 #include "base/wire/parse.h"
 #include "proto/leasepb/lease.pb.h"
 #include "store/backend/backend.h"
@@ -61,16 +58,13 @@ Lessor::~Lessor() = default;
 void Lessor::Adopt(Lessor& loaded) {
   Demote();
   decltype(state_->leases) leases;
-  uint64_t next_serial = 0;
   {
     MutexLock lock(loaded.state_->mu);
     leases.swap(loaded.state_->leases);
-    next_serial = loaded.state_->next_serial;
   }
   {
     MutexLock lock(state_->mu);
     state_->leases.swap(leases);
-    state_->next_serial = std::max(state_->next_serial, next_serial);
   }
   MutexLock lock(loaded.state_->mu);
   loaded.state_->leases.swap(leases);
@@ -88,25 +82,8 @@ Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
   lease.ttl_seconds = EffectiveTtl(message.ttl());
   lease.remaining_seconds = message.remainingttl();
   MutexLock lock(state_->mu);
-  lease.serial = state_->next_serial++;
-  state_->leases[message.id()] = std::move(lease);
+  state_->leases[message.id()] = lease;
   return {};
-}
-
-void Lessor::LoadAttachment(std::string_view key, LeaseId id) {
-  bool known = false;
-  {
-    MutexLock lock(state_->mu);
-    if (Lease* lease = state_->Find(id); lease != nullptr) {
-      if (!MS_FAULT(kForgetAttachment)) {
-        lease->keys.emplace(key);
-      }
-      known = true;
-    }
-  }
-  if (!known) {
-    MS_LOG(kWarn, "failed to attach a lease").Hex("lease-id", static_cast<uint64_t>(id.value()));
-  }
 }
 
 int64_t Lessor::EffectiveTtl(int64_t ttl_seconds) const {
@@ -129,7 +106,6 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
   }
   Lease& lease = at->second;
   lease.ttl_seconds = EffectiveTtl(ttl_seconds);
-  lease.serial = state_->next_serial++;
   PutBucketEntry(batch, kBucket, EntryKey(id), EntryValue(id, lease));
   if (state_->term.has_value()) {
     state_->Arm(id, lease, After(now, lease.ttl_seconds));
@@ -140,8 +116,7 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
   return lease.ttl_seconds;
 }
 
-ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch& batch) {
-  std::vector<std::string> keys;
+Error Lessor::Revoke(LeaseId id, backend::WriteBatch& batch) {
   std::vector<Waiter> waiters;
   {
     MutexLock lock(state_->mu);
@@ -149,13 +124,8 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
     if (lease == nullptr) {
       return Error::kLeaseNotFound;
     }
-    keys.reserve(lease->keys.size());
-    while (!lease->keys.empty()) {
-      keys.push_back(std::move(lease->keys.extract(lease->keys.begin()).value()));
-    }
-    if (MS_FAULT(kLeaveLastKey) && !keys.empty()) {
-      keys.pop_back();
-    }
+    state_->expiries.Move(id, lease->timer_at, kForever);
+    state_->checkpoints.Move(id, lease->checkpoint_at, kForever);
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
       waiters = std::move(at->second);
@@ -171,20 +141,7 @@ ErrorOr<std::vector<std::string>> Lessor::Revoke(LeaseId id, backend::WriteBatch
   for (Waiter& waiter : waiters) {
     waiter();
   }
-  return keys;
-}
-
-void Lessor::Reattach(std::string_view key, LeaseId from, LeaseId to) {
-  if (from == to) {
-    return;
-  }
-  MutexLock lock(state_->mu);
-  if (Lease* lease = state_->Find(from); lease != nullptr) {
-    lease->keys.erase(std::string(key));
-  }
-  if (Lease* lease = state_->Find(to); lease != nullptr) {
-    lease->keys.emplace(key);
-  }
+  return Error::kOk;
 }
 
 void Lessor::ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
@@ -212,10 +169,7 @@ bool Lessor::Exists(LeaseId id) const {
   return state_->Find(id) != nullptr;
 }
 
-std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
-                                                bool with_keys,
-                                                Time now,
-                                                bool* primary) const {
+std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id, Time now, bool* primary) const {
   MutexLock lock(state_->mu);
   state_->DiscountPause(now);
   *primary = state_->term.has_value();
@@ -231,20 +185,20 @@ std::optional<TimeToLive> Lessor::GetTimeToLive(LeaseId id,
     // report more than the granted TTL.
     out.remaining_ttl_seconds = std::clamp<int64_t>(left.count(), 0, lease->ttl_seconds);
   }
-  if (with_keys) {
-    out.keys.assign(lease->keys.begin(), lease->keys.end());
-  }
   return out;
 }
 
 std::vector<LeaseId> Lessor::Leases() const {
   std::vector<std::pair<Time, LeaseId>> order;
-  {
+  order.reserve(size());
+  for (bool more = true; more;) {
     MutexLock lock(state_->mu);
-    order.reserve(state_->leases.size());
-    for (const auto& [id, lease] : state_->leases) {
-      order.emplace_back(lease.deadline, LeaseId(id));
+    auto at = order.empty() ? state_->leases.begin()
+                            : state_->leases.upper_bound(order.back().second.value());
+    for (int i = 0; i < kLeasesPerLock && at != state_->leases.end(); ++i, ++at) {
+      order.emplace_back(at->second.deadline, LeaseId(at->first));
     }
+    more = at != state_->leases.end();
   }
   std::sort(order.begin(), order.end());
   std::vector<LeaseId> out;
@@ -255,28 +209,14 @@ std::vector<LeaseId> Lessor::Leases() const {
   return out;
 }
 
-std::vector<std::string> Lessor::Keys(LeaseId id) const {
-  MutexLock lock(state_->mu);
-  const Lease* lease = state_->Find(id);
-  if (lease == nullptr) {
-    return {};
-  }
-  return {lease->keys.begin(), lease->keys.end()};
-}
-
 void Lessor::CheckInvariants() const {
   MutexLock lock(state_->mu);
   const bool primary = state_->term.has_value();
-  std::set<std::string_view> attached;
   for (const auto& [id, lease] : state_->leases) {
     MS_CHECK_NE(id, 0);
     MS_CHECK_GE(lease.ttl_seconds, state_->options.min_ttl_seconds);
-    MS_CHECK_LT(lease.serial, state_->next_serial);
     MS_CHECK((lease.deadline != kForever) == primary);
     MS_CHECK_LE(lease.checkpoint_round, state_->checkpoint_rounds_proposed + 1);
-    for (const std::string& key : lease.keys) {
-      MS_CHECK_MSG(attached.insert(key).second, "a key is attached to two leases");
-    }
   }
   size_t waiting = 0;
   for (const auto& [id, waiters] : state_->waiters) {
@@ -284,16 +224,14 @@ void Lessor::CheckInvariants() const {
     waiting += waiters.size();
   }
   MS_CHECK_EQ(waiting, state_->waiter_count);
-  MS_CHECK(primary || (state_->expiries.empty() && state_->checkpoints.empty()));
+  MS_CHECK_EQ(state_->expiries.size(), primary ? state_->leases.size() : 0);
+  MS_CHECK_LE(state_->checkpoints.size(), state_->expiries.size());
 }
 
-bool Lessor::Inspect(LeaseId id, absl::FunctionRef<void(int64_t, const KeySet&)> visit) const {
+std::optional<int64_t> Lessor::GrantedTtl(LeaseId id) const {
   MutexLock lock(state_->mu);
   const Lease* const lease = state_->Find(id);
-  if (lease != nullptr) {
-    visit(lease->ttl_seconds, lease->keys);
-  }
-  return lease != nullptr;
+  return lease != nullptr ? std::optional(lease->ttl_seconds) : std::nullopt;
 }
 
 size_t Lessor::size() const {

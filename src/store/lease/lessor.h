@@ -1,12 +1,12 @@
-// lease::Lessor tracks which leases exist and which keys are attached to them. On the leader, it
-// also tracks when each lease expires. As in etcd, the leader's lessor is called the primary.
+// lease::Lessor tracks which leases exist. On the leader, it also tracks when each lease expires. As in
+// etcd, the leader's lessor is called the primary. The MVCC store knows the keys of each lease.
 //
-// Role        The applier changes the replicated state (leases, attached keys and checkpoints) and
-//             its backend entries. The member promotes and demotes the lessor when leadership
-//             changes. The leader polls for expired leases and proposes to revoke them. The RPC
-//             layer renews and reads leases.
+// Role        The applier changes the replicated state (leases and checkpoints) and its backend
+//             entries. The member promotes and demotes the lessor when leadership changes. The leader
+//             polls for expired leases and proposes to revoke them. The RPC layer renews and reads
+//             leases.
 // Invariants  I1 The replicated state depends only on the applied Raft entries, never on a clock.
-//             I2 A key is attached to a lease only if the key's newest version names that lease.
+//             I2 A lease has at most one timer of each kind, and a revoked lease has none.
 //             I3 Leases have deadlines only while the lessor is the primary. Deadlines use the
 //                monotonic time that callers pass in.
 //             I4 Every callback that WaitSettled() queues is counted, and is called exactly once.
@@ -27,9 +27,7 @@
 #include <string_view>
 #include <vector>
 
-#include "absl/container/btree_set.h"
 #include "absl/functional/any_invocable.h"
-#include "absl/functional/function_ref.h"
 
 #include "base/common/error.h"
 #include "base/common/metrics.h"
@@ -103,13 +101,9 @@ struct RenewResult {
   uint64_t checkpoint_round = 0;
 };
 
-// The keys that are attached to one lease.
-using KeySet = absl::btree_set<std::string>;
-
 struct TimeToLive {
   int64_t granted_ttl_seconds = 0;
   int64_t remaining_ttl_seconds = 0;  // In whole seconds, between 0 and the granted TTL.
-  std::vector<std::string> keys;  // The attached keys in ascending order, if they were requested.
 };
 
 // The leases of one member. The top of this file describes threading and errors.
@@ -125,9 +119,6 @@ class Lessor {
   // ---- Loading state at startup or from a snapshot
   // Loads one backend entry of the `lease` bucket. Returns DataLoss if the entry is malformed.
   Status LoadEntry(std::string_view key, std::string_view value);
-  // Attaches `key` to lease `id`. Call this for every live key that has a lease, after loading the
-  // leases. If the lease does not exist, a warning is logged and the key never expires.
-  void LoadAttachment(std::string_view key, LeaseId id);
   // Swaps this lessor's leases with those of `loaded`, after a Raft snapshot has been installed.
   // Calls Demote() first, so no lease keeps a deadline. `loaded` ends up with the old leases.
   // Freeing them can be slow, so the caller may destroy `loaded` on another thread.
@@ -141,15 +132,9 @@ class Lessor {
   // uses `now`, to set the lease's deadline.
   // REQUIRES: `id` is not 0.
   ErrorOr<int64_t> Grant(LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch);
-  // Removes the lease and returns its keys in ascending order, or fails with kLeaseNotFound. The
-  // caller must delete the keys from the MVCC store, all in one revision, and add those writes to
-  // `batch`.
-  ErrorOr<std::vector<std::string>> Revoke(LeaseId id, backend::WriteBatch& batch);
-  // Moves `key` from lease `from` to lease `to` after a put. An ID of 0 means no lease. A lease
-  // that does not exist is skipped.
-  void Reattach(std::string_view key, LeaseId from, LeaseId to);
-  // Detaches `key` from lease `from`.
-  void Detach(std::string_view key, LeaseId from) { Reattach(key, from, LeaseId(0)); }
+  // Removes the lease, or fails with kLeaseNotFound. The caller must delete the lease's keys from the
+  // MVCC store in the same batch.
+  Error Revoke(LeaseId id, backend::WriteBatch& batch);
   // Applies a LeaseCheckpoint Raft entry, which sets the remaining TTL of some leases. Leases that
   // no longer exist are skipped. If `persist` is true, the new values are also written to `batch`.
   // Pass true only if the cluster version is 3.6 or later.
@@ -215,18 +200,12 @@ class Lessor {
   // Returns the lease's granted and remaining TTL, or nullopt if the lease does not exist. Sets
   // `*primary` to whether this lessor is the primary. Only the primary knows the remaining TTL.
   // Other members report it as 0.
-  std::optional<TimeToLive> GetTimeToLive(LeaseId id,
-                                          bool with_keys,
-                                          Time now,
-                                          bool* primary) const;
-  // Returns all lease IDs, ordered by deadline on the primary and by ID on other members.
+  std::optional<TimeToLive> GetTimeToLive(LeaseId id, Time now, bool* primary) const;
+  // Returns the lease's granted TTL in seconds, or nullopt if the lease does not exist.
+  std::optional<int64_t> GrantedTtl(LeaseId id) const;
+  // Returns all lease IDs, ordered by deadline on the primary and by ID on other members. Other calls
+  // go on meanwhile. A lease that they grant or revoke may or may not be in the result.
   std::vector<LeaseId> Leases() const;
-  // Returns the lease's keys in ascending order, or no keys if the lease does not exist.
-  std::vector<std::string> Keys(LeaseId id) const;
-  // Calls `visit` with the lease's granted TTL in seconds and its keys, without copying the keys. Returns
-  // false, without calling `visit`, if the lease does not exist. `visit` runs under the lessor's lock,
-  // so it must be quick and must not call the lessor.
-  bool Inspect(LeaseId id, absl::FunctionRef<void(int64_t, const KeySet&)> visit) const;
   // Returns the number of leases.
   size_t size() const;
   // Checks all leases, and aborts the process if they are inconsistent. Used by tests.

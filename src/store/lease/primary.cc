@@ -11,10 +11,6 @@
 namespace mainstay::lease {
 namespace {
 
-// ExpiredLeases() briefly releases the mutex after it has processed this many timers, so that it
-// does not block other threads for long.
-constexpr int kEntriesPerLock = 4096;
-
 // Postpones deadlines so that at most `per_second` of them fall within any one second.
 // REQUIRES: `deadlines` is sorted in ascending order.
 void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second) {
@@ -29,7 +25,7 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
   MS_CHECK(term.has_value());  // Only the leader tracks lease deadlines (invariant I3 in lessor.h).
   lease.deadline = deadline;
-  expiries.Add({id, lease.serial}, deadline);
+  expiries.Move(id, lease.timer_at, deadline);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
@@ -37,28 +33,9 @@ void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
   if (!options.checkpoints) {
     return;
   }
-  if (lease.deadline == kForever || lease.deadline - now <= options.checkpoint_interval) {
-    lease.checkpoint_at = kForever;
-    return;
-  }
-  lease.checkpoint_at = now + options.checkpoint_interval;
-  if (!lease.checkpoint_queued) {
-    lease.checkpoint_queued = true;
-    checkpoints.Add({id, lease.serial}, lease.checkpoint_at);
-  }
-}
-
-Lease* Lessor::State::Expired(const Deadlines::Entry& entry, Time now) {
-  Lease* lease = Find(entry.id);
-  if (lease == nullptr || lease->serial != entry.serial) {
-    return nullptr;
-  }
-  if (lease->deadline > now) {
-    // The lease was renewed after this timer was set, so set the timer again for the new deadline.
-    expiries.Add(entry, lease->deadline);
-    return nullptr;
-  }
-  return lease;
+  const bool needed =
+      lease.deadline != kForever && lease.deadline - now > options.checkpoint_interval;
+  checkpoints.Move(id, lease.checkpoint_at, needed ? now + options.checkpoint_interval : kForever);
 }
 
 void Lessor::State::DiscountPause(Time now) {
@@ -83,15 +60,12 @@ void Lessor::Promote(Term term, Time extend, Time now) {
   MutexLock lock(state_->mu);
   state_->term = term;
   state_->ran_at = now;
-  state_->expiries.Clear();
-  state_->checkpoints.Clear();
   std::vector<std::pair<Time, LeaseId>> deadlines;
   deadlines.reserve(state_->leases.size());
   for (auto& [id, lease] : state_->leases) {
     const int64_t ttl = lease.remaining_seconds > 0
                             ? std::min(lease.remaining_seconds, lease.ttl_seconds)
                             : lease.ttl_seconds;
-    lease.checkpoint_queued = false;
     lease.restarted = true;
     deadlines.emplace_back(
         MS_FAULT(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
@@ -124,8 +98,7 @@ void Lessor::Demote() {
       if (was_primary) {
         lease.former_deadline = std::exchange(lease.deadline, kForever);
       }
-      lease.checkpoint_at = kForever;
-      lease.checkpoint_queued = false;
+      lease.timer_at = lease.checkpoint_at = kForever;
     }
     waiters.swap(state_->waiters);
     // `waiter_count` is the number of callbacks in `waiters`, so it must be 0 if and only if
@@ -142,21 +115,17 @@ void Lessor::Demote() {
 
 std::vector<TimeLeft> Lessor::FormerDeadlines(Term term, Time now) const {
   std::vector<TimeLeft> out;
-  {
-    MutexLock lock(state_->mu);
-    if (state_->term.has_value() || state_->former_term != term) {
-      return out;
-    }
-    // A slow handover counts as a pause.
-    const Time until = std::min(now, state_->ran_at + kExpiryRound);
-    for (const auto& [id, lease] : state_->leases) {
-      if (lease.former_deadline != kForever) {
-        out.push_back({LeaseId(id), std::max(lease.former_deadline - until, Time(0))});
-      }
+  MutexLock lock(state_->mu);
+  if (state_->term.has_value() || state_->former_term != term) {
+    return out;
+  }
+  // A slow handover counts as a pause.
+  const Time until = std::min(now, state_->ran_at + kExpiryRound);
+  for (const auto& [id, lease] : state_->leases) {
+    if (lease.former_deadline != kForever) {
+      out.push_back({LeaseId(id), std::max(lease.former_deadline - until, Time(0))});
     }
   }
-  // The hash map's order differs between runs, which a simulation could not repeat.
-  std::ranges::sort(out, {}, [](const TimeLeft& lease) { return lease.id.value(); });
   return out;
 }
 
@@ -172,8 +141,6 @@ void Lessor::InheritDeadlines(Term previous, const std::vector<TimeLeft>& leases
       continue;
     }
     lease->restarted = false;
-    lease->serial = state_->next_serial++;  // This invalidates the lease's timers.
-    lease->checkpoint_queued = false;
     state_->Arm(id, *lease, now + left);
     state_->ScheduleCheckpoint(id, *lease, now);
   }
@@ -190,25 +157,25 @@ size_t Lessor::expired_batch_max() const {
 
 std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
   std::vector<LeaseId> out;
-  bool more = true;
-  while (more && out.size() < max) {
+  while (out.size() < max) {
     MutexLock lock(state_->mu);
     if (!state_->term.has_value()) {
       return {};
     }
     state_->DiscountPause(now);
-    for (int i = 0; i < kEntriesPerLock && out.size() < max; ++i) {
-      const std::optional<Deadlines::Entry> entry = state_->expiries.PopDue(now);
-      if (!entry.has_value()) {
-        more = false;
-        break;
+    for (int i = 0; i < kLeasesPerLock && out.size() < max; ++i) {
+      const std::optional<LeaseId> id = state_->expiries.Due(now);
+      if (!id.has_value()) {
+        return out;
       }
-      if (state_->Expired(*entry, now) != nullptr) {
-        out.push_back(entry->id);
-        // Set a new timer, so that the lease is returned again if the proposal to revoke it is
-        // lost.
-        state_->expiries.Add(*entry, now + state_->options.revoke_retry);
+      Lease& lease = *state_->Find(*id);
+      const bool expired = lease.deadline <= now;
+      if (expired) {
+        out.push_back(*id);
       }
+      // An expired lease is returned again if the proposal to revoke it is lost.
+      state_->expiries.Move(*id, lease.timer_at,
+                            expired ? now + state_->options.revoke_retry : lease.deadline);
     }
   }
   return out;
@@ -219,29 +186,17 @@ std::vector<Checkpoint> Lessor::DueCheckpoints(Time now, size_t max) {
   MutexLock lock(state_->mu);
   state_->DiscountPause(now);
   while (out.size() < max) {
-    const std::optional<Deadlines::Entry> entry = state_->checkpoints.PopDue(now);
-    if (!entry.has_value()) {
+    const std::optional<LeaseId> id = state_->checkpoints.Due(now);
+    if (!id.has_value()) {
       break;
     }
-    Lease* lease = state_->Find(entry->id);
-    if (lease == nullptr || lease->serial != entry->serial) {
-      continue;
+    Lease& lease = *state_->Find(*id);
+    const int64_t left = std::chrono::ceil<std::chrono::seconds>(lease.deadline - now).count();
+    if (left > 0 && left < lease.ttl_seconds) {
+      out.push_back({*id, left});
+      lease.checkpoint_round = state_->checkpoint_rounds_proposed + 1;
     }
-    lease->checkpoint_queued = false;
-    if (lease->checkpoint_at == kForever || lease->deadline <= now) {
-      continue;
-    }
-    if (lease->checkpoint_at > now) {
-      lease->checkpoint_queued = true;
-      state_->checkpoints.Add(*entry, lease->checkpoint_at);
-      continue;
-    }
-    const int64_t left = std::chrono::ceil<std::chrono::seconds>(lease->deadline - now).count();
-    if (left < lease->ttl_seconds) {
-      out.push_back({entry->id, left});
-      lease->checkpoint_round = state_->checkpoint_rounds_proposed + 1;
-    }
-    state_->ScheduleCheckpoint(entry->id, *lease, now);
+    state_->ScheduleCheckpoint(*id, lease, now);
   }
   return out;
 }

@@ -18,6 +18,8 @@ constexpr size_t kStepCostMax = 400;
 constexpr size_t kRemovalCost = 4;
 // A step also ends once it has listed this many bytes of keys, because one key can have megabytes.
 constexpr size_t kStepKeyBytesMax = 1 << 20;
+// A step deletes about this many versions of one key at most.
+constexpr size_t kStepVersionsMax = 1000;
 // Each compaction step writes a removal entry (entries.h) to the backend. Startup needs only those
 // written after the last index checkpoint. Each step also deletes up to this many of the older
 // removal entries.
@@ -46,6 +48,9 @@ bool Store::compacting() const {
 
 // Deletes the versions of `key` that a compaction at revision `at` makes unreadable. Returns the
 // revision of the version at or before `at` that is kept, if there is one.
+//
+// A key with many versions takes several calls. Each but the last deletes only backend entries, and sets
+// `job_version`. No read needs those entries, and after a crash the scan finds the key again.
 std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
                                                 int64_t at,
                                                 backend::WriteBatch& batch,
@@ -64,15 +69,25 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
   if (first == nullptr) {
     return kept;
   }
-  for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
-    batch.Delete(RevisionEntryKey(v->revision(), v->tombstone));
-    if (v->mod < kept_records_end) {
-      batch.Delete(KeptRecordKey(v->revision()));
+  const auto delete_entry = [&](const VersionInfo& v) {
+    batch.Delete(RevisionEntryKey(v.revision(), v.tombstone));
+    if (v.mod < kept_records_end) {
+      batch.Delete(KeptRecordKey(v.revision()));
     }
     // A read of an old revision may have cached this version after the next write to its key.
-    shared->cache.Erase(v->revision());
+    shared->cache.Erase(v.revision());
     ++entries_removed;
+  };
+  const VersionInfo* v = job_version ? position.record->UpTo(*job_version) : first->older();
+  for (size_t count = 0; v != nullptr; v = v->older()) {
+    if (++count > kStepVersionsMax) {
+      job_version = v->revision();
+      return std::nullopt;
+    }
+    delete_entry(*v);
   }
+  job_version.reset();
+  delete_entry(*first);  // It goes last, because it may be the tombstone that hides the others.
   AppendRemoval(removals, {key, first->revision()});
   totals.changes += IndexWeight(key);
   DropVersions(position, first);
@@ -102,6 +117,9 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
     // again.
     if (CompactKey(entry->user_key, job_to, batch, removals) == scanned && scanned.main < job_to) {
       job_journal->Keep(scanned, batch);
+    }
+    if (job_version) {
+      return false;
     }
     job->Next();
   }
@@ -191,6 +209,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   }
   s.job = nullptr;
   s.job_journal.reset();
+  s.job_version.reset();
   if (failed) {
     // Reading the backend failed, so the next step restarts the scan. There is no need to report the
     // error. The backend checks its own files after a failed read, and stops the member if they are

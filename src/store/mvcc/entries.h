@@ -6,6 +6,7 @@
 // - 'x' + sequence number: a removal entry. It lists the versions that one compaction step deleted.
 //   Startup drops those versions from the index checkpoint.
 // - 'i': the IDs of the last two index checkpoints that this store wrote.
+// - 'u': the mark of a batch that is only partly written, which steps.cc defines.
 // - 'j' and 'o': the write journal, which write_journal.h defines.
 //
 // Sources     docs/internals/on-disk-format.md gives an overview.

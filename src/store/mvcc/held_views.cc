@@ -81,13 +81,14 @@ StatusOr<std::shared_ptr<const PublishedState>> HeldViews::Resume(
     MS_CHECK_MSG(hold->resumed.expired(), "a held view is resumed twice at the same time");
     hold->resumed = out;
     out->hold = hold;
-    out->index_is_newer = hold->state == nullptr;
-    out->next =
-        out->index_is_newer ? newest_.lock() : std::const_pointer_cast<PublishedState>(hold->state);
+    out->index_is_newer = hold->state == nullptr || hold->state->index_is_newer;
+    out->next = hold->state == nullptr ? newest_.lock()
+                                       : std::const_pointer_cast<PublishedState>(hold->state);
   }
   MS_CHECK_MSG(out->next != nullptr, "a held view was used after its store was closed");
   out->shared = hold->shared;
   out->root = out->next->root;
+  out->replaced_before = out->next->replaced_before;
   out->revision = hold->revision;
   out->last_sub = hold->last_sub;
   out->compact_revision = hold->compact_revision;
@@ -100,6 +101,8 @@ std::shared_ptr<const PublishedState> HeldViews::Extend(
   out->shared = later->shared;
   out->next = std::const_pointer_cast<PublishedState>(later);
   out->root = later->root;
+  out->replaced_before = later->replaced_before;
+  out->index_is_newer = later->index_is_newer;
   out->revision = later->revision;
   out->compact_revision = hold.compact_revision;
   // The read gets a hold of its own, because several threads can read at once.

@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/mutex.h"
@@ -99,28 +100,33 @@ class BlockReader {
     }
     std::memcpy(key_.data() + shared, at_, rest);
     at_ += rest;
+    // One key can have millions of versions, so keep only their positions, and decode them twice.
     versions_.clear();
+    KeyVersion version;
     bool more = true;
     while (more) {
-      if (!ReadVersion(&more)) {
+      versions_.push_back(at_);
+      if (!ReadVersion(&at_, version, &more)) {
         return nullptr;
       }
     }
-    return KeyRecord::MakeWithHistory({key_.data(), key_bytes_}, versions_);
+    return KeyRecord::MakeWithHistory({key_.data(), key_bytes_}, versions_.size(), [&](size_t i) {
+      MS_CHECK(i + 1 == versions_.size() || ReadVersion(&versions_[i], version, &more));
+      return version;
+    });
   }
 
  private:
-  bool ReadVersion(bool* more) {
+  bool ReadVersion(const char** from, KeyVersion& v, bool* more) const {
     uint64_t numbers[kNumbers];
-    const char* at = at_;  // Use a local copy of at_, which the compiler can keep in a register.
+    const char* at = *from;  // Use a local copy, which the compiler can keep in a register.
 #pragma GCC unroll 8
     for (uint64_t& number : numbers) {
       if (!ConsumeVarint(&at, end_, &number)) {
         return false;
       }
     }
-    at_ = at;
-    KeyVersion& v = versions_.emplace_back();
+    *from = at;
     *more = (numbers[0] & 1) != 0;
     v.tombstone = (numbers[0] & 2) != 0;
     v.bytes = static_cast<uint32_t>(numbers[0] >> 2);
@@ -137,7 +143,7 @@ class BlockReader {
   const char* const end_;
   std::string key_;  // Holds the current key in its first key_bytes_ bytes.
   size_t key_bytes_ = 0;
-  std::vector<KeyVersion> versions_;  // Versions of the current key.
+  std::vector<const char*> versions_;  // The encoded versions of the current key.
 };
 
 class BlockWriter {

@@ -80,8 +80,8 @@ StatusOr<bool> ReadView::ForEachVersion(
   const int64_t oldest = boundary != nullptr && !boundary->tombstone ? boundary->mod : compacted;
   size_t visited = 0;
   std::string buffer;
-  for (const VersionInfo* v = key->At(query.max_revision); v != nullptr && v->mod >= oldest;
-       v = PreviousRevisionOf(v)) {
+  for (const VersionInfo* v = key->At(std::min(query.max_revision, revision()));
+       v != nullptr && v->mod >= oldest; v = PreviousRevisionOf(v)) {
     if (query.only_deletes && !v->tombstone) {
       continue;
     }

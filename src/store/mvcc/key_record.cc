@@ -117,14 +117,16 @@ KeyRecord* KeyRecord::Make(std::string_view key,
   return PackVersion(newest, &older->newest, key, before->usage().bytes());
 }
 
-KeyRecord* KeyRecord::MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions) {
+KeyRecord* KeyRecord::MakeWithHistory(std::string_view key,
+                                      size_t count,
+                                      absl::FunctionRef<KeyVersion(size_t)> version) {
   const VersionInfo* older = nullptr;
   int64_t older_bytes = 0;
-  for (size_t i = versions.size(); i-- > 1;) {
-    older = &PackVersion(versions[i], older)->newest;
-    older_bytes += LogicalBytes(versions[i]);
+  for (size_t i = count; i-- > 1;) {
+    older = &PackVersion(version(i), older)->newest;
+    older_bytes += LogicalBytes(*older);
   }
-  return PackVersion(versions[0], older, key, older_bytes);
+  return PackVersion(version(0), older, key, older_bytes);
 }
 
 }  // namespace mainstay::mvcc

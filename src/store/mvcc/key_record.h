@@ -10,8 +10,9 @@
 
 #include <cstdint>
 #include <cstring>
-#include <span>
 #include <string_view>
+
+#include "absl/functional/function_ref.h"
 
 #include "base/common/coding.h"
 #include "base/common/types.h"
@@ -156,8 +157,11 @@ struct KeyRecord {
   static KeyRecord* Make(std::string_view key,
                          const KeyVersion& newest,
                          const KeyRecord* before = nullptr);
-  // Allocates a KeyRecord with the given versions, newest first. REQUIRES: !versions.empty().
-  static KeyRecord* MakeWithHistory(std::string_view key, std::span<const KeyVersion> versions);
+  // Allocates a KeyRecord with `count` versions. Calls version(i) for each of them, from the oldest
+  // down to the newest, which has the number 0. REQUIRES: count > 0.
+  static KeyRecord* MakeWithHistory(std::string_view key,
+                                    size_t count,
+                                    absl::FunctionRef<KeyVersion(size_t)> version);
 };
 
 // Returns the bytes that a version would occupy in a leaf page of etcd's bbolt database: the
@@ -172,7 +176,7 @@ inline Usage KeyRecord::usage() const {
   if (newest.has_older) {
     std::memcpy(&older_bytes, key().data() + key().size(), sizeof older_bytes);
   }
-  return live() ? Usage{1, LogicalBytes(newest), older_bytes}
+  return live() ? Usage{1, LogicalBytes(newest), older_bytes, newest.key_bytes}
                 : Usage{0, 0, LogicalBytes(newest) + older_bytes};
 }
 // Returns an estimate of the work to write or load one version of `key` in an index checkpoint. The

@@ -183,6 +183,18 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
     return FailedPrecondition("the store's entries do not continue from the checkpoint");
   }
   tree.BulkLoad(loaded.keys);
+  TreeCursor cursor(tree.root());
+  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
+    const KeyRecord* const record = cursor.record();
+    if (!MS_FAULT(kForgetAttachment)) {
+      shared->leased_keys.Replace(nullptr, record);
+    }
+    ++totals.keys;
+    totals.key_bytes += std::ssize(record->key());
+    for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older()) {
+      ++totals.versions;
+    }
+  }
   totals.logical_bytes = loaded.logical_bytes;
   totals.size = loaded.size;
   revision = std::max(revision, position.revision);
@@ -290,6 +302,7 @@ Status UnreleasedFormatError() {
 StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {
   MS_RETURN_IF_ERROR(CheckStoreFormat(backend));
   auto impl = std::make_unique<Impl>(backend, options);
+  MS_RETURN_IF_ERROR(impl->DropUnfinishedBatch());
   MS_ASSIGN_OR_RETURN(impl->compact_revision,
                       ReadCompactionRevision(backend, "scheduledCompactRev"));
   MS_ASSIGN_OR_RETURN(impl->finished, ReadCompactionRevision(backend, "finishedCompactRev"));

@@ -13,6 +13,7 @@
 
 #include "store/backend/backend.h"
 #include "store/mvcc/held_views.h"
+#include "store/mvcc/leased_keys.h"
 #include "store/mvcc/record_cache.h"
 #include "store/mvcc/store.h"
 #include "store/mvcc/tree.h"
@@ -39,9 +40,12 @@ struct Shared {
   // copy exists, no compaction starts to delete old versions.
   const std::shared_ptr<const void> removal_delays = std::make_shared<char>();
   mutable HeldViews held_views;
+  mutable LeasedKeys leased_keys;
   // Total size of the old index nodes that writes have replaced but that readers still keep alive.
   // It is the sum of PublishedState::replaced over all existing states.
   mutable std::atomic<size_t> replaced_bytes = 0;
+  mutable std::atomic<size_t> ever_replaced_bytes =
+      0;  // The same, including those that were freed.
   // How many bytes the store has grown while a compaction has been waiting for readers of old
   // revisions to finish. It is 0 if no compaction is waiting.
   mutable std::atomic<int64_t> compaction_wait_bytes = 0;
@@ -59,6 +63,8 @@ struct Shared {
 // Running totals that are updated with every change to the index.
 struct IndexTotals {
   int64_t logical_bytes = 0;
+  int64_t keys = 0, key_bytes = 0, versions = 0;  // These include deleted keys and tombstones.
+  int64_t structure_bytes = 0;  // The memory of the tree and of LeasedKeys, as of Impl::State().
   // The number of versions in the index. Long keys count extra (see IndexWeight()).
   int64_t size = 0;
   // Counts the changes to the index since startup loaded it from disk, and so tells when the index
@@ -86,9 +92,12 @@ struct PublishedState {
   // Such a state has no index of its own: `root` points into the index of `next`.
   std::shared_ptr<ViewHold> hold;
   // True if the index at `root` also contains changes that are newer than `revision`. That happens
-  // when a reader continues on the newest index after a wait. The key counts in the index's inner
-  // nodes are then wrong for `revision`, so reads must count by scanning.
+  // when a reader continues on the newest index after a wait, and between the steps of a large write.
+  // The key counts in the index's inner nodes are then wrong for `revision`, so reads must count by
+  // scanning.
   bool index_is_newer = false;
+  size_t replaced_before =
+      0;  // Shared::ever_replaced_bytes when the index at `root` was published.
 
   // Returns the main revision and sub-revision of the last change that is visible to a read at
   // revision `requested`. If `requested` is 0 or less, the read is at this state's revision.

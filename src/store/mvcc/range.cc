@@ -18,6 +18,20 @@ namespace {
 
 using Item = Selection::Item;
 
+// Returns OK if a read of `state` may go on. A running read keeps alive all parts of the index that writes
+// replace meanwhile. They may take as much memory as the sorted ranges.
+Status CheckRead(const PublishedState& state, const WorkControl& control = {}) {
+  constexpr size_t kPinnedBytesMin = 16 << 20;
+  const Shared& shared = *state.shared;
+  if (shared.ever_replaced_bytes - state.replaced_before >
+      std::max(shared.sort_bytes_max, kPinnedBytesMin)) {
+    return ResourceExhausted(
+        "mainstay: the read took too long while the store was changing; split it into smaller "
+        "requests");
+  }
+  return control.Check();
+}
+
 // Iterates in key order over the keys that exist at revision `at`, starting at `from`.
 class LiveWalk {
  public:
@@ -248,6 +262,7 @@ Status RangeCursor::Detach() {
 
 StatusOr<Buffer> RangeCursor::ReadOne() {
   MS_CHECK(state_->version != nullptr);
+  MS_RETURN_IF_ERROR(CheckRead(*state_->version));
   state_->Forget();
   MS_CHECK(state_->Has(state_->at));
   const Item& item = state_->items[state_->at++];
@@ -323,7 +338,9 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out, uint32_t numbe
   return absl::OkStatus();
 }
 
-StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) const {
+StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request,
+                                                   const WorkControl& control) const {
+  MS_RETURN_IF_ERROR(CheckRead(*published_, control));
   if (const Error error = CheckRevision(request.revision); error != Error::kOk) {
     return ErrorOr<RangeCursor>(error);
   }
@@ -333,20 +350,25 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
   RangeCursor::State& state = *cursor.state_;
   const KeyRange range{request.key, request.range_end};
   if (!range.single() && !request.count_only && !request.has_filters() && !request.sorts()) {
-    cursor.Measure(range, request);
+    MS_RETURN_IF_ERROR(cursor.Measure(range, request, control));
   } else {
-    // Sorting by value loads all values of the range into memory. Count those values against the
-    // shared memory budget (Options::sort_bytes_max) until the sort is done.
-    SortCharge values(*published_->shared);
-    const RecordReader read = [this, &values](const VersionInfo& v) -> StatusOr<Buffer> {
-      MS_RETURN_IF_ERROR(values.Add(v.bytes));
+    // The list of keys, and the values if the range is sorted by value, count against the shared
+    // memory budget (Options::sort_bytes_max) until the sort is done.
+    SortCharge sorting(*published_->shared);
+    const WorkControl pay([&](size_t bytes) {
+      MS_RETURN_IF_ERROR(CheckRead(*published_, control));
+      return sorting.Add(bytes);
+    });
+    const RecordReader read = [this, &pay](const VersionInfo& v) -> StatusOr<Buffer> {
+      MS_RETURN_IF_ERROR(pay.Check(v.bytes));
       return FetchRecord(*published_->shared, v);
     };
-    MS_ASSIGN_OR_RETURN(Selection selection, Select(*published_, request, read));
+    MS_ASSIGN_OR_RETURN(Selection selection, Select(*published_, request, read, pay));
     cursor.count_ = selection.count;
     cursor.more_ = selection.more;
     state.items = std::move(selection.items);
     state.items.shrink_to_fit();
+    sorting.Clear();
     MS_RETURN_IF_ERROR(state.charge.Add(state.items.size() * sizeof(Item)));
     for (const Item& item : state.items) {
       cursor.encoded_bytes_ += state.EncodedBytes(item);
@@ -362,30 +384,29 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request) 
 
 // Computes count_, more_ and encoded_bytes_ for a range in key order without filters. It needs only
 // the index and reads no values.
-void RangeCursor::Measure(KeyRange range, const RangeRequest& request) {
+Status RangeCursor::Measure(KeyRange range,
+                            const RangeRequest& request,
+                            const WorkControl& control) {
   State& s = *state_;
   const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
-  int64_t kvs = 0;
   // Count the keys in the range. At the newest revision, CountLive() gets the count without a scan,
   // so visit only the keys within the limit. At an older revision, scan the whole range.
-  if (s.version->CountsApply(request.revision)) {
-    count_ = CountLive(*s.version, range);
-    for (; kvs < std::min(count_, limit); ++kvs) {
-      encoded_bytes_ += s.EncodedBytes(walk.Next());
-    }
-  } else {
-    for (; walk.HasNextIn(range); ++count_) {
-      const Item item = walk.Next();
-      if (kvs < limit) {
-        ++kvs;
-        encoded_bytes_ += s.EncodedBytes(item);
-      }
+  const bool counted = s.version->CountsApply(request.revision);
+  count_ = counted ? CountLive(*s.version, range) : 0;
+  int64_t seen = 0;
+  while (counted ? seen < std::min(count_, limit) : walk.HasNextIn(range)) {
+    const Item item = walk.Next();
+    encoded_bytes_ += ++seen <= limit ? s.EncodedBytes(item) : 0;
+    if (seen % int64_t{kKeysPerCheck} == 0) {
+      MS_RETURN_IF_ERROR(CheckRead(*s.version, control));
     }
   }
-  more_ = count_ > kvs;
-  s.unwalked = static_cast<size_t>(kvs);
+  count_ = std::max(count_, seen);
+  more_ = count_ > limit;
+  s.unwalked = static_cast<size_t>(std::min(count_, limit));
+  return absl::OkStatus();
 }
 
 StatusOr<ErrorOr<RangeResult>> ReadView::Range(const RangeRequest& request) const {

@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <utility>
 
@@ -485,6 +486,17 @@ Error CheckTxn(const TxnRequest& request, size_t ops_max) {
   return ReusesDeletedKey(request, &deleted_from) ? Error::kDuplicateKey : Error::kOk;
 }
 
+size_t CountOps(const TxnRequest& request) {
+  size_t count = request.compare.size();
+  for (const std::vector<Op>* list : {&request.success, &request.failure}) {
+    for (const Op& op : *list) {
+      const auto* nested = std::get_if<std::unique_ptr<TxnRequest>>(&op.request);
+      count += 1 + (nested != nullptr ? CountOps(**nested) : 0);
+    }
+  }
+  return count;
+}
+
 bool IsReadOnly(const TxnRequest& request) {
   for (const std::vector<Op>* list : {&request.success, &request.failure}) {
     for (const Op& op : *list) {
@@ -506,6 +518,43 @@ bool IsSerializable(const TxnRequest& request) {
     }
   }
   return true;
+}
+
+namespace {
+
+size_t ResultMemory(std::span<const Buffer> records, bool unread) {
+  constexpr size_t kRecordOverheadBytes = 96, kUnreadRangeBytes = 2 << 10;
+  size_t bytes = sizeof(OpResult) + (unread ? kUnreadRangeBytes : 0);
+  for (const Buffer& record : records) {
+    bytes += record.size() + kRecordOverheadBytes;
+  }
+  return bytes;
+}
+
+size_t MemoryOf(const RangeResult& result) {
+  return ResultMemory(result.kvs, result.deferred != nullptr);
+}
+
+size_t MemoryOf(const std::unique_ptr<TxnResult>& nested) {
+  return sizeof(OpResult) + MemoryOf(*nested);
+}
+
+}  // namespace
+
+size_t MemoryOf(const PutResult& result) {
+  return ResultMemory({&result.prev_kv, 1}, result.deferred != nullptr);
+}
+
+size_t MemoryOf(const DeleteResult& result) {
+  return ResultMemory(result.prev_kvs, result.deferred != nullptr);
+}
+
+size_t MemoryOf(const TxnResult& result) {
+  size_t bytes = sizeof result;
+  for (const OpResult& op : result.responses) {
+    bytes += std::visit([](const auto& one) { return MemoryOf(one); }, op.result);
+  }
+  return bytes;
 }
 
 bool DecodeRecord(std::string_view wire, Record* out) {

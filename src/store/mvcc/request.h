@@ -113,6 +113,21 @@ Error CheckDeleteRange(const DeleteRangeRequest& request);
 // applying it.
 Error CheckTxn(const TxnRequest& request, size_t ops_max);
 
+// Calls `visit` for each operation of the type Request in both branches, over all nesting levels.
+template <class Request, class Visit>
+void ForEachOp(const TxnRequest& txn, const Visit& visit) {
+  for (const std::vector<Op>* branch : {&txn.success, &txn.failure}) {
+    for (const Op& op : *branch) {
+      if (const auto* request = std::get_if<Request>(&op.request)) {
+        visit(*request);
+      } else if (const auto* nested = std::get_if<std::unique_ptr<TxnRequest>>(&op.request)) {
+        ForEachOp<Request>(**nested, visit);
+      }
+    }
+  }
+}
+// Returns the number of comparisons and operations in both branches, over all nesting levels.
+size_t CountOps(const TxnRequest& request);
 // Returns true if every operation in both branches is a range.
 bool IsReadOnly(const TxnRequest& request);
 // Returns true if every operation in both branches is a serializable range.
@@ -172,7 +187,15 @@ struct TxnResult {
   // those of nested transactions. Ranges that are read later (RangeResult::deferred) are not
   // counted.
   uint64_t record_bytes = 0;
+  // The size of the stored data in those ranges, except for single keys.
+  int64_t deferred_bytes = 0;
 };
+
+// These functions return the memory of a result in bytes. A range that is still unread counts with the
+// cursor that will read it.
+size_t MemoryOf(const PutResult& result);
+size_t MemoryOf(const DeleteResult& result);
+size_t MemoryOf(const TxnResult& result);
 
 // ---- Key-values
 // The decoded fields of an mvccpb.KeyValue. Each record in the value log holds one such message in

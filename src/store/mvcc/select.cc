@@ -9,6 +9,11 @@ namespace {
 
 using Item = Selection::Item;
 
+// The memory for each selected key, including the copies that growing and sorting make.
+constexpr size_t kItemBytes = 32, kItemWithValueBytes = 96;
+// A selection of up to this many keys is not charged, because each thread builds one at a time.
+constexpr size_t kUnchargedItemsMax = 16 << 10;
+
 bool Keep(const RangeRequest& r, const KeyVersion& v) {
   return !(r.max_mod_revision != 0 && v.mod > r.max_mod_revision) &&
          !(r.min_mod_revision != 0 && v.mod < r.min_mod_revision) &&
@@ -68,25 +73,44 @@ Status SortItems(const RangeRequest& request, const RecordReader& read, std::vec
   return absl::OkStatus();
 }
 
+// Appends `item` if it passes the filters of `request`. Pays for more memory before allocating it.
+Status AddItem(const RangeRequest& request,
+               Item item,
+               const WorkControl& control,
+               std::vector<Item>* items) {
+  if (request.has_filters() && !Keep(request, item.version->Unpack())) {
+    return absl::OkStatus();
+  }
+  if (items->size() == items->capacity() && items->size() >= kUnchargedItemsMax) {
+    const size_t more = items->size() / 4;
+    MS_RETURN_IF_ERROR(control.Check(
+        more * (request.sort_target == SortTarget::kValue ? kItemWithValueBytes : kItemBytes)));
+    items->reserve(items->size() + more);
+  }
+  items->push_back(item);
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
-                           const RecordReader& read) {
+                           const RecordReader& read,
+                           const WorkControl& control) {
   Selection out;
   const KeyRange range{request.key, request.range_end};
   const bool newest = version.CountsApply(request.revision);
   const Revision at = version.ReadPoint(request.revision);
-  const bool whole = request.sorts() || request.has_filters();
-  const size_t scan_max = request.count_only            ? 0
-                          : whole || request.limit <= 0 ? SIZE_MAX
-                                                        : static_cast<size_t>(request.limit) + 1;
+  const size_t scan_max = request.count_only ? 0
+                          : request.sorts() || request.limit <= 0
+                              ? SIZE_MAX
+                              : static_cast<size_t>(request.limit) + 1;
   if (range.single()) {
     const KeyRecord* record = FindKey(version.root, request.key);
     if (const VersionInfo* v = record != nullptr ? record->LiveUpTo(at) : nullptr; v != nullptr) {
       out.count = 1;
       if (scan_max > 0) {
-        out.items.push_back({record, v});
+        MS_RETURN_IF_ERROR(AddItem(request, {record, v}, control, &out.items));
       }
     }
   } else {
@@ -96,11 +120,14 @@ StatusOr<Selection> Select(const PublishedState& version,
     if (newest && (range.open_ended() || range.key < range.end)) {
       out.count = CountLive(version, range);
       counted = true;
-      out.items.reserve(std::min(static_cast<size_t>(out.count), scan_max));
     }
+    size_t visited = 0;
     TreeCursor cursor(version.root);
     for (cursor.Seek(range.key); cursor.Valid() && !(counted && out.items.size() >= scan_max);
          cursor.Next()) {
+      if (++visited % kKeysPerCheck == 0) {
+        MS_RETURN_IF_ERROR(control.Check());
+      }
       if (newest && !cursor.SkipDeleted()) {
         break;
       }
@@ -114,16 +141,9 @@ StatusOr<Selection> Select(const PublishedState& version,
       }
       out.count += counted ? 0 : 1;
       if (out.items.size() < scan_max) {
-        out.items.push_back({record, v});
+        MS_RETURN_IF_ERROR(AddItem(request, {record, v}, control, &out.items));
       }
     }
-  }
-  if (request.count_only) {
-    return out;
-  }
-  if (request.has_filters()) {
-    std::erase_if(out.items,
-                  [&](const Item& item) { return !Keep(request, item.version->Unpack()); });
   }
   if (request.sorts() && out.items.size() > 1) {
     MS_RETURN_IF_ERROR(SortItems(request, read, &out.items));

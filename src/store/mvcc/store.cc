@@ -2,6 +2,7 @@
 #include <array>
 
 #include "base/common/check.h"
+#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "store/mvcc/store_impl.h"
@@ -13,6 +14,8 @@ namespace {
 // many bytes. That covers the small batches of Kubernetes, and costs a busy applier little.
 constexpr size_t kPredecessorReadsMax = 16;
 constexpr size_t kPredecessorReadBytesMax = 256 << 10;
+// A range delete looks up this many keys at a time.
+constexpr size_t kDeletedKeysPerScan = 1024;
 
 }  // namespace
 
@@ -27,13 +30,28 @@ StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
   return record;
 }
 
+void Store::Impl::Replace(const Position& position, const KeyRecord* record) {
+  shared->leased_keys.Replace(position.record, record);
+  if (record == nullptr) {
+    --totals.keys;
+    totals.key_bytes -= std::ssize(position.record->key());
+    return tree.Remove(position.record->key(), &garbage);
+  }
+  if (position.record == nullptr) {
+    ++totals.keys;
+    totals.key_bytes += std::ssize(record->key());
+  }
+  tree.Set(position, record, &garbage);
+}
+
 void Store::Impl::AddVersion(const Position& position,
                              std::string_view key,
                              const KeyVersion& version) {
   totals.logical_bytes += LogicalBytes(version);
   totals.size += IndexWeight(key);
   totals.changes += IndexWeight(key);
-  tree.Set(position, KeyRecord::Make(key, version, position.record), &garbage);
+  ++totals.versions;
+  Replace(position, KeyRecord::Make(key, version, position.record));
 }
 
 // Removes the version `first` and all older versions from a key's linked list of versions. Existing
@@ -41,32 +59,33 @@ void Store::Impl::AddVersion(const Position& position,
 // The old list goes to `garbage`, and is freed when those views are gone.
 void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
   const KeyRecord& record = *position.record;
-  std::vector<KeyVersion> kept;
+  std::vector<const VersionInfo*> kept;
   for (const VersionInfo* v = &record.newest; v != first; v = v->older()) {
-    kept.push_back(v->Unpack());
+    kept.push_back(v);
   }
   for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
     totals.logical_bytes -= LogicalBytes(*v);
     totals.size -= IndexWeight(record.key());
+    --totals.versions;
   }
   for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
     garbage.Add(v, v->block_bytes());
   }
-  if (kept.empty()) {
-    tree.Remove(record.key(), &garbage);
-  } else {
-    tree.Set(position, KeyRecord::MakeWithHistory(record.key(), kept), &garbage);
-  }
+  const auto version = [&kept](size_t i) { return kept[i]->Unpack(); };
+  Replace(position,
+          kept.empty() ? nullptr : KeyRecord::MakeWithHistory(record.key(), kept.size(), version));
 }
 
 std::shared_ptr<PublishedState> Store::Impl::State() const {
   auto out = std::make_shared<PublishedState>();
   out->shared = shared;
   out->root = tree.root();
+  out->replaced_before = shared->ever_replaced_bytes;
   out->revision = revision;
   out->compact_revision = compact_revision;
   out->compacting = finished < compact_revision;
   out->totals = totals;
+  out->totals.structure_bytes = tree.node_bytes() + shared->leased_keys.memory_bytes();
   return out;
 }
 
@@ -181,12 +200,7 @@ void Store::Impl::Push(const Position& position,
                        KeyVersion version,
                        Buffer record,
                        WriteContext& context) {
-  if (batch_records.bytes() > options.batch_record_bytes_max) {
-    backend.SpillRecords(context.batch);
-    if (context.batch.records().empty()) {
-      batch_records.clear();
-    }
-  }
+  EndStepIfDue(context);
   version.address = totals.next_address;
   version.bytes = static_cast<uint32_t>(record.size());
   totals.next_address = version.ref().end();
@@ -221,9 +235,6 @@ void Store::Impl::PutKey(Txn* txn,
   } else if (old != nullptr) {
     shared->cache.Erase(old->newest.revision());  // With events, FillPredecessors() does this.
   }
-  if (last.lease != lease.value()) {
-    context.lease_changes.push_back({std::string(key), LeaseId(last.lease), lease});
-  }
   Push(position, key, next, std::move(record), context);
 }
 
@@ -247,29 +258,23 @@ void Store::Impl::DeleteKey(Txn* txn, const KeyRecord* record, WriteContext& con
   } else {
     shared->cache.Erase(record->newest.revision());
   }
-  if (const int64_t lease = record->newest.Unpack().lease; lease != 0) {
-    context.lease_changes.push_back({std::string(record->key()), LeaseId(lease), LeaseId(0)});
-  }
   Push(Find(record->key()), record->key(), next, std::move(tombstone), context);
 }
 
-std::vector<const KeyRecord*> Store::Impl::LiveRecords(KeyRange range) {
-  std::vector<const KeyRecord*> out;
+void Store::Impl::ForEachLive(KeyRange range, absl::FunctionRef<bool(const KeyRecord*)> visit) {
   if (range.single()) {
     if (const KeyRecord* record = Find(range.key).record; record != nullptr && record->live()) {
-      out.push_back(record);
+      visit(record);
     }
-    return out;
+    return;
   }
   TreeCursor cursor(tree.root());
   for (cursor.Seek(range.key); cursor.SkipDeleted(); cursor.Next()) {
     const KeyRecord* record = cursor.record();
-    if (!range.open_ended() && record->key() >= range.end) {
+    if ((!range.open_ended() && record->key() >= range.end) || !visit(record)) {
       break;
     }
-    out.push_back(record);
   }
-  return out;
 }
 
 PutResult Store::Impl::PutIn(Txn* txn,
@@ -314,17 +319,25 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
   DeleteResult out;
   ++counts.deletes;
   const KeyRange range{request.key, request.range_end};
-  const std::vector<const KeyRecord*> records = LiveRecords(range);
-  if (request.prev_kv && !records.empty()) {
-    out.deferred = DeferPrevious(*txn, range);
-  }
-  for (const KeyRecord* record : records) {
-    if (request.prev_kv && out.deferred == nullptr) {
-      txn->record_bytes += out.prev_kvs.emplace_back(Record(record->newest)).size();
+  std::vector<const KeyRecord*> records;
+  do {
+    // The scan skips the keys that are already deleted.
+    records.clear();
+    ForEachLive(range, [&records](const KeyRecord* record) {
+      records.push_back(record);
+      return records.size() < kDeletedKeysPerScan;
+    });
+    if (request.prev_kv && out.deleted == 0 && !records.empty()) {
+      out.deferred = DeferPrevious(*txn, range);
     }
-    DeleteKey(txn, record, context);
-    ++out.deleted;
-  }
+    for (const KeyRecord* record : records) {
+      if (request.prev_kv && out.deferred == nullptr) {
+        txn->record_bytes += out.prev_kvs.emplace_back(Record(record->newest)).size();
+      }
+      DeleteKey(txn, record, context);
+      ++out.deleted;
+    }
+  } while (records.size() == kDeletedKeysPerScan);
   out.revision = Seen(*txn);
   return out;
 }
@@ -346,6 +359,7 @@ Error ValidatePut(const PutRequest& request, const KeyRecord* old, const WriteCo
 }  // namespace
 
 Store::Store(std::unique_ptr<Impl> impl) : impl_(std::move(impl)), current_(impl_->State()) {
+  impl_->owner = this;
   impl_->published = current_;
   impl_->shared->held_views.SetNewest(current_);
   impl_->tree.NextVersion();
@@ -371,16 +385,16 @@ DeleteResult Store::DeleteRange(const DeleteRangeRequest& request, WriteContext&
   return out;
 }
 
-int64_t Store::DeleteKeys(const std::vector<std::string>& keys, WriteContext& context) {
+void Store::DeleteLeasedKeys(LeaseId lease, WriteContext& context) {
   Impl::Txn txn;
-  impl_->counts.deletes += static_cast<int64_t>(keys.size());
-  for (const std::string& key : keys) {
-    if (const KeyRecord* record = impl_->Find(key).record; record != nullptr && record->live()) {
-      impl_->DeleteKey(&txn, record, context);
+  while (const KeyRecord* record = impl_->shared->leased_keys.First(lease)) {
+    if (MS_FAULT(kLeaveLastKey) && UsageOfLease(lease).keys == 1) {
+      break;
     }
+    ++impl_->counts.deletes;
+    impl_->DeleteKey(&txn, record, context);
   }
   impl_->Finish(&txn, context);
-  return impl_->revision;
 }
 
 void Store::RecordOrigin(const WriteOrigin& origin) {
@@ -398,16 +412,21 @@ void Store::Publish(const std::function<void(std::vector<EventBatch>&&)>& before
   // Do not reset s.arena, which allocates the encoded key-values in large blocks. The next batch
   // thus keeps filling the same block. A new block per batch would waste memory, because even one
   // small watch event keeps its whole block allocated.
-  std::shared_ptr<PublishedState> next = s.State();
-  s.tree.NextVersion();
   s.FillPredecessors();
-  s.event_bytes = 0;
+  s.event_bytes = s.step_began_at = 0;
   std::vector<EventBatch> events = std::exchange(s.events, {});
   if (before_visible) {
     before_visible(std::move(events));
   }
-  s.shared->held_views.SetNewest(next);
+  MakeCurrent(s.State());
+}
+
+void Store::MakeCurrent(std::shared_ptr<PublishedState> next) {
+  Impl& s = *impl_;
+  s.tree.NextVersion();
   s.shared->replaced_bytes.fetch_add(s.garbage.bytes(), std::memory_order_relaxed);
+  next->replaced_before = s.shared->ever_replaced_bytes += s.garbage.bytes();
+  s.shared->held_views.SetNewest(next);
   // Count the memory that this batch makes obsolete: the old copies of index nodes and the previous
   // PublishedState. Readers that wait for a slow client (HeldViews) may still pin this memory. Once
   // the total exceeds a limit, ReleaseStates() below makes them release it.
@@ -442,6 +461,7 @@ std::unique_ptr<Store> Store::Exchange(
   }
   before_visible(version->revision);
   impl_.swap(next->impl_);
+  std::swap(impl_->owner, next->impl_->owner);
   {
     MutexLock lock(mu_);
     current_.swap(version);
@@ -474,7 +494,7 @@ void Store::CheckInvariants() const {
   MS_CHECK_LE(s.compact_revision, s.revision);
   MS_CHECK_LE(View().revision(), s.revision);
   Usage usage;
-  int64_t size = 0;
+  int64_t size = 0, versions = 0, key_bytes = 0;
   const KeyRecord* previous = nullptr;
   TreeCursor cursor(s.tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
@@ -493,13 +513,18 @@ void Store::CheckInvariants() const {
       (packed == &record->newest && !v.tombstone ? usage.live_bytes : usage.history_bytes) +=
           LogicalBytes(v);
       size += IndexWeight(record->key());
+      ++versions;
     }
     usage.keys += record->live() ? 1 : 0;
+    usage.key_bytes += record->live() ? std::ssize(record->key()) : 0;
+    key_bytes += std::ssize(record->key());
     previous = record;
   }
   MS_CHECK(usage == TotalUsage(s.tree.root()));
   MS_CHECK_EQ(usage.bytes(), s.totals.logical_bytes);
   MS_CHECK_EQ(size, s.totals.size);
+  MS_CHECK(versions == s.totals.versions && key_bytes == s.totals.key_bytes);
+  MS_CHECK((s.totals.keys == 0) == (s.tree.node_bytes() == 0));
 }
 
 int64_t Store::logical_bytes() const {
@@ -545,14 +570,14 @@ Store::IndexLag Store::index_lag() const {
   return {current_->totals.changes - current_->shared->saved_changes, current_->totals.size};
 }
 
-void Store::ForEachLeasedKey(const std::function<void(std::string_view, LeaseId)>& visit) const {
-  TreeCursor cursor(impl_->tree.root());
-  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
-    const KeyRecord* record = cursor.record();
-    if (record->live() && record->newest.has_lease()) {
-      visit(record->key(), LeaseId(record->newest.Unpack().lease));
-    }
-  }
+Usage Store::UsageOfLease(LeaseId lease) const {
+  return View().published_->shared->leased_keys.UsageOf(lease);
+}
+
+std::vector<std::string> Store::KeysOfLease(LeaseId lease,
+                                            std::string_view from,
+                                            size_t bytes_max) const {
+  return View().published_->shared->leased_keys.List(lease, from, bytes_max);
 }
 
 }  // namespace mainstay::mvcc

@@ -135,7 +135,7 @@ class RangeCursor {
   friend class ReadView;
   struct State;
   RangeCursor();
-  void Measure(KeyRange range, const RangeRequest& request);
+  Status Measure(KeyRange range, const RangeRequest& request, const WorkControl& control);
   Status ReadChunk(size_t bytes_max, BufferChain* out, uint32_t number);
   std::unique_ptr<State> state_;
   int64_t count_ = 0;
@@ -183,14 +183,20 @@ class ReadView {
   // not be read.
   // REQUIRES: CheckRange(request) == kOk.
   StatusOr<ErrorOr<RangeResult>> Range(const RangeRequest& request) const;
-  // Like Range(), but returns a cursor that reads the key-values incrementally.
-  StatusOr<ErrorOr<RangeCursor>> OpenRange(const RangeRequest& request) const;
-  // Returns the number of keys in the range at this view's revision, in O(log n) time.
+  // Like Range(), but returns a cursor that reads the key-values incrementally. Opening it may
+  // scan the range, which `control` can cancel.
+  StatusOr<ErrorOr<RangeCursor>> OpenRange(const RangeRequest& request,
+                                           const WorkControl& control = {}) const;
+  // Returns the number of keys in the range at this view's revision. This takes O(log n) time, unless
+  // the view was created during a large write.
   int64_t Count(KeyRange range) const;
   // These two methods return the space that a range or a prefix occupies, in O(log n) time. The
-  // history includes compacted versions until they have been deleted.
+  // history includes compacted versions until they have been deleted. The sizes may already include
+  // the first steps of a large write.
   Usage UsageOf(KeyRange range) const;
   Usage UsageOfPrefix(std::string_view prefix) const;
+  // Returns the size of the whole key index, in constant time.
+  IndexSize index_size() const;
   // Returns the current version of `key`, without its value, or nullopt if the key does not exist.
   std::optional<KeyVersion> LiveVersion(std::string_view key) const;
   // Returns the first key at or after `key` that occupies space, or nullopt if there is none. A
@@ -372,7 +378,7 @@ struct DeferredRange {
   // ReadView::OpenRange().
   // REQUIRES: the transaction's batch has been published. That is always true once the
   // caller has received the transaction's result.
-  StatusOr<RangeCursor> Open() const;
+  StatusOr<RangeCursor> Open(const WorkControl& control = {}) const;
 };
 
 // Lets the store check that a put's lease exists, without depending on the lessor.
@@ -383,19 +389,13 @@ class LeaseLookup {
   virtual bool Exists(LeaseId id) const = 0;
 };
 
-// Reports that a key moved from one lease to another. A lease ID of 0 means no lease. The apply
-// thread passes these changes to the lessor in order.
-struct LeaseChange {
-  std::string key;
-  LeaseId from, to;
-};
-
-// The inputs and outputs that every write needs. A write adds its backend changes to `batch`. If it
-// changes the lease of a key, it also appends to `lease_changes`.
+// The inputs and outputs that every write needs. A write adds its backend changes to `batch`.
 struct WriteContext {
   backend::WriteBatch& batch;
   const LeaseLookup& leases;
-  std::vector<LeaseChange>& lease_changes;
+  // A large write moves changes from `batch` to the backend in steps (see steps.cc). After each step,
+  // this function receives the batch as it was before. It may be null.
+  std::function<void(const backend::WriteBatch&)> on_step = nullptr;
 };
 
 // Frees the value log space of the versions that compaction has deleted. If `everything` is true,
@@ -433,9 +433,8 @@ class Store {
     // key-values of one write. A range that would exceed this limit becomes a DeferredRange, which
     // another thread reads.
     uint64_t txn_read_bytes_max = 1 << 20;
-    // A batch keeps this many bytes of new key-values in memory, and then moves them to the value
-    // log.
-    size_t batch_record_bytes_max = 8 << 20;
+    // A batch that needs more memory than this is written in steps (see steps.cc).
+    size_t step_bytes = 4 << 20;
     // A batch whose watch events would use more memory produces none. Watchers then read them from
     // the history.
     size_t batch_event_bytes_max = 16 << 20;
@@ -484,10 +483,9 @@ class Store {
   // Fails with the errors of Put(), or with kFutureRev or kCompacted for a range. A failed
   // transaction changes nothing. Source: etcd's server/etcdserver/txn.
   ErrorOr<TxnResult> Txn(const TxnRequest& request, WriteContext& context);
-  // Deletes `keys`, the keys of a revoked lease, all in one revision. Returns the store's revision
-  // afterwards. If none of the keys exists, the revision does not advance.
-  // REQUIRES: `keys` is sorted.
-  int64_t DeleteKeys(const std::vector<std::string>& keys, WriteContext& context);
+  // Deletes the keys of a revoked lease in ascending order, all in one revision. If the lease has no
+  // key, the revision does not advance.
+  void DeleteLeasedKeys(LeaseId lease, WriteContext& context);
   // Records in the write journal when and by whom the current revision was written.
   // REQUIRES: the last write has advanced the revision.
   void RecordOrigin(const WriteOrigin& origin);
@@ -600,15 +598,24 @@ class Store {
   // Returns the resources that readers tie up now.
   ReaderCosts reader_costs() const;
 
-  // Calls `visit` for each existing key that has a lease. The lessor uses this to rebuild its list
-  // of the keys attached to each lease. The call must not run concurrently with writes to the
-  // store.
-  void ForEachLeasedKey(
-      const std::function<void(std::string_view key, LeaseId lease)>& visit) const;
+  // Returns Usage::keys and Usage::key_bytes of the keys that are attached to `lease`, without visiting
+  // them. Like KeysOfLease(), it includes the writes since the last Publish().
+  Usage UsageOfLease(LeaseId lease) const;
+  // Returns the lease's keys from the key `from` on, in ascending order. Stops once the result uses
+  // `bytes_max` of memory, so 1 asks for one key. Writes go on during a long call. A key that they
+  // attach or detach may or may not be in the result.
+  std::vector<std::string> KeysOfLease(LeaseId lease,
+                                       std::string_view from = {},
+                                       size_t bytes_max = SIZE_MAX) const;
 
  private:
   struct Impl;
   explicit Store(std::unique_ptr<Impl> impl);
+  // Moves new readers to the newest index, but not to a newer revision.
+  void PublishIndex();
+  // Makes View() return `next`. The state before it takes over the index nodes that were replaced.
+  void MakeCurrent(std::shared_ptr<PublishedState> next);
+
   std::unique_ptr<Impl> impl_;  // Used only by the apply thread.
 
   mutable Mutex mu_;

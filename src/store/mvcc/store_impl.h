@@ -19,10 +19,7 @@ namespace mainstay::mvcc {
 // does not have them yet, so later operations of the batch read them from here.
 class BatchRecords {
  public:
-  void Add(Revision revision, Buffer record) {
-    bytes_ += record.size();
-    records_.push_back({revision, std::move(record)});
-  }
+  void Add(Revision revision, Buffer record) { records_.push_back({revision, std::move(record)}); }
   // Returns the key-value written at `revision`, or null if this batch did not write it.
   const Buffer* Find(Revision revision) const {
     if (records_.empty() || revision < records_.front().revision) {
@@ -35,15 +32,10 @@ class BatchRecords {
   }
   std::span<WrittenRecord> all() { return records_; }
   bool empty() const { return records_.empty(); }
-  size_t bytes() const { return bytes_; }
-  void clear() {
-    records_.clear();
-    bytes_ = 0;
-  }
+  void clear() { records_.clear(); }
 
  private:
   std::vector<WrittenRecord> records_;
-  size_t bytes_ = 0;
 };
 
 struct Store::Impl {
@@ -60,6 +52,8 @@ struct Store::Impl {
   // Removes the version `first` and all older versions of the key at `position` from the index. If
   // no version remains, removes the key.
   void DropVersions(const Position& position, const VersionInfo* first);
+  // Puts `record` in the place of position.record. Null stands for a key that is not in the index.
+  void Replace(const Position& position, const KeyRecord* record);
   // Returns a new PublishedState for the store's current content, including the writes since the
   // last Publish().
   std::shared_ptr<PublishedState> State() const;
@@ -70,6 +64,10 @@ struct Store::Impl {
   Status ReplayRemovals(uint64_t from);
   Status ReplayRevisions(const CheckpointPosition& from);
 
+  // These functions write a large batch in steps. They are defined in steps.cc.
+  void EndStepIfDue(WriteContext& context);
+  Status DropUnfinishedBatch();
+
   // The state of one write transaction. All its changes share one main revision, which is assigned
   // at the first change.
   struct Txn {
@@ -77,6 +75,7 @@ struct Store::Impl {
     int64_t sub = 0;
     // Total size of the key-values that the transaction's operations have returned so far.
     uint64_t record_bytes = 0;
+    int64_t deferred_bytes = 0;  // See TxnResult.
   };
   // Returns the revision at which the transaction's next operation reads. Before the transaction's
   // first write, this is the store's revision. Afterwards it is the transaction's own revision.
@@ -114,10 +113,10 @@ struct Store::Impl {
   // Returns the state that the transaction's next operation sees. Unlike a ReadView, it includes
   // the writes of the current batch.
   std::shared_ptr<PublishedState> StateIn(const Txn& txn) const;
-  std::shared_ptr<const DeferredRange> DeferRange(const Txn& txn, const RangeRequest& request);
+  std::shared_ptr<const DeferredRange> DeferRange(Txn& txn, const RangeRequest& request);
   // Returns a DeferredRange for the previous key-values of a write to `range`, or null if they are
   // small enough to be read at once.
-  std::shared_ptr<const DeferredRange> DeferPrevious(const Txn& txn, KeyRange range);
+  std::shared_ptr<const DeferredRange> DeferPrevious(Txn& txn, KeyRange range);
 
   // These functions evaluate, validate and execute a transaction. They are defined in txn.cc.
   bool Holds(const Compare& compare);
@@ -138,7 +137,8 @@ struct Store::Impl {
   // Returns the encoded key-value of `version`. If the read fails, sets `read_failure` and returns
   // an empty buffer. Finish() then marks the batch as invalid.
   Buffer Record(const VersionInfo& version);
-  std::vector<const KeyRecord*> LiveRecords(KeyRange range);
+  // Calls `visit` for each existing key in `range`, until it returns false. It must not write.
+  void ForEachLive(KeyRange range, absl::FunctionRef<bool(const KeyRecord*)> visit);
 
   // These functions implement the steps of a compaction. They are defined in compaction.cc.
   bool ReadersAllowRemoval();
@@ -154,6 +154,7 @@ struct Store::Impl {
   std::shared_ptr<const Shared> shared;
 
   // Only the apply thread uses the remaining fields.
+  Store* owner = nullptr;
   TreeEditor tree;
   Position last_found;
   Garbage garbage;
@@ -167,6 +168,8 @@ struct Store::Impl {
   Status read_failure;
   BufferArena arena;
   BatchRecords batch_records;
+  size_t step_began_at =
+      0;  // The memory that the batch kept after its last step, or 0 before the first.
   JournalWriter journal;
   bool keeps_events = true;
   size_t event_bytes = 0;  // The memory that the batch's events have needed so far.
@@ -192,6 +195,8 @@ struct Store::Impl {
   // next compaction step continues.
   std::unique_ptr<backend::Iterator> job;
   std::optional<JournalSweep> job_journal;  // Follows `job` through the write journal.
+  // Set while the key at `job` takes several steps. It is the next version whose entry must go.
+  std::optional<Revision> job_version;
   // Only versions before this revision can have a kept record in the write journal.
   int64_t kept_records_end = -1;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
@@ -223,6 +228,9 @@ Usage UsageOfRange(const Node* root, KeyRange range);
 // Returns the number of live keys in the range at the newest revision. Defined in view.cc.
 int64_t CountLive(const PublishedState& version, KeyRange range);
 
+// A scan of the index asks its WorkControl whether to go on after this many keys.
+inline constexpr size_t kKeysPerCheck = 4096;
+
 // The keys that a range request selects, after filtering, sorting and limiting. The items point
 // into the index.
 struct Selection {
@@ -238,10 +246,12 @@ struct Selection {
 // value.
 using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
 // Selects the keys of `request` from the given state. Defined in select.cc.
+// A long scan calls control.Check(), whose argument is the memory that Select() is about to allocate.
 // REQUIRES: request.revision has passed ReadView::CheckRevision().
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
-                           const RecordReader& read);
+                           const RecordReader& read,
+                           const WorkControl& control = {});
 // Returns the key-value for a keys_only response: all fields except the value. The lease ID is
 // included, as in etcd 3.6, although etcd 3.7 omits it. Some clients that implement locks depend on
 // that field.

@@ -226,6 +226,22 @@ void Garbage::Free() {
   bytes_ = 0;
 }
 
+template <class T>
+T* TreeEditor::AddNode() {
+  node_bytes_ += sizeof(T);
+  return NewNode<T>(birth_);
+}
+
+const char* TreeEditor::AddSeparator(std::string_view key) {
+  node_bytes_ += 4 + key.size();
+  return MakeSeparator(key);
+}
+
+void TreeEditor::Discard(const void* block, size_t bytes, Garbage* garbage) {
+  node_bytes_ -= bytes;
+  garbage->Add(block, bytes);
+}
+
 Node* TreeEditor::Own(const Node* node, Garbage* garbage) {
   if (node->birth == birth_) {
     // This node was created after the last NextVersion(), so no reader can see it, and it can be
@@ -302,7 +318,7 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
     return Replace(at, record, garbage);
   }
   if (root_ == nullptr) {
-    Leaf* leaf = NewNode<Leaf>(birth_);
+    Leaf* leaf = AddNode<Leaf>();
     InsertRecord(*leaf, 0, record);
     root_ = leaf;
     return;
@@ -310,7 +326,7 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
   Split split;
   Node* root = InsertIn(root_, at.path.data(), record, &split, garbage);
   if (split.right != nullptr) {
-    Inner* top = NewNode<Inner>(birth_);
+    Inner* top = AddNode<Inner>();
     top->count = 2;
     top->children[0] = root;
     top->children[1] = split.right;
@@ -336,7 +352,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     Leaf* target = leaf;
     int place = at;
     if (leaf->count == kFanout) {
-      Leaf* right = NewNode<Leaf>(birth_);
+      Leaf* right = AddNode<Leaf>();
       // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
       // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
       // leaves.
@@ -353,7 +369,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     }
     InsertRecord(*target, place, record);
     if (split->right != nullptr) {
-      split->separator = MakeSeparator(AsLeaf(split->right).records[0]->key());
+      split->separator = AddSeparator(AsLeaf(split->right).records[0]->key());
     }
     return leaf;
   }
@@ -371,7 +387,7 @@ Node* TreeEditor::InsertIn(const Node* node,
   Inner* target = inner;
   int place = at;
   if (inner->count == kFanout) {
-    Inner* right = NewNode<Inner>(birth_);
+    Inner* right = AddNode<Inner>();
     const int keep = at == kFanout - 1 ? kFanout - 1 : kFanout / 2;
     right->count = static_cast<uint16_t>(kFanout - keep);
     std::memcpy(right->children, inner->children + keep, right->count * sizeof(inner->children[0]));
@@ -402,7 +418,7 @@ void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
   root_ = RemoveIn(root_, key, &removed, garbage);
   while (root_ != nullptr && !root_->leaf && root_->count == 1) {
     const Node* child = AsInner(root_).children[0];
-    garbage->Add(root_, sizeof(Inner));
+    Discard(root_, sizeof(Inner), garbage);
     root_ = child;
   }
 }
@@ -419,7 +435,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
     garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
     EraseRecord(*leaf, at);
     if (leaf->count == 0) {
-      garbage->Add(leaf, sizeof(Leaf));
+      Discard(leaf, sizeof(Leaf), garbage);
       return nullptr;
     }
     return leaf;
@@ -434,11 +450,12 @@ Node* TreeEditor::RemoveIn(const Node* node,
     return inner;
   }
   if (inner->count == 1) {
-    garbage->Add(inner, sizeof(Inner));
+    Discard(inner, sizeof(Inner), garbage);
     return nullptr;
   }
   const int separator = at > 0 ? at - 1 : 0;
-  garbage->Add(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size());
+  Discard(inner->separators[separator], 4 + SeparatorKey(inner->separators[separator]).size(),
+          garbage);
   EraseAt(inner->children, inner->count, at);
   EraseAt(inner->usages, inner->count, at);
   EraseAt(inner->largest, inner->count, at);
@@ -472,15 +489,30 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
   MS_CHECK(root_ == nullptr);
   std::vector<LeafRun::Child> level;
   for (const LeafRun& run : runs) {
-    level.insert(level.end(), run.leaves_.begin(), run.leaves_.end());
+    for (const LeafRun::Child& child : run.leaves_) {
+      if (level.empty() || level.back().node->count + child.node->count > kFill) {
+        level.push_back(child);
+        continue;
+      }
+      // A run has few keys if they are long. Merge such leaves, because each needs a key as its separator.
+      LeafRun::Child& last = level.back();
+      Leaf& leaf = const_cast<Leaf&>(AsLeaf(last.node));
+      for (int i = 0; i < child.node->count; ++i) {
+        InsertRecord(leaf, leaf.count, AsLeaf(child.node).records[i]);
+      }
+      last.usage += child.usage;
+      last.largest = std::max(last.largest, child.largest);
+      std::free(const_cast<Node*>(child.node));
+    }
   }
   if (level.empty()) {
     return;
   }
+  node_bytes_ = level.size() * sizeof(Leaf);
   while (level.size() > 1) {
     std::vector<LeafRun::Child> above;
     for (size_t i = 0; i < level.size(); i += kFill) {
-      Inner* inner = NewNode<Inner>(birth_);
+      Inner* inner = AddNode<Inner>();
       inner->count = static_cast<uint16_t>(std::min<size_t>(kFill, level.size() - i));
       for (int c = 0; c < inner->count; ++c) {
         const LeafRun::Child& child = level[i + static_cast<size_t>(c)];
@@ -488,7 +520,7 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
         inner->usages[c] = child.usage;
         inner->largest[c] = child.largest;
         if (c > 0) {
-          inner->separators[c - 1] = MakeSeparator(child.first);
+          inner->separators[c - 1] = AddSeparator(child.first);
         }
       }
       above.push_back({inner, level[i].first, UsageOf(inner), LargestIn(inner)});

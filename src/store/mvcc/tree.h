@@ -85,6 +85,8 @@ class TreeEditor {
  public:
   explicit TreeEditor(const Node* root) : root_(root) {}
   const Node* root() const { return root_; }
+  // Returns the memory of the nodes and separators that this editor has put into the newest tree.
+  int64_t node_bytes() const { return static_cast<int64_t>(node_bytes_); }
   // Starts a new tree version. All existing nodes become immutable, so readers can share them.
   void NextVersion() { ++birth_; }
   // Returns the position of `key`. If `hint` is the result of an earlier search for the same key
@@ -108,6 +110,11 @@ class TreeEditor {
   // Returns a writable form of `node`. If `node` was created since the last NextVersion(), returns
   // `node` itself. Otherwise returns a new copy, and adds `node` to `garbage`.
   Node* Own(const Node* node, Garbage* garbage);
+  // These methods add a block to the tree or remove one, and keep node_bytes() up to date.
+  template <class T>
+  T* AddNode();
+  const char* AddSeparator(std::string_view key);
+  void Discard(const void* block, size_t bytes, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
   Node* InsertIn(const Node* node,
                  const uint8_t* path,
@@ -119,6 +126,7 @@ class TreeEditor {
   const Node* root_;
   uint64_t birth_ = 1;
   uint64_t edits_ = 0;
+  size_t node_bytes_ = 0;
 };
 
 // Returns the KeyRecord of `key`, or null if the key is not in the tree. A deleted key stays in the

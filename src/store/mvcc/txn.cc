@@ -79,15 +79,16 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
 }
 
 bool Store::Impl::Holds(const Compare& compare) {
-  const std::vector<const KeyRecord*> records = LiveRecords({compare.key, compare.range_end});
-  if (records.empty()) {
-    if (MS_FAULT(kGuardSeesDeleted)) {
-      return HoldsFor(compare, FindKey(tree.root(), compare.key));
-    }
-    return HoldsFor(compare, nullptr);
+  std::optional<bool> holds;
+  ForEachLive({compare.key, compare.range_end}, [&](const KeyRecord* record) {
+    holds = HoldsFor(compare, record);
+    return *holds;
+  });
+  if (holds.has_value()) {
+    return *holds;
   }
-  return std::all_of(records.begin(), records.end(),
-                     [&](const KeyRecord* r) { return HoldsFor(compare, r); });
+  return HoldsFor(compare,
+                  MS_FAULT(kGuardSeesDeleted) ? FindKey(tree.root(), compare.key) : nullptr);
 }
 
 bool Store::Impl::Evaluate(const TxnRequest& request, Path* path) {
@@ -146,16 +147,19 @@ std::shared_ptr<PublishedState> Store::Impl::StateIn(const Txn& txn) const {
 
 // Postpones a large range. Another thread reads it from the newest index, after the current batch
 // has been published. The sub-revision hides the transaction's later changes from that read.
-std::shared_ptr<const DeferredRange> Store::Impl::DeferRange(const Txn& txn,
+std::shared_ptr<const DeferredRange> Store::Impl::DeferRange(Txn& txn,
                                                              const RangeRequest& request) {
   const std::shared_ptr<const PublishedState> seen = StateIn(txn);
+  if (!request.range_end.empty()) {
+    txn.deferred_bytes += UsageOfRange(tree.root(), {request.key, request.range_end}).bytes();
+  }
   HeldView view(
       shared->held_views.Add(seen, seen->OldestNeeded(request.revision), /*keep_state=*/false));
   return std::make_shared<DeferredRange>(DeferredRange{
       std::move(view), request, std::string(request.key), std::string(request.range_end)});
 }
 
-std::shared_ptr<const DeferredRange> Store::Impl::DeferPrevious(const Txn& txn, KeyRange range) {
+std::shared_ptr<const DeferredRange> Store::Impl::DeferPrevious(Txn& txn, KeyRange range) {
   // A single key may exceed the limit, so that a put outside a transaction is never deferred.
   const int64_t bytes = range.single() ? 0 : UsageOfRange(tree.root(), range).live_bytes;
   return txn.record_bytes + static_cast<uint64_t>(bytes) > options.txn_read_bytes_max
@@ -192,12 +196,12 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   return out;
 }
 
-StatusOr<RangeCursor> DeferredRange::Open() const {
+StatusOr<RangeCursor> DeferredRange::Open(const WorkControl& control) const {
   RangeRequest range = request;
   range.key = key;
   range.range_end = range_end;
   MS_ASSIGN_OR_RETURN(const ReadView resumed, view.Resume());
-  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range));
+  MS_ASSIGN_OR_RETURN(ErrorOr<RangeCursor> opened, resumed.OpenRange(range, control));
   // The errors kFutureRev and kCompacted are impossible here. The revision was checked when the
   // transaction was applied, and the HeldView has kept it readable since.
   MS_CHECK(opened.ok());
@@ -241,6 +245,7 @@ ErrorOr<TxnResult> Store::Txn(const TxnRequest& request, WriteContext& context) 
   impl_->Finish(&txn, context);
   out.revision = impl_->revision;
   out.record_bytes = txn.record_bytes;
+  out.deferred_bytes = txn.deferred_bytes;
   return out;
 }
 

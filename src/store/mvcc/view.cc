@@ -47,7 +47,7 @@ Error ReadView::CheckRevision(int64_t at) const {
 }
 
 bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
-  const bool newest = request.revision <= 0 || request.revision == published_->revision;
+  const bool newest = published_->CountsApply(request.revision);
   const KeyRange range{request.key, request.range_end};
   if (request.count_only) {
     return newest || range.single();
@@ -58,7 +58,7 @@ bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
   if (CheckRevision(request.revision) != Error::kOk) {
     return true;
   }
-  const int64_t at = newest ? published_->revision : request.revision;
+  const int64_t at = published_->ReadPoint(request.revision).main;
   if (range.single()) {
     const KeyRecord* record = FindKey(published_->root, request.key);
     const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
@@ -135,7 +135,21 @@ bool ReadView::sort_budget_half_used() const {
 }
 
 int64_t ReadView::Count(KeyRange range) const {
-  return CountLive(*published_, range);
+  const RangeRequest request{.key = range.key, .range_end = range.end, .count_only = true};
+  return Select(*published_, request, nullptr)->count;
+}
+
+IndexSize ReadView::index_size() const {
+  const IndexTotals& all = published_->totals;
+  const Usage live = TotalUsage(published_->root);
+  return {.keys = all.keys,
+          .key_bytes = all.key_bytes,
+          .memory_bytes = IndexMemoryOf(all.keys, all.key_bytes, all.versions + live.keys) +
+                          all.structure_bytes,
+          .history_memory_bytes =
+              IndexMemoryOf(all.keys - live.keys, all.key_bytes - live.key_bytes,
+                            all.versions - live.keys) +
+              all.structure_bytes / std::max<int64_t>(all.keys, 1) * (all.keys - live.keys)};
 }
 
 int64_t CountLive(const PublishedState& version, KeyRange range) {
@@ -218,8 +232,8 @@ StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revisi
 
 std::optional<KeyVersion> ReadView::LiveVersion(std::string_view key) const {
   const KeyRecord* const record = FindKey(published_->root, key);
-  return record != nullptr && record->live() ? std::optional(record->newest.Unpack())
-                                             : std::nullopt;
+  const VersionInfo* const v = record != nullptr ? record->LiveAt(revision()) : nullptr;
+  return v != nullptr ? std::optional(v->Unpack()) : std::nullopt;
 }
 
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {

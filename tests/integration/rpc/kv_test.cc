@@ -51,6 +51,21 @@ TEST_F(KvTest, KubernetesCreateTxnSucceedsOnceAndThenReads) {
   EXPECT_EQ(response.responses(0).response_range().kvs(0).value(), "v1");
 }
 
+TEST_F(KvTest, TheOperationsOfAllNestingLevelsCountAgainstOneLimit) {
+  pb::TxnRequest inner, outer;
+  for (int i = 0; i < 63; ++i) {
+    inner.add_success()->mutable_request_range()->set_key("a");
+  }
+  for (int i = 0; i < 64; ++i) {
+    *outer.add_success()->mutable_request_txn() = inner;
+  }
+  pb::TxnResponse response;
+  EXPECT_EQ(Txn(outer, &response), kOkOutcome);
+  outer.add_compare()->set_key("a");
+  EXPECT_EQ(Txn(outer, &response), (Outcome{StatusCode::INVALID_ARGUMENT,
+                                            "etcdserver: too many operations in txn request"}));
+}
+
 // The server postpones reading a large range in a write transaction until the whole transaction has
 // been applied. The range must still show only the writes that precede it in the transaction.
 TEST_F(KvTest, LargeRangesInAWriteTxnSeeTheStateAtTheirPosition) {

@@ -208,10 +208,12 @@ std::string Model::DeleteRange(const DeleteRangeRequest& request) {
   return out;
 }
 
-void Model::DeleteKeys(const std::vector<std::string>& keys) {
+void Model::DeleteLeasedKeys(int64_t lease) {
   Writing w;
-  for (const std::string& key : keys) {
-    DeleteIn({.key = key}, &w);
+  for (const auto& [key, its_lease] : LeasedKeys()) {
+    if (its_lease == lease) {
+      DeleteIn({.key = key}, &w);
+    }
   }
   Finish(w);
 }

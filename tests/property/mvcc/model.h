@@ -46,7 +46,7 @@ class Model {
   std::optional<std::string> Put(const PutRequest& request);
   std::string DeleteRange(const DeleteRangeRequest& request);
   std::optional<ModelTxn> Txn(const TxnRequest& request);
-  void DeleteKeys(const std::vector<std::string>& keys);
+  void DeleteLeasedKeys(int64_t lease);
   bool Compact(int64_t revision);
 
   int64_t revision() const { return revision_; }

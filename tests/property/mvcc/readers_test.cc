@@ -28,9 +28,8 @@ std::string KeyName(int i) {
 
 void WriteRound(Store& store, backend::Backend& backend, int round, SeededRandom& random) {
   NoLeases leases;
-  std::vector<LeaseChange> changes;
   backend::WriteBatch batch;
-  WriteContext context{batch, leases, changes};
+  WriteContext context{batch, leases};
   std::vector<std::string> keys;
   const std::string value = "round " + std::to_string(round);
   TxnRequest txn;

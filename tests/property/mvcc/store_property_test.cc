@@ -89,7 +89,7 @@ std::string DescribeTxn(const TxnResult& txn) {
 }
 
 struct Revoke {
-  std::vector<std::string> keys;
+  int64_t lease = 0;
 };
 struct CompactOp {
   int64_t revision = 0;
@@ -123,7 +123,7 @@ class Generator {
       case 4:
         return Txn(revision, 0);
       case 5:
-        return Rarely() ? Change(Revoke{{keys_[0], keys_[3], keys_[6]}}) : Change(Put());
+        return Rarely() ? Change(Revoke{7}) : Change(Put());
       case 6:
         return Rarely() ? Change(CompactOp{AnyRevision(revision, compacted)}) : Change(Put());
       default:
@@ -407,9 +407,11 @@ class Pair {
     ASSERT_EQ(store_->logical_bytes(), model_.LogicalBytes());
     ASSERT_EQ(store_->published_logical_bytes(), model_.LogicalBytes());
     std::vector<std::pair<std::string, int64_t>> leased;
-    store_->ForEachLeasedKey([&](std::string_view key, LeaseId lease) {
-      leased.emplace_back(std::string(key), lease.value());
-    });
+    for (const int64_t lease : {7, 8}) {
+      for (const std::string& key : store_->KeysOfLease(LeaseId(lease))) {
+        leased.emplace_back(key, lease);
+      }
+    }
     std::sort(leased.begin(), leased.end());
     ASSERT_EQ(leased, model_.LeasedKeys());
   }
@@ -436,7 +438,7 @@ class Pair {
                                           .compaction_batch = 3,
                                           .txn_read_keys_max = 2,
                                           .txn_read_bytes_max = 100,
-                                          .batch_record_bytes_max = 100,
+                                          .step_bytes = 1000,
                                           // Allow open ranges very little memory for old versions
                                           // of the key index, so that some must switch to the
                                           // newest one.
@@ -461,7 +463,7 @@ class Pair {
       return out ? out->text : "error";
     }
     if (const auto* revoke = std::get_if<Revoke>(&change)) {
-      model_.DeleteKeys(revoke->keys);
+      model_.DeleteLeasedKeys(revoke->lease);
       return "revoke";
     }
     return model_.Compact(std::get<CompactOp>(change).revision) ? "compact" : "error";
@@ -470,7 +472,7 @@ class Pair {
   // Applies `change` to the store and describes the result. For a successful transaction, returns
   // "txn" and stores the result in `txn_result`. A delete is stored there as the only operation.
   std::string Apply(const Change& change, TxnResult* txn_result) {
-    WriteContext context{batch_, leases_, lease_changes_};
+    WriteContext context{batch_, leases_};
     if (const auto* put = std::get_if<PutRequest>(&change)) {
       const auto out = store_->Put(*put, context);
       return out.ok() ? DescribePut(*out) : "error";
@@ -488,7 +490,7 @@ class Pair {
       return "txn";
     }
     if (const auto* revoke = std::get_if<Revoke>(&change)) {
-      store_->DeleteKeys(revoke->keys, context);
+      store_->DeleteLeasedKeys(LeaseId(revoke->lease), context);
       return "revoke";
     }
     return store_->Compact(std::get<CompactOp>(change).revision, batch_) == Error::kOk ? "compact"
@@ -619,7 +621,6 @@ class Pair {
   uint64_t applied_ = 0;
   backend::WriteBatch batch_;
   ModelLeases leases_;
-  std::vector<LeaseChange> lease_changes_;
   std::vector<EventBatch> events_;
 };
 

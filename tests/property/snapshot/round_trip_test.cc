@@ -178,9 +178,11 @@ class RoundTrip {
       ASSERT_EQ((*hash)->hash, model_.Hash(at));
     }
     std::vector<std::pair<std::string, int64_t>> leased;
-    store_->ForEachLeasedKey([&](std::string_view key, LeaseId lease) {
-      leased.emplace_back(std::string(key), lease.value());
-    });
+    for (const int64_t lease : {7, 8}) {
+      for (const std::string& key : store_->KeysOfLease(LeaseId(lease))) {
+        leased.emplace_back(key, lease);
+      }
+    }
     std::sort(leased.begin(), leased.end());
     ASSERT_EQ(leased, model_.LeasedKeys());
     const size_t entries = model_.Entries().size();
@@ -257,7 +259,7 @@ class RoundTrip {
     return keys[random_.Below(std::size(keys))];
   }
   void Change() {
-    mvcc::WriteContext context{batch_, leases_, lease_changes_};
+    mvcc::WriteContext context{batch_, leases_};
     switch (random_.Below(10)) {
       case 0:
       case 1: {
@@ -308,7 +310,6 @@ class RoundTrip {
   SeededRandom random_;
   Model model_;
   AnyLease leases_;
-  std::vector<mvcc::LeaseChange> lease_changes_;
   std::unique_ptr<backend::Backend> backend_ = backend::NewMemoryBackend();
   std::unique_ptr<mvcc::Store> store_;
   std::unique_ptr<sim::Disk> disk_;

@@ -243,7 +243,7 @@ Status Model::CompareLeases(const State& state,
     return DataLoss("the leases or their TTLs differ");
   }
   for (const int64_t id : state.leases) {
-    std::vector<std::string> attached = member.lessor().Keys(LeaseId(id));
+    std::vector<std::string> attached = member.store().KeysOfLease(LeaseId(id));
     std::ranges::sort(attached);
     std::vector<std::string> expected;
     for (const auto& [key, change] : keys) {

@@ -91,6 +91,7 @@ class Trial {
     options.snapshot_catchup_entries = random_.Below(5);
     options.compaction_batch_limit = static_cast<int64_t>(1 + random_.Below(20));
     options.index_changes_min = static_cast<int64_t>(10 + random_.Below(100));
+    options.budgets.apply_step_bytes = size_t{256} << options.compaction_batch_limit / 2;
     options.garbage_bytes_min = static_cast<int64_t>(random_.Below(64 << 10));
     backend::RocksOptions rocks;
     rocks.memtable_bytes = 64 << 10;

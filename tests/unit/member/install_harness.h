@@ -433,7 +433,7 @@ class DiskClusterTest : public ::testing::Test {
       const auto leases = [&](Server& server) {
         std::map<LeaseId, std::vector<std::string>> out;
         for (const LeaseId id : server.Leases()) {
-          out[id] = server.lessor().Keys(id);
+          out[id] = server.store().KeysOfLease(id);
         }
         return out;
       };

@@ -153,9 +153,10 @@ std::string SpaceSummary(const SpaceStatusResponse& status) {
                   : mixed.empty()            ? "off, because it needs a quota of at least 16 MiB"
                                              : mixed},
       {"Prefix quotas", mixed.empty() ? "enforced" : mixed}};
-  if (status.used_bytes() > 0 && status.limit_bytes() != status.quota_bytes() &&
-      status.limit_bytes() != INT64_MAX) {
-    lines.insert(lines.begin() + 1, {"Disk limit", SizeText(status.limit_bytes())});
+  if (status.used_bytes() > 0 &&
+      status.limit_bytes() < (status.quota_bytes() < 0 ? INT64_MAX : status.quota_bytes())) {
+    lines.insert(lines.begin() + 1, {status.limited_by_memory() ? "Memory limit" : "Disk limit",
+                                     SizeText(status.limit_bytes())});
   }
   return RenderSummary(lines);
 }

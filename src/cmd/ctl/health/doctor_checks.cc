@@ -492,7 +492,8 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   }
   out.Add(verdict, summary,
           "Find what takes the space with `mainstayctl du`. Delete keys, compact, or raise "
-          "--quota-backend-bytes. See docs/operations/full-store.md.");
+          "the limit that `mainstayctl quota status` shows, such as --quota-backend-bytes. See "
+          "docs/operations/full-store.md.");
 }
 
 void CheckPrefixQuotas(const ClusterFacts& facts, Findings& out) {

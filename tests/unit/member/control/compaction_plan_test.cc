@@ -29,7 +29,7 @@ TEST(DecideCompactionPolicy, AnyMemberCanForbidCompactions) {
   } rows[] = {
       {Reported({.quota_bytes = 1100}), false, ""},
       {Reported({.quota_bytes = 2000}), true,
-       "member a has a smaller quota or disk than the majority"},
+       "member a has a smaller quota, disk or memory than the majority"},
       {Reported({.objection = "says no"}), true, "member b says no"},
       {{.runs_etcd = true}, true, "member b runs etcd"},
       {{}, false, "member b has not reported its settings"},

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "member/control/fill.h"
 #include "tests/unit/member/control/rig.h"
 
 namespace mainstay::member {
@@ -72,6 +73,39 @@ TEST(PlanDisk, RefillsTheBallastOnlyWithSpaceToSpare) {
     DiskReadings readings = DiskWith(100, 0, free);
     readings.files.ballast = 0;
     EXPECT_EQ(PlanDisk(history, {}, readings).refills_ballast, free == 33);
+  }
+}
+
+TEST(PlanDisk, KeepsSpaceToDeleteKeysHoweverWellTheyHaveCompressed) {
+  DiskHistory history;
+  DiskReadings readings = DiskWith(5, 0, 200);
+  readings.key_bytes = readings.index_key_bytes = 70 * kMB;
+  EXPECT_TRUE(PlanDisk(history, {}, readings).exhausted);
+}
+
+TEST(FillOf, TheScarcestResourceSetsTheLimit) {
+  using enum Limiter;
+  const struct {
+    StoreSizes sizes;
+    int64_t disk_limit, limit;
+    Limiter limiter;
+    bool history_matters;
+  } rows[] = {
+      {{.memory = 500}, kNoLimit, 10'000, kQuota, true},
+      {{.memory = 500}, 5000, 5000, kDisk, true},
+      {{.memory = 800}, 5000, 2500, kMemory, false},
+      {{.memory = 1000, .history_memory = 100}, 5000, 2000, kMemory, true},
+      {{.memory = 1000, .leftover_memory = 1000}, 5000, 2500, kMemory, false},
+      {{.leftover_bytes = 5000}, kNoLimit, 10'625, kQuota, true},
+      {{.leftover_bytes = 9000}, kNoLimit, 11'500, kQuota, true},
+  };
+  for (const auto& row : rows) {
+    const Fill fill =
+        FillOf(2000, row.sizes,
+               {.quota_bytes = 10'000, .disk_limit = row.disk_limit, .index_budget = 1000});
+    EXPECT_EQ(fill.limit, row.limit);
+    EXPECT_EQ(fill.limiter, row.limiter) << row.limit;
+    EXPECT_EQ(fill.HistoryMatters(1000), row.history_matters) << row.limit;
   }
 }
 

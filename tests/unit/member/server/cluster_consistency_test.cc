@@ -87,7 +87,7 @@ TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart
   for (int member = 1; member <= 3; ++member) {
     EXPECT_EQ(At(member).Leases().size(), 2u);
     for (const int64_t id : ids) {
-      EXPECT_EQ(At(member).lessor().Keys(LeaseId(id)),
+      EXPECT_EQ(At(member).store().KeysOfLease(LeaseId(id)),
                 std::vector<std::string>{"of " + std::to_string(id)});
     }
   }

@@ -16,9 +16,9 @@ class ClusterLeasesTest : public ClusterTest {
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<LeaseRenewResult>(reply.body).ttl_s;
   }
-  LeaseTimeToLiveResult TimeToLive(int i, int64_t id, bool keys = false) {
-    const Reply reply = Await(
-        Begin([&](Responder to) { At(i).LeaseTimeToLive(LeaseId(id), keys, std::move(to)); }));
+  LeaseTimeToLiveResult TimeToLive(int i, int64_t id) {
+    const Reply reply =
+        Await(Begin([&](Responder to) { At(i).LeaseTimeToLive(LeaseId(id), std::move(to)); }));
     EXPECT_EQ(reply.error, Error::kOk);
     return std::get<LeaseTimeToLiveResult>(reply.body);
   }
@@ -30,12 +30,11 @@ TEST_F(ClusterLeasesTest, EveryMemberServesLeaseRequests) {
   ASSERT_EQ(Put(2, "b", "", 7).error, Error::kOk);
   Pass(seconds(10));
   for (int i = 1; i <= 3; ++i) {
-    const LeaseTimeToLiveResult left = TimeToLive(i, 7, /*keys=*/true);
+    const LeaseTimeToLiveResult left = TimeToLive(i, 7);
     EXPECT_GE(left.ttl_s, 49);
     EXPECT_LE(left.ttl_s, 51);
     EXPECT_EQ(left.granted_ttl_s, 60);
-    EXPECT_EQ(left.keys, (std::vector<std::string>{"a", "b"}));
-    EXPECT_TRUE(TimeToLive(i, 7).keys.empty());
+    EXPECT_EQ(At(i).store().KeysOfLease(LeaseId(7)), (std::vector<std::string>{"a", "b"}));
     EXPECT_EQ(TimeToLive(i, 8).ttl_s, -1);
     EXPECT_EQ(Renew(i, 8), 0);
   }

@@ -151,7 +151,7 @@ TEST_F(MemberComponentsTest, PausedLeaderChecksItsQuorumBeforeRenewing) {
 
 TEST_F(MemberComponentsTest, FollowerForwardsOnlyClientCallsAndServesThemOnceItLeads) {
   SetLeader(kOther);
-  leases_.TimeToLive(kLease, false, LeaseRouter::From::kMember, Client());
+  leases_.TimeToLive(kLease, LeaseRouter::From::kMember, Client());
   EXPECT_EQ(Outcome(), Error::kNotPrimaryLessor);
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
   EXPECT_FALSE(reply_);
@@ -165,7 +165,7 @@ TEST_F(MemberComponentsTest, RenewalOfAnExpiredLeaseWaitsForItsRevocation) {
   SetLeader(kThis);
   leases_.Renew(kLease, LeaseRouter::From::kClient, Client());
   EXPECT_FALSE(reply_);
-  EXPECT_TRUE(lessor_.Revoke(kLease, batch_).ok());
+  EXPECT_EQ(lessor_.Revoke(kLease, batch_), Error::kOk);
   EXPECT_EQ(RenewedTtl(), 0);
 }
 
@@ -284,11 +284,25 @@ TEST_F(MemberComponentsTest, LargeStoreKeepsALogOfASixteenthOfItsSize) {
   EXPECT_EQ(kept_after(100), 10U) << "a small store keeps the configured number of entries";
 }
 
+TEST_F(MemberComponentsTest, SmallEntriesAreKeptUntilTheyAreAsLargeAsTheStore) {
+  constexpr uint64_t kEntryBytes = 100;
+  FakeLogOwner log;
+  FlushScheduler scheduler(context_, log, stores_, {}, /*release_at_start=*/false);
+  shared_.store_used_bytes = 500'000 * kEntryBytes;
+  for (uint64_t applied = 100'000; applied <= 800'000; applied += 100'000) {
+    shared_.wal_bytes = applied * kEntryBytes;
+    shared_.wal_last_index = applied;
+    ASSERT_TRUE(stores_.backend()->Write(batch_, {Index(applied), Term(2), {}}).ok());
+    ASSERT_TRUE(stores_.backend()->Flush().ok());
+    scheduler.Tick(clock_.Now());
+    EXPECT_EQ(applied - log.released.value(), std::min<uint64_t>(applied, 500'000));
+  }
+}
+
 TEST_F(MemberComponentsTest, HashesOfCompactionsDoNotPileUpOnALargeStore) {
   StoreJobs jobs(context_, stores_, *store_);
-  std::vector<mvcc::LeaseChange> changes;
   const NoLeases leases;
-  mvcc::WriteContext context{batch_, leases, changes};
+  mvcc::WriteContext context{batch_, leases};
   // Each compaction queues a job that hashes the store. The larger the key index, the fewer such
   // jobs may be pending. Use a huge key, so that a few puts make the index large.
   const std::string key(256 << 10, 'k');
@@ -317,7 +331,7 @@ TEST_F(MemberComponentsTest, ClusterVersionsAreComparedAsNumbers) {
   auth::Store users;
   SeededRandom random(1);
   Logins logins(options_, users, clock_, random);
-  const Authorizer authorizer(users, lessor_);
+  const Authorizer authorizer(users, *store_);
   const StateMachine state{*store_, lessor_,    cluster_, alarms, users,
                            logins,  authorizer, kThis,    -1};
   for (const std::string version : {"3.5.0", "3.6.0", "3.10.0", "4.0.0"}) {
@@ -338,7 +352,7 @@ TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
   auth::Store users;
   SeededRandom random(1);
   Logins logins(options_, users, clock_, random);
-  const Authorizer authorizer(users, lessor_);
+  const Authorizer authorizer(users, *store_);
   const StateMachine state{*store_, lessor_,    cluster_, alarms,           users,
                            logins,  authorizer, kThis,    /*quota_bytes=*/1};
   const std::string bytes = PutBytes("k", "");

@@ -330,11 +330,11 @@ TEST_F(MemberRequestsTest, NegativeLeaseIdsSurviveARestart) {
   EXPECT_EQ(std::get<LeaseGrantResult>(Grant(0, 5).body).ttl_s, 2) << "raised to the minimum";
   EXPECT_EQ(Put("k", "v", -1).error, Error::kOk);
   CrashAndRestart();
-  server_->LeaseTimeToLive(LeaseId(-1), true, {&sink_, 700});
+  server_->LeaseTimeToLive(LeaseId(-1), {&sink_, 700});
   const Reply left = Take(700);
   const auto& ttl = std::get<LeaseTimeToLiveResult>(left.body);
   EXPECT_EQ(ttl.granted_ttl_s, 100);
-  EXPECT_EQ(ttl.keys, std::vector<std::string>{"k"});
+  EXPECT_EQ(server_->store().KeysOfLease(LeaseId(-1)), std::vector<std::string>{"k"});
   EXPECT_EQ(server_->Leases().size(), 3u);
   Pass(seconds(104));
   EXPECT_EQ(Get("k"), "<none>") << "it expires with its key";
@@ -364,7 +364,7 @@ TEST_F(MemberRequestsTest, LeaseLivesAsLongAsItIsKeptAlive) {
 
 TEST_F(MemberRequestsTest, UnknownLeaseHasNoTimeToLive) {
   Start();
-  server_->LeaseTimeToLive(LeaseId(42), false, {&sink_, 1});
+  server_->LeaseTimeToLive(LeaseId(42), {&sink_, 1});
   const Reply reply = Take(1);
   EXPECT_EQ(reply.error, Error::kOk);
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(reply.body).ttl_s, -1);
@@ -511,7 +511,7 @@ TEST_F(MemberTest, RenewalAfterACheckpointSurvivesARestart) {
   Run();
   EXPECT_EQ(std::get<LeaseRenewResult>(Take(1000).body).ttl_s, 400);
   CrashAndRestart();
-  server_->LeaseTimeToLive(LeaseId(7), false, {&sink_, 1001});
+  server_->LeaseTimeToLive(LeaseId(7), {&sink_, 1001});
   const Reply left = Take(1001);
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 400);
 }
@@ -522,7 +522,7 @@ TEST_F(MemberTest, LeaseExpiresOneTtlAfterARestart) {
   ASSERT_EQ(Put("k", "v", 7).error, Error::kOk);
   Pass(std::chrono::seconds(4));
   CrashAndRestart();
-  server_->LeaseTimeToLive(LeaseId(7), false, {&sink_, 1001});
+  server_->LeaseTimeToLive(LeaseId(7), {&sink_, 1001});
   const Reply left = Take(1001);
   EXPECT_EQ(std::get<LeaseTimeToLiveResult>(left.body).ttl_s, 12);
   Pass(std::chrono::milliseconds(11900));

@@ -142,6 +142,37 @@ TEST_F(SpaceBudgetTest, ConcurrentGrantsStayWithinTheBudgetOfLeases) {
   EXPECT_EQ(Put("key", "v").error, Error::kOk);
 }
 
+TEST_F(SpaceBudgetTest, AStoreThatWasEmptiedTakesWritesAlthoughItsTombstonesRemain) {
+  const auto put = [this](int i) {
+    return Try(RequestKind::kPut, PutBytes(std::string(5000, 'k') + std::to_string(i), ""));
+  };
+  int keys = 0;
+  while (keys < 100 && put(keys) == Error::kOk) {
+    ++keys;
+  }
+  ASSERT_EQ(put(keys), Error::kNoSpace);
+  ASSERT_EQ(Compact(Delete("k", "l").revision).error, Error::kOk);
+  Pass(std::chrono::seconds(1));
+  EXPECT_GT(server_->space().fill().bytes, options_.quota_backend_bytes);
+  EXPECT_EQ(put(0), Error::kOk);
+}
+
+TEST_F(SpaceBudgetTest, TheStoreIsFullWhenTheIndexAndTheLeasesReachTheirMemory) {
+  options_.budgets.index_bytes = 32'000;
+  CrashAndRestart();
+  for (int i = 0; i < 300; ++i) {
+    EXPECT_EQ(Try(RequestKind::kLeaseGrant, GrantBytes(0, 100)),
+              i < 50 ? Error::kOk : Error::kNoSpace);
+    Try(RequestKind::kPut, PutBytes("k" + std::to_string(i), ""));
+  }
+  EXPECT_EQ(Try(RequestKind::kPut, PutBytes("new", "")), Error::kNoSpace);
+  EXPECT_EQ(server_->space().fill().limiter, Limiter::kMemory);
+  EXPECT_LT(server_->space().sizes().memory, 33'000);
+  ASSERT_EQ(Compact(Delete("k", "l").revision).error, Error::kOk);
+  Pass(std::chrono::seconds(1));
+  EXPECT_EQ(Try(RequestKind::kPut, PutBytes("new", "")), Error::kOk);
+}
+
 TEST_F(SpaceBudgetTest, DisguisedPrivateAlarmIsStoredButHasNoEffect) {
   const auto disguise = [](AlarmType type, bool active) {
     const Buffer request = EncodeAlarmRequest({MemberId(7), type}, active);

@@ -25,20 +25,17 @@ class LessorFixture : public testing::Test {
         [&](backend::WriteBatch& batch) { out = lessor_->Grant(LeaseId(id), ttl, now_, batch); });
     return out;
   }
-  ErrorOr<std::vector<std::string>> Revoke(int64_t id) {
-    ErrorOr<std::vector<std::string>> out = Error::kInternal;
+  Error Revoke(int64_t id) {
+    Error out = Error::kInternal;
     backend_.Write([&](backend::WriteBatch& batch) { out = lessor_->Revoke(LeaseId(id), batch); });
     return out;
   }
   void MustGrant(int64_t id, int64_t ttl) { ASSERT_TRUE(Grant(id, ttl).ok()); }
-  void MustRevoke(int64_t id) { ASSERT_TRUE(Revoke(id).ok()); }
+  void MustRevoke(int64_t id) { ASSERT_EQ(Revoke(id), Error::kOk); }
   void ApplyCheckpoint(int64_t id, int64_t remaining, bool persist = true) {
     backend_.Write([&](backend::WriteBatch& batch) {
       lessor_->ApplyCheckpoints({{LeaseId(id), remaining}}, persist, now_, batch);
     });
-  }
-  void Attach(const std::string& key, int64_t id) {
-    lessor_->Reattach(key, LeaseId(0), LeaseId(id));
   }
   // Returns the next batch of leases that have expired at now_.
   std::vector<LeaseId> Expired() {
@@ -47,7 +44,7 @@ class LessorFixture : public testing::Test {
   // Returns the remaining TTL of a lease in seconds.
   int64_t Remaining(int64_t id) {
     bool primary = false;
-    return lessor_->GetTimeToLive(LeaseId(id), false, now_, &primary)->remaining_ttl_seconds;
+    return lessor_->GetTimeToLive(LeaseId(id), now_, &primary)->remaining_ttl_seconds;
   }
   // Simulates a restart by loading a new lessor from the backend.
   void Restart(LessorOptions options = {}) {

@@ -1,4 +1,4 @@
-// Tests the replicated part of the lessor: grants, revocations, attached keys, and the lease
+// Tests the replicated part of the lessor: grants, revocations, and the lease
 // entries in the backend. These must follow etcd's rules and must not depend on the clock.
 #include "store/lease/lessor.h"
 
@@ -55,19 +55,16 @@ TEST_F(LessorTest, EntryMatchesEtcdsEncoding) {
 
 TEST_F(LessorTest, AdoptReplacesTheLeasesWithThoseOfASnapshot) {
   MustGrant(1, 60);
-  Attach("old", 1);
   lessor_->Promote(Term(3), seconds(0), now_);
   Lessor loaded({}, *registry_);
   backend_.ForEach("lease", [&](std::string_view key, std::string_view value) {
     ASSERT_TRUE(loaded.LoadEntry(key, value).ok());
   });
-  loaded.LoadAttachment("new", LeaseId(1));
   // `loaded` stands for the leases of a snapshot. Lease 2 is not among them, so Adopt() must drop
   // it.
   MustGrant(2, 60);
   lessor_->Adopt(loaded);
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1)));
-  EXPECT_THAT(lessor_->Keys(LeaseId(1)), ElementsAre("new"));
   EXPECT_EQ(lessor_->primary_term(), std::nullopt);
   now_ += seconds(100);
   EXPECT_TRUE(Expired().empty()) << "no deadline is left over";
@@ -78,53 +75,22 @@ TEST_F(LessorTest, NegativeIdsSurviveARestart) {
   ASSERT_TRUE(Grant(-1, 60).ok());
   ASSERT_TRUE(Grant(INT64_MIN, 60).ok());
   EXPECT_EQ(Grant(-1, 60).error(), Error::kLeaseExist);
-  Attach("k", -1);
   Restart();
-  lessor_->LoadAttachment("k", LeaseId(-1));
   EXPECT_TRUE(lessor_->Exists(LeaseId(-1)));
   EXPECT_TRUE(lessor_->Exists(LeaseId(INT64_MIN)));
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(INT64_MIN), LeaseId(-1)));
-  EXPECT_THAT(lessor_->Keys(LeaseId(-1)), ElementsAre("k"));
   lessor_->Promote(Term(1), seconds(1), now_);
   now_ += seconds(62);
   EXPECT_THAT(Expired(), testing::UnorderedElementsAre(LeaseId(INT64_MIN), LeaseId(-1)));
-  EXPECT_THAT(*Revoke(-1), ElementsAre("k"));
+  EXPECT_EQ(Revoke(-1), Error::kOk);
+  EXPECT_EQ(Revoke(-1), Error::kLeaseNotFound);
 }
 
-// Revoke() must return the keys that are still attached to the lease, in sorted order, so that the
-// caller can delete them.
-TEST_F(LessorTest, RevokeReturnsTheAttachedKeysInOrder) {
-  MustGrant(1, 60);
-  EXPECT_TRUE((*Revoke(1)).empty());
-  EXPECT_EQ(Revoke(1).error(), Error::kLeaseNotFound);
-  MustGrant(2, 60);
-  Attach("b", 2);
-  Attach("c", 2);
-  Attach("a", 2);
-  lessor_->Detach("b", LeaseId(2));
-  EXPECT_THAT(*Revoke(2), ElementsAre("a", "c"));
-  // When the caller deletes the returned keys, it calls Detach() for a lease that no longer exists.
-  // That must be harmless.
-  lessor_->Detach("a", LeaseId(2));
-}
-
-TEST_F(LessorTest, KeyIsAttachedOnlyToItsNewestLease) {
-  MustGrant(1, 60);
-  MustGrant(2, 60);
-  lessor_->Reattach("k", LeaseId(0), LeaseId(1));
-  lessor_->Reattach("k", LeaseId(1), LeaseId(2));
-  EXPECT_THAT(lessor_->Keys(LeaseId(1)), ElementsAre());
-  EXPECT_THAT(lessor_->Keys(LeaseId(2)), ElementsAre("k"));
-  lessor_->Reattach("k", LeaseId(2), LeaseId(0));
-  EXPECT_THAT(lessor_->Keys(LeaseId(2)), ElementsAre());
-}
-
-TEST_F(LessorTest, LoadRaisesShortTtlsAndIgnoresStrayAttachments) {
+TEST_F(LessorTest, LoadRaisesShortTtls) {
   MustGrant(5, 3);
   Restart({.min_ttl_seconds = 8});
-  lessor_->LoadAttachment("k", LeaseId(99));
   bool primary = true;
-  const auto got = lessor_->GetTimeToLive(LeaseId(5), true, now_, &primary);
+  const auto got = lessor_->GetTimeToLive(LeaseId(5), now_, &primary);
   EXPECT_EQ(got->granted_ttl_seconds, 8);
   EXPECT_FALSE(primary);
   EXPECT_EQ(got->remaining_ttl_seconds, 0);
@@ -140,7 +106,7 @@ TEST_F(LessorTest, MalformedEntriesAreRejected) {
 
 TEST_F(LessorTest, TimeToLiveOfUnknownLease) {
   bool primary = true;
-  EXPECT_FALSE(lessor_->GetTimeToLive(LeaseId(1), true, now_, &primary).has_value());
+  EXPECT_FALSE(lessor_->GetTimeToLive(LeaseId(1), now_, &primary).has_value());
 }
 
 // Every member must store identical lease data, whatever its clock shows and whether or not it is
@@ -156,8 +122,7 @@ TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
   for (int i = 0; i < 3000; ++i) {
     now_ += milliseconds(random.Below(2000));
     const auto id = static_cast<int64_t>(1 + random.Below(50));
-    const std::string key = std::to_string(id) + "/" + std::to_string(random.Below(20));
-    switch (random.Below(4)) {
+    switch (random.Below(3)) {
       case 0: {
         const auto mine = Grant(id, static_cast<int64_t>(random.Below(100)));
         other_backend.Write([&](backend::WriteBatch& batch) {
@@ -168,19 +133,10 @@ TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
       }
       case 1: {
         const auto mine = Revoke(id);
-        other_backend.Write([&](backend::WriteBatch& batch) {
-          const auto theirs = other.Revoke(LeaseId(id), batch);
-          ASSERT_EQ(mine.error(), theirs.error());
-          if (mine.ok()) {
-            EXPECT_EQ(*mine, *theirs);
-          }
-        });
+        other_backend.Write(
+            [&](backend::WriteBatch& batch) { EXPECT_EQ(other.Revoke(LeaseId(id), batch), mine); });
         break;
       }
-      case 2:
-        Attach(key, id);
-        other.Reattach(key, LeaseId(0), LeaseId(id));
-        break;
       default:
         other.Renew(LeaseId(id), now_);
         other.ExpiredLeases(now_, 10);

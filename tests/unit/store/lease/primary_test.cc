@@ -6,7 +6,6 @@
 #include <map>
 
 #include "base/env/random.h"
-#include "store/lease/deadlines.h"
 #include "store/lease/lessor.h"
 #include "tests/unit/store/lease/lessor_fixture.h"
 
@@ -21,17 +20,12 @@ class PrimaryTest : public LessorFixture {
   void Lead() { lessor_->Promote(Term(5), Time::zero(), now_); }
 };
 
-TEST(DeadlinesTest, FiresAtTheNextSlotBoundary) {
-  Deadlines wheel;
-  wheel.Add({LeaseId(1), 0}, milliseconds(250));
-  wheel.Add({LeaseId(2), 0}, milliseconds(200));
-  wheel.Add({LeaseId(3), 0}, milliseconds(50));
-  EXPECT_FALSE(wheel.PopDue(milliseconds(99)).has_value());
-  EXPECT_EQ(wheel.PopDue(milliseconds(250))->id, LeaseId(3));
-  EXPECT_EQ(wheel.PopDue(milliseconds(250))->id, LeaseId(2));
-  EXPECT_FALSE(wheel.PopDue(milliseconds(299)).has_value());
-  EXPECT_EQ(wheel.PopDue(milliseconds(300))->id, LeaseId(1));
-  EXPECT_TRUE(wheel.empty());
+TEST_F(PrimaryTest, ARevokedLeaseLeavesNoTimerBehind) {
+  Restart({.checkpoints = true});
+  Lead();
+  MustGrant(1, kTtlMaxSeconds);
+  MustRevoke(1);
+  lessor_->CheckInvariants();  // It counts the timers.
 }
 
 TEST_F(PrimaryTest, APausePostponesOnlyLeasesThatWereAlive) {
@@ -319,7 +313,7 @@ TEST_F(PrimaryTest, RandomOperationsMatchAModel) {
     }
     lessor_->CheckInvariants();
     for (const auto& [other, state] : model) {
-      ASSERT_GT(state.second, now_ - Deadlines::kSlot) << "late by less than a slot";
+      ASSERT_GT(state.second, now_);
     }
   }
 }

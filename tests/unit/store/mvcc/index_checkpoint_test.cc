@@ -38,7 +38,10 @@ class IndexCheckpointTest : public testing::Test {
              .tombstone = random_.Below(2) == 0,
              .short_crc = static_cast<uint16_t>(random_.Next64())};
       }
-      tree_.Set(tree_.Find(key), KeyRecord::MakeWithHistory(key, versions), &garbage);
+      tree_.Set(tree_.Find(key),
+                KeyRecord::MakeWithHistory(
+                    key, versions.size(), [&all = versions](size_t number) { return all[number]; }),
+                &garbage);
       keys_[key] = std::move(versions);
     }
   }

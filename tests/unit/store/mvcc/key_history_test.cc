@@ -72,8 +72,7 @@ class KeyHistoryTest : public testing::Test, private LeaseLookup {
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;
-  std::vector<LeaseChange> lease_changes_;
-  WriteContext context_{batch_, *this, lease_changes_};
+  WriteContext context_{batch_, *this};
   uint64_t applied_ = 0;
 };
 

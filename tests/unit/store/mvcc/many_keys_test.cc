@@ -55,7 +55,7 @@ class ManyKeysTest : public testing::Test {
     for (char& c : value) {
       c = static_cast<char>(random_.Below(256));  // Random bytes do not compress.
     }
-    WriteContext context{batch_, leases_, changes_};
+    WriteContext context{batch_, leases_};
     ASSERT_TRUE(store_->Put({.key = key, .value = value}, context).ok());
     values_[key] = std::move(value);
     if (++puts_ % 100 == 0) {
@@ -116,7 +116,7 @@ class ManyKeysTest : public testing::Test {
       const std::string key = "/objects/" + std::to_string(1'000'000 + random_.Below(31'000));
       Put(key, 10);
       if (i % 2 == 0) {
-        WriteContext context{batch_, leases_, changes_};
+        WriteContext context{batch_, leases_};
         store_->DeleteRange({.key = key}, context);
         values_.erase(key);
       }
@@ -175,7 +175,6 @@ class ManyKeysTest : public testing::Test {
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;
   NoLeases leases_;
-  std::vector<LeaseChange> changes_;
   SeededRandom random_{11};
   std::map<std::string, std::string> values_;
   uint64_t applied_ = 0;
@@ -335,7 +334,7 @@ TEST_F(ManyKeysTest, DamageInALargeStoreIsFoundLaterAndNeverServed) {
   EXPECT_TRUE(absl::IsDataLoss(damage.get()));
   EXPECT_FALSE(store_->View().TryPointRead({.key = "/k"}));
   EXPECT_TRUE(absl::IsDataLoss(store_->View().Range({.key = "/k"}).status()));
-  WriteContext context{batch_, leases_, changes_};
+  WriteContext context{batch_, leases_};
   TxnRequest failing;
   failing.compare.emplace_back().key = "/k";
   failing.compare.back().target = CompareTarget::kValue;

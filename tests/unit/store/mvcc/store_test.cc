@@ -84,8 +84,7 @@ class StoreTest : public testing::Test {
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;
   AnyLease leases_;
-  std::vector<LeaseChange> changes_;
-  WriteContext context_{batch_, leases_, changes_};
+  WriteContext context_{batch_, leases_};
   std::vector<EventBatch> events_;
   uint64_t applied_ = 0;
 };
@@ -158,19 +157,19 @@ TEST_F(StoreTest, UsageFollowsPutsDeletesCompactionsAndRestarts) {
   Put("a/1", "12345");
   Put("b/1", "12345");
   const int64_t one = usage("a/").live_bytes;
-  EXPECT_EQ(usage(""), (Usage{2, store_->logical_bytes(), 0}));
+  EXPECT_EQ(usage(""), (Usage{2, store_->logical_bytes(), 0, 6}));
   Put("a/1", "12345");
   Put("a/1", "12345");
-  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one}));
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one, 3}));
   Delete("b/1");
   EXPECT_EQ(usage("b/"), (Usage{0, 0, store_->logical_bytes() - 3 * one}));
   EXPECT_EQ(store_->View().KeyAtByteOffset(3 * one - 1), "a/1");
   EXPECT_EQ(store_->View().KeyAtByteOffset(3 * one), "b/1");
   EXPECT_EQ(store_->View().KeyAtByteOffset(store_->logical_bytes()), std::nullopt);
   Reopen();
-  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one}));
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 2 * one, 3}));
   CompactAll(Put("c", ""));
-  EXPECT_EQ(usage("a/"), (Usage{1, one, 0}));
+  EXPECT_EQ(usage("a/"), (Usage{1, one, 0, 3}));
   EXPECT_EQ(usage("b/"), Usage());
   EXPECT_EQ(store_->View().FirstKeyFrom("b"), "c");
 }
@@ -312,7 +311,7 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   const auto other_backend = backend::NewMemoryBackend();
   auto other = Store::Open(*other_backend, {}).value();
   backend::WriteBatch batch;
-  WriteContext context{batch, leases_, changes_};
+  WriteContext context{batch, leases_};
   for (const char* value : {"1", "2", "3"}) {
     ASSERT_TRUE(other->Put({.key = "a", .value = value}, context).ok());
   }
@@ -347,17 +346,110 @@ TEST_F(StoreTest, ExchangeShowsTheNewContentAndKeepsOldViews) {
   store_ = nullptr;  // The store must be destroyed before other_backend.
 }
 
-TEST_F(StoreTest, ReportsLeaseChanges) {
-  Put("a", "1", 17);
-  Put("a", "2", 17);
-  Put("a", "3");
-  Put("a", "4", 17);
-  Delete("a");
-  ASSERT_EQ(changes_.size(), 4u);
-  EXPECT_EQ(changes_[0].to, LeaseId(17));
-  EXPECT_EQ(changes_[1].from, LeaseId(17));
-  EXPECT_EQ(changes_[1].to, LeaseId(0));
-  EXPECT_EQ(changes_[3].to, LeaseId(0));
+TEST_F(StoreTest, ALeaseHasTheKeysWhoseNewestVersionNamesIt) {
+  for (const char* key : {"d", "c", "bb", "a", "a"}) {
+    Put(key, "", 17);
+  }
+  Put("c", "");
+  CompactAll(Delete("d"));
+  for (int start = 0; start < 2; ++start, Reopen()) {
+    EXPECT_EQ(store_->KeysOfLease(LeaseId(17)), (std::vector<std::string>{"a", "bb"}));
+    EXPECT_EQ(store_->KeysOfLease(LeaseId(17), "", 1), std::vector<std::string>{"a"});
+    EXPECT_EQ(store_->KeysOfLease(LeaseId(17), "b"), std::vector<std::string>{"bb"});
+    EXPECT_EQ(store_->UsageOfLease(LeaseId(17)).key_bytes, 3);
+  }
+}
+
+TEST_F(StoreTest, ADeleteInStepsIsAtomicForReadersWatchersAndCrashes) {
+  options_.step_bytes = 4000;
+  Reopen();
+  for (int i = 0; i < 100; ++i) {
+    Put("k" + std::to_string(i), "v", 17);
+  }
+  const RangeRequest all{.key = "k", .range_end = "l"};
+  const std::string keys = Keys(all);
+  const uint32_t hash = Hash(0);
+  const int64_t memory = store_->View().index_size().memory_bytes;
+  events_.clear();
+  std::vector<std::unique_ptr<backend::MemoryBackend>> crashes;
+  context_.on_step = [&](const backend::WriteBatch&) {
+    EXPECT_EQ(Keys(all), keys);
+    EXPECT_EQ(Hash(0), hash);
+    EXPECT_EQ(store_->View().Count({"k", "l"}), 100);
+    EXPECT_EQ(store_->View().Hold().Resume()->Range(all).value()->count, 100);
+    EXPECT_TRUE(store_->View().LiveVersion("k0") && !store_->View().LiveVersion("new"));
+    EXPECT_EQ(store_->reader_costs().retained_bytes, 0U);
+    backend_->RequestFlush();
+    crashes.push_back(backend_->AfterCrash());
+  };
+  ASSERT_TRUE(store_->Put({.key = "new"}, context_).ok());  // An earlier write of the same batch.
+  store_->DeleteLeasedKeys(LeaseId(17), context_);
+  EXPECT_LT(batch_.count(), 20U);
+  Publish();
+  ASSERT_EQ(events_.size(), 2U);
+  EXPECT_EQ(events_[1].events.size(), 100U);
+  EXPECT_LE(store_->View().index_size().memory_bytes, memory)
+      << "the puts have paid for the tombstones";
+  Reopen();
+  EXPECT_EQ(Keys(all), "");
+  EXPECT_GE(crashes.size(), 9U);
+  for (auto& crash : crashes) {
+    store_ = nullptr;
+    backend_ = std::move(crash);
+    Reopen();
+    EXPECT_EQ(Hash(0), hash);
+    EXPECT_EQ(Put("x", ""), 102);
+    Reopen();
+    EXPECT_EQ(Keys(all), keys);
+    EXPECT_EQ(store_->revision(), 102);
+  }
+}
+
+TEST_F(StoreTest, AKeyWithManyVersionsIsCompactedInSteps) {
+  for (int i = 0; i < 3500; ++i) {
+    Put("hot", "");
+  }
+  Delete("hot");
+  Compact(Put("other", ""));
+  for (int step = 0; store_->compacting(); ++step) {
+    store_->CompactSome(batch_);
+    EXPECT_LT(batch_.count(), 2100U);
+    Publish();
+    if (step == 1) {
+      Reopen();
+    }
+    EXPECT_EQ(Keys({.key = "hot"}), "");
+  }
+  Reopen();
+  EXPECT_EQ(store_->View().UsageOfPrefix("hot"), Usage());
+}
+
+TEST_F(StoreTest, ARunningReadCannotKeepUnlimitedIndexMemoryAlive) {
+  options_.sort_bytes_max = 16 << 20;
+  Reopen();
+  const ReadView running = store_->View();
+  for (int i = 0; i < 20; ++i) {
+    Put(std::string(1 << 20, 'k'), "");
+  }
+  EXPECT_TRUE(absl::IsResourceExhausted(running.Range({.key = "a"}).status()));
+  EXPECT_TRUE(store_->View().Hold().Resume()->Range({.key = "a"}).ok());
+}
+
+TEST_F(StoreTest, ALongScanPaysFirstAndCanBeCanceled) {
+  options_.sort_bytes_max = 64 << 10;
+  Reopen();
+  for (int i = 0; i < 20'000; ++i) {
+    Put("k" + std::to_string(i), "");
+  }
+  const RangeRequest plain{.key = "k", .range_end = "l"};
+  const RangeRequest sorted{
+      .key = "k", .range_end = "l", .limit = 1, .sort_target = SortTarget::kMod};
+  EXPECT_TRUE(absl::IsResourceExhausted(store_->View().OpenRange(sorted).status()));
+  for (const RangeRequest& request : {plain, sorted}) {
+    int checks = 0;
+    const WorkControl control = WorkControl::While([&checks] { return ++checks < 3; });
+    EXPECT_TRUE(absl::IsCancelled(store_->View().OpenRange(request, control).status()));
+  }
 }
 
 TEST_F(StoreTest, LogicalSizeIsExactAcrossRestart) {

@@ -38,8 +38,8 @@ void Compare(const Kept& kept) {
     ASSERT_EQ(FindKey(kept.root, key), cursor.record());
     ASSERT_EQ(UsageBefore(kept.root, key), usage) << key;
     ASSERT_EQ(FindByteOffset(kept.root, usage.bytes()), cursor.record());
-    usage +=
-        version.tombstone ? Usage{0, 0, LogicalBytes(version)} : Usage{1, LogicalBytes(version), 0};
+    usage += version.tombstone ? Usage{0, 0, LogicalBytes(version)}
+                               : Usage{1, LogicalBytes(version), 0, std::ssize(key)};
     cursor.Next();
   }
   EXPECT_FALSE(cursor.Valid());
@@ -146,7 +146,8 @@ TEST(KeyRecordTest, ASearchFindsEachVersionOfALongHistory) {
   for (int64_t i = kVersions; i-- > 1;) {
     versions.push_back({.mod = 2 * (i / 2), .sub = static_cast<uint32_t>(i % 2)});
   }
-  KeyRecord* const loaded = KeyRecord::MakeWithHistory("k", versions);
+  KeyRecord* const loaded = KeyRecord::MakeWithHistory(
+      "k", versions.size(), [&all = versions](size_t number) { return all[number]; });
   const KeyRecord* const record = KeyRecord::Make("k", {.mod = kVersions + 1}, loaded);
   std::free(loaded);
   for (const KeyVersion& v : versions) {
@@ -158,6 +159,20 @@ TEST(KeyRecordTest, ASearchFindsEachVersionOfALongHistory) {
   for (const VersionInfo* v = &record->newest; v != nullptr;) {
     std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
   }
+}
+
+TEST(BulkLoadTest, ShortRunsOfLongKeysShareTheirLeaves) {
+  constexpr size_t kKeyBytes = 10'000;
+  std::vector<LeafRun> runs(60);
+  for (size_t i = 0; i < runs.size(); ++i) {
+    runs[i].Add(KeyRecord::Make(std::string(kKeyBytes, static_cast<char>(i)), {.mod = 1}));
+  }
+  TreeEditor tree(nullptr);
+  tree.BulkLoad(runs);
+  EXPECT_EQ(TotalUsage(tree.root()).keys, 60);
+  EXPECT_NE(FindKey(tree.root(), std::string(kKeyBytes, 45)), nullptr);
+  EXPECT_LT(tree.node_bytes(), int64_t{2 * kKeyBytes});
+  DestroyTree(tree.root());
 }
 
 }  // namespace

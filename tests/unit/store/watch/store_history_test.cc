@@ -34,8 +34,7 @@ class StoreHistoryTest : public testing::Test {
   }
   void Commit(const std::function<void(mvcc::WriteContext&)>& write) {
     backend::WriteBatch batch;
-    std::vector<mvcc::LeaseChange> changes;
-    mvcc::WriteContext context{batch, leases_, changes};
+    mvcc::WriteContext context{batch, leases_};
     store_->KeepEvents(hub_->has_open_streams());
     write(context);
     store_->CheckInvariants();
