@@ -11,6 +11,8 @@ using namespace std::string_literals;
 
 // This is far beyond all timeouts of the member.
 constexpr std::chrono::seconds kUnaryCallMax{90};
+// A client that discards its responses stops reading after this much, because they can have gigabytes.
+constexpr size_t kDiscardedBytesMax = 2 << 20;
 
 }  // namespace
 
@@ -36,7 +38,7 @@ void ClientCall::DeliverInput() {
 }
 
 bool ClientCall::Read() {
-  if (stalled || unread_bytes_ == 0) {
+  if (stalled || (discards && received_bytes > kDiscardedBytesMax) || unread_bytes_ == 0) {
     return false;
   }
   Written(std::exchange(unread_bytes_, 0));
@@ -64,6 +66,10 @@ void ClientCall::DoSendPart(BufferChain part) {
   MS_CHECK_LE(part.size(), missing_bytes_);
   missing_bytes_ -= part.size();
   unread_bytes_ += part.size();
+  received_bytes += part.size();
+  if (discards) {
+    return;
+  }
   partial_ += part.ToString();
   if (missing_bytes_ == 0) {
     MS_CHECK_MSG(NewMessage(method().response_type)->ParseFromString(partial_), method().path);
@@ -75,7 +81,8 @@ void ClientCall::DoFinish(const api::GrpcStatus& with) {
   status = with;
   if (status.ok()) {
     MS_CHECK_EQ(missing_bytes_, size_t{0});
-    MS_CHECK_MSG(method().type != api::MethodType::kUnary || responses.size() == 1, method().path);
+    MS_CHECK_MSG(method().type != api::MethodType::kUnary || discards || responses.size() == 1,
+                 method().path);
   }
 }
 
@@ -105,6 +112,8 @@ std::shared_ptr<ClientCall> ApiClient::Begin(const api::Method& method,
                                              std::string request,
                                              std::string token) {
   const auto call = std::make_shared<ClientCall>(loop_, method, peer_, std::move(token));
+  call->discards = discards;
+  call->account.on_payment = on_payment;
   calls_.push_back(call);
   services_.Begin(call);
   call->Write(std::move(request));
@@ -143,7 +152,9 @@ void ApiClient::Settle() {
   for (bool busy = true; busy;) {
     MS_CHECK_MSG(++rounds < 10'000, "the member does not become idle");
     rig_.admin().samples().RunOnce();
+    rig_.after_step(MemberRig::Thread::kOther);
     busy = RunLoop();
+    rig_.after_step(MemberRig::Thread::kEventLoop);
     busy = rig_.Step() || busy || !posted_.empty();
   }
   std::erase_if(calls_, [](const auto& call) { return call->ended(); });

@@ -32,10 +32,32 @@ class ClientCall : public api::Call {
   std::string_view client_address() const override { return "10.0.0.1:1"; }
   std::optional<std::string_view> certificate_name() const override { return std::nullopt; }
   void SetInputPaused(bool paused) override;
+  net::ResponseMemory& memory() override { return account; }
 
   std::vector<std::string> responses;
   api::GrpcStatus status{api::Code::kCancelled, ""};
-  bool stalled = false;  // True while the client does not read.
+  bool stalled = false;   // True while the client does not read.
+  bool discards = false;  // True if the client only counts the responses.
+  size_t received_bytes = 0;
+
+  // Grants whatever the handler asks for, and reports each increase to `on_payment`.
+  struct Account : net::ResponseMemory {
+    bool Reserve(size_t bytes) override {
+      Expect(bytes);
+      return true;
+    }
+    void Expect(size_t bytes) override {
+      if (bytes > paid_bytes && on_payment != nullptr) {
+        on_payment(bytes - std::exchange(paid_bytes, bytes));
+      }
+    }
+    void WhenPermitted(absl::AnyInvocable<void()> produce) override {
+      Expect(api::ServicesOptions().read_ahead_bytes_max);
+      produce();
+    }
+    size_t paid_bytes = 0;
+    void (*on_payment)(size_t) = nullptr;
+  } account;
 
  private:
   void DoSend(BufferChain message) override;
@@ -74,6 +96,10 @@ class ApiClient : private api::LoopHost {
   void Pass(std::chrono::nanoseconds span);
   // Returns the calls that had not ended by the last Settle(), and those that have begun since.
   const std::vector<std::shared_ptr<ClientCall>>& open_calls() const { return calls_; }
+
+  // New calls copy these settings.
+  bool discards = false;
+  void (*on_payment)(size_t) = nullptr;
 
  private:
   using Work = absl::AnyInvocable<void()>;

@@ -43,7 +43,7 @@ std::string DurableState(const member::Server& server, int64_t revision) {
   }
   const std::vector<LeaseId> leases = server.Leases();
   for (const LeaseId lease : std::set(leases.begin(), leases.end())) {
-    std::vector<std::string> keys = server.lessor().Keys(lease);
+    std::vector<std::string> keys = server.store().KeysOfLease(lease);
     std::ranges::sort(keys);
     out += "lease " + std::to_string(lease.value()) + " " + Hex(Join(keys, ",")) + "\n";
   }

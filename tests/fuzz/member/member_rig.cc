@@ -152,7 +152,8 @@ void PlayedPeers::Acknowledge(const raft::Message& message) {
   host->OnMessage(std::move(response));
 }
 
-MemberRig::MemberRig(member::Options options) : member_{.options = std::move(options)} {
+MemberRig::MemberRig(member::Options options, Kind of_kind)
+    : kind(of_kind), member_{.options = std::move(options)} {
   static QuietLog log;
   const Status started = Start();
   MS_CHECK_MSG(started.ok(), started.ToString());
@@ -162,7 +163,11 @@ Status MemberRig::Start() {
   member_.server.reset();
   admin_.reset();
   services_.reset();
-  member_.open_backend = [this](const std::string& dir) {
+  member_.open_backend =
+      [this](const std::string& dir) -> StatusOr<std::unique_ptr<backend::Backend>> {
+    if (kind == Kind::kReal) {
+      return backend::OpenRocks(dir, {.memtable_bytes = member_.options.budgets.memtable_bytes});
+    }
     return testing::FileBackend::Open(
         disk_, dir, {.segment_bytes_min = 16 << 10, .new_store_id = member_.random.Next64() | 1});
   };
@@ -173,9 +178,10 @@ Status MemberRig::Start() {
     }
     return *peer_document;
   };
-  MS_RETURN_IF_ERROR(member_.Open(clock, disk_, peers));
-  services_.emplace(api::Services::Params{kServicesOptions, server(), clock, pool(), pool(), pool(),
-                                          metrics(), member::OpenSnapshot});
+  MS_RETURN_IF_ERROR(member_.Open(clock, kind == Kind::kReal ? PosixFileSystem() : disk_, peers));
+  services_.emplace(api::Services::Params{
+      kind == Kind::kReal ? api::ServicesOptions() : kServicesOptions, server(), clock, pool(),
+      pool(), pool(), metrics(), member::OpenSnapshot});
   api::RegisterEtcdServices(services_->methods());
   admin_.emplace(*services_, nullptr);
   server().Start();
@@ -196,8 +202,13 @@ void MemberRig::CutPower(sim::Survival survival) {
 }
 
 bool MemberRig::Step() {
+  const bool applied = member_.executor.Has("apply") && member_.executor.Step("apply");
+  after_step(Thread::kApplier);
+  member_.executor.Hang("apply");
   const bool worked = member_.Step();
-  return peers.Step() || worked;
+  const bool told = peers.Step();
+  after_step(Thread::kOther);
+  return applied || worked || told;
 }
 
 void MemberRig::Settle() {
@@ -218,7 +229,8 @@ void MemberRig::AwaitLeadership() {
 
 }  // namespace mainstay::fuzzing
 
-extern "C" size_t LLVMFuzzerMutate(uint8_t* data, size_t size, size_t size_max);
+extern "C" size_t LLVMFuzzerMutate(uint8_t* data, size_t size, size_t size_max)
+    __attribute__((weak));  // The search for amplification does not link libFuzzer.
 
 // A member can run only a few inputs per second, and libFuzzer's own mutations change about one request
 // of each. Most mutations therefore replace a large part of the input with random bytes instead.

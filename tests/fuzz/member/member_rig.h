@@ -7,6 +7,7 @@
 
 #include <chrono>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -64,8 +65,10 @@ class PlayedPeers : public transport::Peers {
 
 class MemberRig {
  public:
+  // A real rig has RocksDB on the real disk, and the default limits of the API.
+  enum class Kind : uint8_t { kSimulated, kReal };
   // Starts the member on an empty disk. It becomes ready only as time passes.
-  explicit MemberRig(member::Options options);
+  explicit MemberRig(member::Options options, Kind of_kind = Kind::kSimulated);
   ~MemberRig() {
     Stop();
     member_.server.reset();
@@ -96,6 +99,10 @@ class MemberRig {
   PlayedPeers peers{clock};
   // The response to each GET request that the member sends to a peer URL, or nullopt for an error.
   std::optional<member::PeerDocument> peer_document;
+  // Called after each step, with the thread that would have run it in production.
+  enum class Thread : uint8_t { kEventLoop, kApplier, kOther };
+  std::function<void(Thread)> after_step = [](Thread) {};
+  const Kind kind;
 
  private:
   sim::Disk disk_;
