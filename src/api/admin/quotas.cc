@@ -10,6 +10,7 @@
 #include "api/admin/service.h"
 #include "api/rpc/protobuf.h"
 #include "base/common/coding.h"
+#include "member/context/context.h"
 #include "member/space/prefix_usage.h"
 #include "member/space/quota_table.h"
 #include "proto/mainstay/quota.pb.h"
