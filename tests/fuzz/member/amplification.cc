@@ -47,8 +47,6 @@ constexpr int64_t kMemoryPerRequestByte = 8;
 constexpr int64_t kLoopWorkPerCall = 40'000, kApplierWorkPerCall = 100'000;
 constexpr int64_t kWorkPerRequestByte = 600, kWorkPerResponseByte = 2;
 constexpr int64_t kWorkPerDeletedKey = 2000, kWorkPerDeletedByte = 4;
-// The events of one write can push all older events out of the watch log, which has a fixed size.
-constexpr int64_t kWorkToEmptyWatchLog = 250'000;
 
 // Keys of one kind. The prefixes and leases are among those that BuildMessage() uses.
 struct KeyGroup {
@@ -310,9 +308,8 @@ class Search {
         {"work on the event loop", longest_step_[Thread::kEventLoop],
          count * kLoopWorkPerCall + kWorkPerRequestByte * sent + kWorkPerResponseByte * received},
         {"work on the applier", longest_step_[Thread::kApplier],
-         kWorkToEmptyWatchLog + count * (kApplierWorkPerCall + charged_work) +
-             kWorkPerRequestByte * sent + kWorkPerDeletedKey * deleted.keys +
-             kWorkPerDeletedByte * deleted.key_bytes}};
+         count * (kApplierWorkPerCall + charged_work) + kWorkPerRequestByte * sent +
+             kWorkPerDeletedKey * deleted.keys + kWorkPerDeletedByte * deleted.key_bytes}};
     for (const auto& [what, used, bound] : costs) {
       const std::string text = fmt::format(
           "{} calls of {} by {} took {} of {} {}; the request has {} bytes: {}", count, method.name,
