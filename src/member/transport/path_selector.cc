@@ -17,8 +17,12 @@ constexpr size_t kRoundTripSamples = 8;
 constexpr int kFullTicksMin = 3;
 constexpr size_t kFullTickBytes = 8 << 10;
 // Small messages are queued if their stream delivers in this many consecutive ticks, but stays behind
-// another path. A stream that is behind because of loss pauses for TCP's retransmission timeout.
+// another path.
 constexpr int kBehindTicksMin = 5;
+// A round trip that exceeds the usual one by this much may come from a full queue in the network.
+constexpr std::chrono::milliseconds kQueueDelayMin{25};
+// The usual round trip follows a longer one within about this many election timeouts.
+constexpr int64_t kUsualRoundTripMemory = 60;
 
 }  // namespace
 
@@ -61,7 +65,9 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 
 bool PathSelector::SeesQueue() const {
   const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
-  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin) ||
+  // A stream also falls behind after heavy loss. Some pings are still quick then, which a queue rules out.
+  const bool quick = !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin;
+  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin && !quick) ||
          std::ranges::any_of(incoming_, [this](const auto& path) {
            return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
                   Since(path.second.full_at) <= 1;
@@ -121,12 +127,28 @@ void PathSelector::CountDelays() {
   }
 }
 
+// Loss delays some pings, but a full queue delays all of them. So does a longer route, which is why this
+// sign holds back only detours and not leader placement.
+void PathSelector::CompareRoundTrips() {
+  if (round_trips_.size() < kRoundTripSamples) {
+    return;
+  }
+  const std::chrono::nanoseconds round_trip = std::ranges::min(round_trips_);
+  usual_round_trip_ = std::min(usual_round_trip_, round_trip);
+  if (round_trip - usual_round_trip_ >= kQueueDelayMin) {
+    slowed_at_ = *tick_;
+  }
+  usual_round_trip_ += (round_trip - usual_round_trip_) / (kUsualRoundTripMemory * election_);
+}
+
 bool PathSelector::Calm() const {
   return !reported_lossy_ &&
          Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_})) > steady_;
 }
 
 bool PathSelector::PlanPing(bool resting) {
+  // Pings take a notable share of a slow link, and frequent ones are of no use to a patient peer.
+  resting = resting || Slowed();
   if (resting) {
     rested_at_ = *tick_;
     if (*tick_ < next_ping_at_) {
@@ -154,6 +176,7 @@ Ping PathSelector::NextPing(MonoTime now) const {
 
 void PathSelector::Tick(bool congested) {
   congested_ = congested;
+  CompareRoundTrips();
   const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
   const bool behind = Since(appends.data_at) <= 1 && appends.peer_tick < newest_tick_;
   behind_ticks_ = behind ? behind_ticks_ + 1 : 0;

@@ -6,8 +6,8 @@
 // Invariants  I1 A path counts as broken only if it is silent while another path delivers newer
 //                pings. A peer that is dead, paused or flooded therefore causes no detour.
 //             I2 Waiting is counted in this member's ticks, so its own pause does not count.
-//             I3 During congestion, a path may be silent for several election timeouts. A detour
-//                would send the queued data a second time.
+//             I3 During congestion, or while its round trips are longer than usual, a path may be
+//                silent for several election timeouts. A detour would send the queued data a second time.
 // Threads     Not thread-safe.
 // Sources     docs/internals/relay.md.
 #pragma once
@@ -102,11 +102,13 @@ class PathSelector {
   std::optional<Channel> HopChannel() const;
   // Returns true if the peer's data keeps arriving while its pings are queued behind that data.
   bool SeesQueue() const;
+  // Returns true if a queue may explain a silent path (invariant I3).
+  bool Patient() const { return congested_ || Slowed(); }
   // Returns true if the peer's pings are arriving right now.
   bool Responds() const { return Since(reported_at_) <= PatienceFor(peer_rests_); }
   // Returns true if the peer's router has not been heard for an election timeout, or for longer during
   // congestion.
-  bool Silent() const { return Since(heard_at_) > (congested_ ? steady_ : election_); }
+  bool Silent() const { return Since(heard_at_) > (Patient() ? steady_ : election_); }
   // Returns true if a stream in either direction has recently been silent or bypassed.
   bool Troubled() const { return Since(troubled_at_) <= steady_; }
   // Returns true if envelopes may recently have been lost.
@@ -131,13 +133,15 @@ class PathSelector {
   };
 
   int64_t Since(int64_t tick) const { return *tick_ - tick; }
+  bool Slowed() const { return Since(slowed_at_) <= steady_; }
   int64_t PatienceFor(bool resting) const {
-    return congested_ ? steady_ : resting ? rest_ + 1 : patience_;
+    return Patient() ? steady_ : resting ? rest_ + 1 : patience_;
   }
   // Returns true if `path` is broken, or will be if it stays silent for `ahead` more ticks.
   bool Lags(const Incoming& path, int64_t ahead) const;
   bool InDoubt() const;
   void CountDelays();
+  void CompareRoundTrips();
   Path Choose(Channel stream) const;
 
   // Fields that end in `_at_` and the limits below are in this member's ticks.
@@ -174,6 +178,9 @@ class PathSelector {
   MonoTime echo_ = MonoTime::min();
   int64_t echoed_at_;
   std::deque<std::chrono::nanoseconds> round_trips_;
+  std::chrono::nanoseconds usual_round_trip_ = std::chrono::nanoseconds::max();
+  // The last tick at which the round trip was clearly longer than usual.
+  int64_t slowed_at_ = kLongAgo;
   int64_t direct_at_;  // The last tick without a detour.
   int64_t doubted_at_ = kLongAgo;
   int64_t troubled_at_ = kLongAgo;

@@ -157,7 +157,11 @@ class Router final : public Peers, private Host {
     MutexLock lock(mu_);
     queue_seen_at_ = tick_;
   }
-  bool Congested(MemberId id) const override { return PathTo(id).congested; }
+  bool Congested(MemberId id) const override {
+    MutexLock lock(mu_);
+    const auto peer = peers_.find(id);
+    return peer != peers_.end() && peer->second.paths.Patient();
+  }
   void OnEtcdStream(MemberId id) override {
     MutexLock lock(mu_);
     if (Peer* const peer = Find(id)) {

@@ -262,6 +262,22 @@ TEST_F(RouterTest, AStarvedMemberTellsTheOthersToWait) {
   EXPECT_FALSE(At(kB).router->PathTo(kC).congested);
 }
 
+TEST_F(RouterTest, LongerRoundTripsDelayADetourAndThinOutThePings) {
+  const int usual = SentByAIn(4 * kElection);
+  delay_ = std::chrono::milliseconds(40);
+  Pass(2 * kElection);
+  EXPECT_EQ(SentByAIn(4 * kElection), usual / 4);
+  EXPECT_FALSE(PathToB().congested) << "a distant leader must still hand over";
+  drops_ = AppendsToB;
+  Pass(2 * kElection);
+  EXPECT_FALSE(Reaches(kA, kB, MessageType::kApp));
+  Pass(3 * kElection);
+  EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
+  Heal();
+  Pass(120 * kElection);
+  EXPECT_EQ(SentByAIn(4 * kElection), usual) << "the longer round trip has become the usual one";
+}
+
 TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
   for (const bool resting : {false, true}) {
     for (int tick = 0; tick < kElection; ++tick) {
@@ -397,6 +413,7 @@ TEST_F(RouterTest, MeasuresTheRoundTripAndRepeatedDelays) {
   delay_ = std::chrono::milliseconds(30);
   Pass(kElection);
   EXPECT_EQ(PathToB().round_trip, 2 * delay_);
+  Pass(120 * kElection);  // The longer round trip becomes the usual one.
   for (int i = 0; i < 4; ++i) {
     EXPECT_FALSE(PathToB().lossy);
     drops_ = AppendsToB;
