@@ -24,14 +24,12 @@ size_t EventLog::BytesMax(const Entry& oldest, MonoTime now) const {
   return now - oldest.appended > kStaleAge ? bytes_max_ / 8 : bytes_max_;
 }
 
-void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now) {
+BatchList EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now) {
   BatchList logged;
   logged.reserve(batches.size());
   for (mvcc::EventBatch& batch : batches) {
     logged.push_back(std::make_shared<const LoggedBatch>(std::move(batch)));
   }
-  // `dropped` is declared before `lock`, so the evicted batches are freed after the mutex has been
-  // released.
   BatchList dropped;
   MutexLock lock(mu_);
   for (auto& batch : logged) {
@@ -46,18 +44,18 @@ void EventLog::Append(std::vector<mvcc::EventBatch> batches, int64_t revision, M
     dropped.push_back(std::move(batches_.front().batch));
     batches_.pop_front();
   }
+  return dropped;
 }
 
-void EventLog::Reset(int64_t revision) {
-  // `dropped` is declared before `lock`, so the old batches are freed after the mutex has been
-  // released.
-  std::deque<Entry> dropped;
+BatchList EventLog::Reset(int64_t revision) {
+  BatchList dropped;
   MutexLock lock(mu_);
-  if (!batches_.empty()) {
-    batches_.swap(dropped);
+  for (; !batches_.empty(); batches_.pop_front()) {
+    dropped.push_back(std::move(batches_.front().batch));
   }
   bytes_ = 0;
   revision_ = revision;
+  return dropped;
 }
 
 int64_t EventLog::revision() const {

@@ -44,11 +44,12 @@ class EventLog {
   EventLog(size_t bytes_max, int64_t revision) : bytes_max_(bytes_max), revision_(revision) {}
 
   // Appends `batches`, which hold one revision each. Evicts the oldest batches if the log then
-  // exceeds its limits. `now` is the current time.
+  // exceeds its limits. `now` is the current time. Returns the evicted batches, so that the caller
+  // can choose the thread that frees them.
   // REQUIRES: the batches have the consecutive revisions from revision() + 1 through `revision`.
-  void Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now);
-  // Empties the log. The next appended revision must be `revision` + 1.
-  void Reset(int64_t revision);
+  BatchList Append(std::vector<mvcc::EventBatch> batches, int64_t revision, MonoTime now);
+  // Empties the log and returns its batches. The next appended revision must be `revision` + 1.
+  BatchList Reset(int64_t revision);
 
   // Returns the log's current revision, which is the value that was last passed to the constructor,
   // Append() or Reset().

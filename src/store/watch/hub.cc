@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <string>
+#include <tuple>
 #include <utility>
 
 #include "base/common/check.h"
@@ -11,9 +12,12 @@
 
 namespace mainstay::watch {
 
+// The applier frees at most this many more events than it has just published.
+constexpr size_t kExtraFreedEventsMax = 64;
+
 struct Hub::Impl {
-  Impl(const HubOptions& o, Clock& c, HistorySource& h, int64_t revision)
-      : options(o), clock(c), history(h), log(o.log_bytes_max, revision) {}
+  Impl(const HubOptions& o, Clock& c, HistorySource& h, WorkPool* p, int64_t revision)
+      : options(o), clock(c), history(h), pool(p), log(o.log_bytes_max, revision) {}
 
   Inbox& inbox(StreamId stream) {
     MS_CHECK_LT(stream.shard, shards.size());
@@ -32,9 +36,27 @@ struct Hub::Impl {
                        [](const auto& shard) { return shard->open_streams() > 0; });
   }
 
+  // One large event can evict thousands of small ones, so the pool frees those. It gets one list at a time,
+  // which limits the memory that waits for a stalled pool.
+  void Free(BatchList evicted, size_t published_events) {
+    size_t events = 0;
+    for (const auto& batch : evicted) {
+      events += batch->events().size();
+    }
+    if (events > published_events + kExtraFreedEventsMax && pool != nullptr &&
+        being_freed.expired()) {
+      auto list = std::make_shared<BatchList>(std::move(evicted));
+      being_freed = list;
+      // A full pool destroys the job, which frees the list here.
+      std::ignore = pool->TrySubmit([list = std::move(list)]() mutable { list.reset(); });
+    }
+  }
+
   const HubOptions options;
   Clock& clock;
   HistorySource& history;
+  WorkPool* const pool;
+  std::weak_ptr<BatchList> being_freed;
   EventLog log;
   const std::shared_ptr<Stats> stats = std::make_shared<Stats>();
   std::vector<std::unique_ptr<Shard>> shards;
@@ -70,7 +92,8 @@ void AddMetrics(MetricRegistry& metrics, const std::shared_ptr<Stats>& stats) {
 }  // namespace
 
 Hub::Hub(Params params)
-    : impl_(std::make_unique<Impl>(params.options, params.clock, params.history, params.revision)) {
+    : impl_(std::make_unique<Impl>(
+          params.options, params.clock, params.history, params.pool, params.revision)) {
   MS_CHECK_GT(params.options.shards, 0);
   AddMetrics(params.metrics, impl_->stats);
   for (int i = 0; i < params.options.shards; ++i) {
@@ -135,11 +158,11 @@ void Hub::Publish(std::vector<mvcc::EventBatch> batches, int64_t revision) {
     events += batch.events.size();
   }
   if (!batches.empty() && impl_->AnyStreamOpen()) {
-    impl_->log.Append(std::move(batches), revision, impl_->clock.Now());
+    impl_->Free(impl_->log.Append(std::move(batches), revision, impl_->clock.Now()), events);
   } else {
     // No stream is open, or the store has not collected the events. Empty the EventLog and advance
     // it to `revision`. A watcher that later needs the events reads them from the MVCC store.
-    impl_->log.Reset(revision);
+    impl_->Free(impl_->log.Reset(revision), events);
   }
   impl_->WakeBusyShards(events);
 }
