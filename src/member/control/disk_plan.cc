@@ -26,6 +26,11 @@ constexpr int64_t kValueLogSegments = 16, kValueLogSegmentBytesMax = 1 << 30;
 constexpr int64_t kValuesToReserveRatio = 8;
 // The disks are measured again before this part of the spare space is used up.
 constexpr int64_t kSpareToMeasurementRatio = 4;
+// A leader keeps the WAL for a follower that has been away for this long, which covers a host's reboot.
+constexpr std::chrono::minutes kAbsenceMax{10};
+// A snapshot is cheaper than a WAL of this many times the store's size. Kubernetes keeps at least five
+// minutes of history in the store, so ten minutes of its writes fit.
+constexpr int64_t kAwaitedWalToStoreRatio = 2;
 
 // What the store needs on the disk.
 struct Needs {
@@ -120,6 +125,7 @@ void LimitWal(DiskPlan& plan, const DiskReadings& r, int64_t spare) {
       spare < (plan.short_of_space() ? kShortageEndUnits : kShortageBeginUnits) * r.unit;
   plan.catch_up_bytes_max =
       is_short ? std::max<int64_t>(spare - kWalUnitsMin * r.unit, 0) / 2 : kUnlimitedDisk;
+  plan.awaited_bytes_max = is_short ? 0 : std::min(kAwaitedWalToStoreRatio * r.store_bytes, spare);
   plan.has_old_wal = r.files.wal_segments > 1;
 }
 
@@ -218,6 +224,9 @@ DiskVerdict JudgeDisks(const Readings& r) {
   for (const PeerReading& peer : r.peers) {
     if (r.disk_short && peer.recently_active && peer.match_still < wait_max) {
       verdict.followers_index = std::min(verdict.followers_index, peer.match);
+    }
+    if (r.led_for > Span(0) && !peer.needs_snapshot && peer.match_still < kAbsenceMax) {
+      verdict.awaited_index = std::min(verdict.awaited_index, peer.match);
     }
   }
   return verdict;

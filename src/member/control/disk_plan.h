@@ -99,8 +99,9 @@ struct DiskPlan {
 
   // ---- The WAL
   int64_t catch_up_bytes_max = kUnlimitedDisk;  // How much may be kept for inactive followers.
-  bool critical = false;     // True if none may be kept even for active followers.
-  bool has_old_wal = false;  // True if it has a segment besides the current one.
+  int64_t awaited_bytes_max = 0;  // The most WAL to keep for DiskVerdict::awaited_index.
+  bool critical = false;          // True if none may be kept even for active followers.
+  bool has_old_wal = false;       // True if it has a segment besides the current one.
 
   // ---- Actions
   bool starts_collection = false;
@@ -142,6 +143,8 @@ struct DiskVerdict {
   // On a leader that is short of space, the log index of the slowest follower that makes progress.
   // Without the WAL, that follower would need a snapshot, for which it may have no space.
   Index followers_index{UINT64_MAX};
+  // On a leader, the log index of the slowest follower that may still return from a reboot.
+  Index awaited_index{UINT64_MAX};
   // The highest `put_cost_max`, `disk_limit` and `index_budget` that enough other voters have recently
   // reported to form a quorum with this member. One small member therefore limits nobody else.
   int64_t quorum_put_cost_max = kNoLimit, quorum_disk_limit = kNoLimit,

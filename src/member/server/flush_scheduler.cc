@@ -75,7 +75,8 @@ void FlushScheduler::Sample(LogPosition end) {
   if (bytes_ - samples_.back().bytes > c_.options.wal_segment_bytes / samples) {
     samples_.push_back(end);
   }
-  while (samples_.size() > 1 && bytes_ - samples_[1].bytes >= CatchUpBytesMax()) {
+  const uint64_t kept = std::max(CatchUpBytesMax(), AwaitedBytesMax());
+  while (samples_.size() > 1 && bytes_ - samples_[1].bytes >= kept) {
     samples_.pop_front();
   }
 }
@@ -107,6 +108,13 @@ uint64_t FlushScheduler::CatchUpBytesMax() const {
   return std::min(std::max(LargeStoreWalBytes(c_.shared.store_used_bytes.load()),
                            segments * c_.options.wal_segment_bytes / 2),
                   static_cast<uint64_t>(c_.shared.disk.plan.Get().catch_up_bytes_max));
+}
+
+// Returns the maximum number of WAL bytes to retain for an absent follower, whatever --max-wals says.
+uint64_t FlushScheduler::AwaitedBytesMax() const {
+  return c_.options.snapshot_catchup_entries < kDefaultCatchUpEntries
+             ? 0
+             : static_cast<uint64_t>(c_.shared.disk.plan.Get().awaited_bytes_max);
 }
 
 void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
@@ -147,9 +155,13 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
   // because the follower will need them next.
   const DiskState& disk = c_.shared.disk;
+  const uint64_t awaited_bytes = AwaitedBytesMax();
+  const Index awaited =
+      awaited_bytes == 0 ? flushed
+                         : std::max(disk.verdict.Get().awaited_index, IndexBefore(awaited_bytes));
   const Index releasable = disk.plan.Get().critical
                                ? flushed
-                               : std::min({flushed, host_.HoldFrom().value_or(flushed),
+                               : std::min({flushed, awaited, host_.HoldFrom().value_or(flushed),
                                            disk.verdict.Get().followers_index});
   const Index by_bytes =
       CatchUpBytesMax() == 0 ? releasable : std::min(releasable, IndexBefore(CatchUpBytesMax()));

@@ -55,6 +55,7 @@ class FlushScheduler {
   Index IndexBefore(uint64_t bytes) const;
   uint64_t CatchUpBytesMin() const;
   uint64_t CatchUpBytesMax() const;
+  uint64_t AwaitedBytesMax() const;
   void MaybeFlush(MonoTime now, bool forced);
   void MaybeReleaseLog(bool forced);
 

@@ -120,6 +120,19 @@ TEST(JudgeDisks, OnlyTheRecentReportsOfAQuorumLimitAMember) {
   EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, kNoLimit);
 }
 
+TEST(JudgeDisks, ALeaderAwaitsAFollowerForTenMinutes) {
+  Readings r = CalmLeader();
+  r.peers[0].match = Index(5);
+  for (const Span wait : {600s, 599s}) {
+    r.peers[0].match_still = wait;
+    EXPECT_EQ(JudgeDisks(r).awaited_index, wait == 600s ? r.commit : Index(5));
+  }
+  r.peers[0].needs_snapshot = true;
+  EXPECT_EQ(JudgeDisks(r).awaited_index, r.commit);
+  r.led_for = 0s;
+  EXPECT_EQ(JudgeDisks(r).awaited_index, Index(UINT64_MAX));
+}
+
 TEST(JudgeDisks, WaitsThreeElectionTimeoutsForSpaceAndForFollowers) {
   Readings r = CalmLeader();
   r.disk_short = true;

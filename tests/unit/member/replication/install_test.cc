@@ -53,6 +53,21 @@ class InstallTest : public DiskClusterTest {
   }
 };
 
+TEST_F(InstallTest, AFollowerThatReturnsWithinTenMinutesNeedsNoSnapshot) {
+  options_.snapshot_catchup_entries = kDefaultCatchUpEntries;
+  StartAll();
+  Put(*Leader(), "large", std::string(500'000, 'x'));
+  const size_t lagging = Follower();
+  for (const int minutes : {8, 10}) {
+    LeaveBehind(lagging, /*puts=*/500);  // That is far more than --max-wals allows.
+    Pass(std::chrono::minutes(minutes));
+    net_.Heal();
+    Pass(seconds(10));
+    EXPECT_EQ(At(lagging).View().revision(), At(*Leader()).View().revision());
+    EXPECT_EQ(Installed(lagging), minutes == 10);
+  }
+}
+
 TEST_F(InstallTest, LaggingFollowerCatchesUpWithoutMissedOrRepeatedEvents) {
   StartAll();
   const size_t lagging = Follower();
