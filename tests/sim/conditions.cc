@@ -51,6 +51,7 @@ void DrawSettings(Dice& dice, member::Options* out) {
   out->held_view_bytes_max = 8 << 10;
   out->reader_growth_bytes_max = 4 << 10;
   out->lease_checkpoint = dice.Chance(30);
+  out->lease_hint_interval = std::chrono::milliseconds(500);  // The simulated leases are short.
 }
 
 // In most runs, makes the storage engine's limits so small that it seals segments, collects garbage

@@ -22,6 +22,10 @@ namespace {
 // compaction uses at most a quarter of the apply thread's time.
 constexpr int kCompactionRest = 3;
 constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
+// A compaction that has run for this long is behind. It then gets half of the apply thread's time, even if
+// entries are waiting. After a long batch of entries, it makes up for at most kCompactionCreditMax.
+constexpr std::chrono::seconds kCompactionBehindAfter{30};
+constexpr std::chrono::milliseconds kCompactionCreditMax{10};
 // The delay before retrying a compaction step that made no progress. A step makes no progress while
 // a reader still needs the revisions that the step would remove.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
@@ -91,10 +95,11 @@ bool Applier::RunOnce() {
   if (compacting_) {
     // A member that catches up gets entries which the others accepted only after their compaction had
     // freed the memory.
-    const bool goes_first =
+    const bool lacks_memory =
         HasMore() && p_.state.store.View().index_size().memory_bytes > compaction_memory_max_;
     const MonoTime now = c_.clock.Now();
-    if ((goes_first || now >= next_compaction_step_) && CompactStep(now) && goes_first) {
+    if ((lacks_memory || now >= next_compaction_step_) && CompactStep(now) &&
+        (lacks_memory || now > next_compaction_step_)) {
       return true;
     }
   }
@@ -176,6 +181,8 @@ void Applier::StartOfTerm(Term term) {
     const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
     p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
   }
+  // The new leader renews leases without clearing the hints of its predecessor.
+  p_.state.lessor.DropHints();
 }
 
 void Applier::HandleEntry(ApplyItem&& item) {
@@ -469,13 +476,18 @@ bool Applier::CompactStep(MonoTime now) {
   if (done_something) {
     metrics_.compaction_pause_ms.Observe(Seconds(end - now) * 1000);
     next_compaction_step_ =
-        end + std::max<std::chrono::nanoseconds>((end - now) * kCompactionRest, kCompactionRestMin);
+        end - compaction_began_ > kCompactionBehindAfter
+            ? std::clamp<MonoTime>(next_compaction_step_, now - kCompactionCreditMax, now) +
+                  2 * (end - now)
+            : end + std::max<std::chrono::nanoseconds>((end - now) * kCompactionRest,
+                                                       kCompactionRestMin);
   } else {
     next_compaction_step_ = end + kCompactionRetry;
   }
   compacting_ = p_.state.store.compacting();
   if (const int64_t limit = c_.options.compaction_batch_limit;
-      compacting_ && p_.state.store.entries_removed() / limit != removed_before / limit) {
+      compacting_ && c_.options.compaction_sleep_interval.count() > 0 &&
+      p_.state.store.entries_removed() / limit != removed_before / limit) {
     next_compaction_step_ =
         std::max(next_compaction_step_, end + c_.options.compaction_sleep_interval);
   }

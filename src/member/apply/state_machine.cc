@@ -212,7 +212,7 @@ class Execution : private mvcc::LeaseLookup {
       // 0 is not a valid lease ID. etcd also reports it as "lease not found".
       return {.error = Error::kLeaseNotFound};
     }
-    const ErrorOr<int64_t> ttl = s_.lessor.Grant(id, request.ttl(), now_, batch_);
+    const ErrorOr<int64_t> ttl = s_.lessor.Grant(id, request.ttl(), now_, batch_, index_);
     return ttl.ok() ? Reply{.body = LeaseGrantResult{id, *ttl}} : Reply{.error = ttl.error()};
   }
 
@@ -231,13 +231,17 @@ class Execution : private mvcc::LeaseLookup {
     return {.error = error};
   }
 
-  Reply CheckpointLeases(const etcdserverpb::LeaseCheckpointRequest& request) {
+  Reply CheckpointLeases(const etcdserverpb::InternalLeaseCheckpointRequest& request) {
     std::vector<lease::Checkpoint> checkpoints;
     for (const etcdserverpb::LeaseCheckpoint& checkpoint : request.checkpoints()) {
       checkpoints.push_back({LeaseId(checkpoint.id()), checkpoint.remaining_ttl()});
     }
     const bool persist = AtLeast36(s_.cluster.view()->cluster_version);
-    s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_);
+    s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_, index_);
+    for (const etcdserverpb::LeaseCheckpoint& hint : request.mainstay_hints()) {
+      s_.lessor.ApplyHint({LeaseId(hint.id()), hint.remaining_ttl()},
+                          Index(request.mainstay_hints_index()));
+    }
     return {};
   }
 

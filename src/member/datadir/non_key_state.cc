@@ -59,6 +59,8 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
       static_cast<int>(options.election_timeout / options.heartbeat), options.heartbeat);
   lessor.revoke_retry = options.request_timeout();
   lessor.checkpoints = options.lease_checkpoint;
+  lessor.hint_interval = options.lease_hint_interval;
+  lessor.loaded_index = backend.applied().index;
   lessor.discount_pauses = true;
   auto out = std::make_unique<lease::Lessor>(lessor, metrics);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(

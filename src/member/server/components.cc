@@ -117,7 +117,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
                .applied = boot.applied,
                .conf_state = boot.initial.conf_state,
                .space = space}),
-      housekeeper(context, *this, proposer, *boot.lessor, leader_calls, lineage_guard),
+      housekeeper(context, *this, proposer, *boot.lessor, *boot.store, leader_calls, lineage_guard),
       jobs(context, stores, *boot.store),
       flush_scheduler(context, *this, stores, boot.initial, boot.release_log_at_start),
       space_monitor(context, space, *boot.store, *boot.alarms),

@@ -17,7 +17,6 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr std::chrono::nanoseconds kCheckpointRound = seconds(1);
 constexpr size_t kCheckpointsMax = 1000;
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
@@ -54,30 +53,29 @@ Housekeeper::Housekeeper(const Context& context,
                          Host& host,
                          Consensus& consensus,
                          lease::Lessor& lessor,
+                         const mvcc::Store& store,
                          LeaderCalls& leader_calls,
                          LineageGuard& lineage)
     : c_(context),
       host_(host),
       consensus_(consensus),
       lessor_(lessor),
+      store_(store),
       leader_calls_(leader_calls),
       lineage_(lineage),
       compactor_(c_.options, c_.clock.Now()),
       versions_(context),
       leases_expired_(c_.metrics.AddCounter("etcd_debugging_server_lease_expired_total",
-                                            "The total number of expired leases.")) {}
+                                            "The total number of expired leases.")),
+      expiry_backlog_(
+          c_.metrics.AddGauge("mainstay_lease_expiry_backlog",
+                              "Expired leases that wait for their turn to be revoked.")) {}
 
 // ---- Results of proposals
 
 void Housekeeper::OnProposalDone(PeriodicTask task, int64_t revision, Error error) {
   const MonoTime now = c_.clock.Now();
   const auto slot = static_cast<size_t>(task);
-  if (task == PeriodicTask::kRevoke) {
-    leases_expired_.Add(error == Error::kOk ? 1 : 0);
-    // A failed revocation needs no retry here. If the lease still exists, the lessor reports it as
-    // expired again.
-    return;
-  }
   if (task == PeriodicTask::kPublish && error != Error::kOk) {
     publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
@@ -128,7 +126,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
                                  MonoTime now,
                                  Term only_term) {
   const auto slot = static_cast<size_t>(task);
-  if (task != PeriodicTask::kRevoke && task != PeriodicTask::kPublish) {
+  if (task != PeriodicTask::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
       return false;
     }
@@ -137,8 +135,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
   const auto done = [this, task, revision](const Reply& reply) {
     c_.mailbox.Post([=, this, error = reply.error] { OnProposalDone(task, revision, error); });
   };
-  consensus_.ProposeOwn(kind, std::move(request), MS_FAULT(kRevokeUnfenced) ? Term(0) : only_term,
-                        Responder::Calling(done));
+  consensus_.ProposeOwn(kind, std::move(request), only_term, Responder::Calling(done));
   return true;
 }
 
@@ -182,10 +179,11 @@ bool Housekeeper::RunOnce() {
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, lease::kExpiryRound, now)) {
+    if (IsActiveLeader(now) || MS_FAULT(kRevokeUnfenced)) {
+      lessor_.QueueExpired(now);
+    }
     RevokeExpiredLeases(now);
-    any = true;
-  }
-  if (c_.options.lease_checkpoint && Due(&next_checkpoint_, kCheckpointRound, now)) {
+    expiry_backlog_.Set(static_cast<double>(lessor_.expired_count()));
     CheckpointLeases(now);
     any = true;
   }
@@ -208,12 +206,8 @@ MonoTime Housekeeper::NextWake() const {
   if (c_.shared.fatal.raised()) {
     return kNever;
   }
-  MonoTime next = std::min({next_lease_round_, next_maintenance_, compactor_.next_tick(),
-                            leader_calls_.NextWake(), publish_.repeat_at});
-  if (c_.options.lease_checkpoint) {
-    next = std::min(next, next_checkpoint_);
-  }
-  return next;
+  return std::min({next_lease_round_, next_maintenance_, compactor_.next_tick(),
+                   leader_calls_.NextWake(), publish_.repeat_at});
 }
 
 // Proposes a Raft entry that publishes this member's name and client URLs. A follower repeats the
@@ -271,15 +265,29 @@ void Housekeeper::DecideVersion(MonoTime now) {
 
 void Housekeeper::RevokeExpiredLeases(MonoTime now) {
   const std::optional<Term> term = lessor_.primary_term();
-  if (!term || !(IsActiveLeader(now) || MS_FAULT(kRevokeUnfenced))) {
+  if (!term || !revocations_.Begin(now)) {
     return;
   }
-  const std::vector<LeaseId> expired = lessor_.ExpiredLeases(now, lessor_.expired_batch_max());
-  for (const LeaseId id : expired) {
+  const auto done = [this](const Reply& reply) {
+    c_.mailbox.Post(
+        [this, error = reply.error, took = reply.times.apply_took] { OnRevoked(error, took); });
+  };
+  while (const auto id = revocations_.has_room() ? lessor_.NextExpired(now) : std::nullopt) {
+    revocations_.Add(store_.UsageOfLease(*id).keys);
     etcdserverpb::LeaseRevokeRequest request;
-    request.set_id(id.value());
-    ProposeForTask(PeriodicTask::kRevoke, RequestKind::kLeaseRevoke, wire::Serialize(request), 0,
-                   now, *term);
+    request.set_id(id->value());
+    consensus_.ProposeOwn(RequestKind::kLeaseRevoke, wire::Serialize(request),
+                          MS_FAULT(kRevokeUnfenced) ? Term(0) : *term, Responder::Calling(done));
+  }
+}
+
+// After a failure, the next batch waits for the next round. The lessor queues the lease again.
+void Housekeeper::OnRevoked(Error error, std::chrono::nanoseconds apply_took) {
+  const MonoTime now = c_.clock.Now();
+  revocations_.OnDone(apply_took, now);
+  if (error == Error::kOk) {
+    leases_expired_.Add();
+    RevokeExpiredLeases(now);
   }
 }
 
@@ -288,13 +296,16 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
   if (!term || !IsActiveLeader(now) || Outstanding(PeriodicTask::kCheckpoint)) {
     return;
   }
+  const uint64_t applied = c_.shared.applied_index.load();
   const std::vector<lease::Checkpoint> due = lessor_.DueCheckpoints(now, kCheckpointsMax);
   if (due.empty()) {
     return;
   }
-  etcdserverpb::LeaseCheckpointRequest request;
+  etcdserverpb::InternalLeaseCheckpointRequest request;
+  request.set_mainstay_hints_index(c_.options.lease_checkpoint ? 0 : applied);
   for (const lease::Checkpoint& checkpoint : due) {
-    etcdserverpb::LeaseCheckpoint* const to = request.add_checkpoints();
+    etcdserverpb::LeaseCheckpoint* const to =
+        c_.options.lease_checkpoint ? request.add_checkpoints() : request.add_mainstay_hints();
     to->set_id(checkpoint.id.value());
     to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }

@@ -7,8 +7,7 @@
 // Threads     RunOnce() and NextWake() run on the timer thread. All other methods are
 //             thread-safe.
 // Limits      Each periodic task has at most one proposal outstanding, except for publishing and
-//             lease revocation. One round revokes at most lease::Lessor::expired_batch_max()
-//             leases.
+//             lease revocation. A lease::RevocationWindow limits the revocations.
 #pragma once
 
 #include <atomic>
@@ -26,6 +25,7 @@
 #include "member/server/server.h"
 #include "member/server/version_monitor.h"
 #include "store/lease/lessor.h"
+#include "store/lease/revocation_window.h"
 
 namespace mainstay::member {
 
@@ -47,6 +47,7 @@ class Housekeeper : public Task {
               Host& host,
               Consensus& consensus,
               lease::Lessor& lessor,
+              const mvcc::Store& store,
               LeaderCalls& leader_calls,
               LineageGuard& lineage);
 
@@ -62,8 +63,8 @@ class Housekeeper : public Task {
 
  private:
   // The periodic tasks that propose Raft entries.
-  enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kRevoke, kCheckpoint };
-  static constexpr size_t kPeriodicTaskCount = 5;
+  enum class PeriodicTask : uint64_t { kPublish, kVersion, kCompact, kCheckpoint };
+  static constexpr size_t kPeriodicTaskCount = 4;
   // State of the latest attempt to publish this member's name and client URLs.
   struct PublishAttempt {
     uint64_t term = 0;  // The Raft term of the attempt, or 0 if there was no attempt yet.
@@ -81,11 +82,12 @@ class Housekeeper : public Task {
   void Publish(MonoTime now);
   void DecideVersion(MonoTime now);
   void RevokeExpiredLeases(MonoTime now);
+  void OnRevoked(Error error, std::chrono::nanoseconds apply_took);
   void CheckpointLeases(MonoTime now);
   void Compact(MonoTime now);
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
   // Returns false without proposing if the task's previous proposal is still outstanding or has
-  // just failed. This restriction does not apply to kRevoke and kPublish.
+  // just failed. This restriction does not apply to kPublish.
   bool ProposeForTask(PeriodicTask task,
                       RequestKind kind,
                       Buffer request,
@@ -100,6 +102,7 @@ class Housekeeper : public Task {
   Host& host_;
   Consensus& consensus_;
   lease::Lessor& lessor_;
+  const mvcc::Store& store_;
   LeaderCalls& leader_calls_;
   LineageGuard& lineage_;
   std::atomic<bool> ready_{false};
@@ -114,9 +117,10 @@ class Housekeeper : public Task {
   AutoCompactor compactor_;
   VersionMonitor versions_;
   MonoTime next_lease_round_{0};
-  MonoTime next_checkpoint_{0};
+  lease::RevocationWindow revocations_;
   MonoTime next_maintenance_{0};
   Counter& leases_expired_;
+  Gauge& expiry_backlog_;
 };
 
 }  // namespace mainstay::member

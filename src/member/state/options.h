@@ -144,6 +144,7 @@ struct Options {
   // Whether new revisions are reported to a watch stream for a while after its progress request.
   bool watch_follow_ups = true;
   bool lease_checkpoint = false;  // The feature gate LeaseCheckpoint.
+  std::chrono::nanoseconds lease_hint_interval = std::chrono::minutes(1);
 
   // The following limits have no flags. Tests lower them to exercise what happens when they are
   // reached.

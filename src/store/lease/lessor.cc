@@ -81,6 +81,7 @@ Status Lessor::LoadEntry(std::string_view key, std::string_view value) {
   // the member that wrote the entry may have had a lower one.
   lease.ttl_seconds = EffectiveTtl(message.ttl());
   lease.remaining_seconds = message.remainingttl();
+  lease.changed_at = state_->options.loaded_index;
   MutexLock lock(state_->mu);
   state_->leases[message.id()] = lease;
   return {};
@@ -90,10 +91,8 @@ int64_t Lessor::EffectiveTtl(int64_t ttl_seconds) const {
   return std::max(ttl_seconds, state_->options.min_ttl_seconds);
 }
 
-ErrorOr<int64_t> Lessor::Grant(LeaseId id,
-                               int64_t ttl_seconds,
-                               Time now,
-                               backend::WriteBatch& batch) {
+ErrorOr<int64_t> Lessor::Grant(
+    LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch, Index index) {
   MS_CHECK_NE(id.value(), 0);
   if (ttl_seconds > kTtlMaxSeconds) {
     return Error::kLeaseTtlTooLarge;
@@ -106,6 +105,7 @@ ErrorOr<int64_t> Lessor::Grant(LeaseId id,
   }
   Lease& lease = at->second;
   lease.ttl_seconds = EffectiveTtl(ttl_seconds);
+  lease.changed_at = index;
   PutBucketEntry(batch, kBucket, EntryKey(id), EntryValue(id, lease));
   if (state_->term.has_value()) {
     state_->Arm(id, lease, After(now, lease.ttl_seconds));
@@ -124,7 +124,7 @@ Error Lessor::Revoke(LeaseId id, backend::WriteBatch& batch) {
     if (lease == nullptr) {
       return Error::kLeaseNotFound;
     }
-    state_->expiries.Move(id, lease->timer_at, kForever);
+    state_->SetTimer(id, *lease, kForever);
     state_->checkpoints.Move(id, lease->checkpoint_at, kForever);
     state_->leases.erase(id.value());
     if (const auto at = state_->waiters.find(id); at != state_->waiters.end()) {
@@ -147,7 +147,8 @@ Error Lessor::Revoke(LeaseId id, backend::WriteBatch& batch) {
 void Lessor::ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
                               bool persist,
                               Time now,
-                              backend::WriteBatch& batch) {
+                              backend::WriteBatch& batch,
+                              Index index) {
   MutexLock lock(state_->mu);
   for (const Checkpoint& checkpoint : checkpoints) {
     Lease* lease = state_->Find(checkpoint.id);
@@ -155,12 +156,30 @@ void Lessor::ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
       continue;
     }
     lease->remaining_seconds = checkpoint.remaining_ttl_seconds;
+    lease->hint_seconds = 0;
+    lease->changed_at = index;
     if (persist) {
       PutBucketEntry(batch, kBucket, EntryKey(checkpoint.id), EntryValue(checkpoint.id, *lease));
     }
     if (state_->term.has_value()) {
       state_->ScheduleCheckpoint(checkpoint.id, *lease, now);
     }
+  }
+}
+
+void Lessor::ApplyHint(Checkpoint hint, Index index) {
+  MutexLock lock(state_->mu);
+  Lease* const lease = state_->Find(hint.id);
+  if (lease != nullptr && lease->changed_at <= index &&
+      std::in_range<int32_t>(hint.remaining_ttl_seconds)) {
+    lease->hint_seconds = static_cast<int32_t>(hint.remaining_ttl_seconds);
+  }
+}
+
+void Lessor::DropHints() {
+  MutexLock lock(state_->mu);
+  for (auto& [id, lease] : state_->leases) {
+    lease.hint_seconds = 0;
   }
 }
 
@@ -224,8 +243,9 @@ void Lessor::CheckInvariants() const {
     waiting += waiters.size();
   }
   MS_CHECK_EQ(waiting, state_->waiter_count);
-  MS_CHECK_EQ(state_->expiries.size(), primary ? state_->leases.size() : 0);
-  MS_CHECK_LE(state_->checkpoints.size(), state_->expiries.size());
+  const size_t timers = state_->expiries.size() + state_->expired.size();
+  MS_CHECK_EQ(timers, primary ? state_->leases.size() : 0);
+  MS_CHECK_LE(state_->checkpoints.size(), timers);
 }
 
 std::optional<int64_t> Lessor::GrantedTtl(LeaseId id) const {

@@ -10,6 +10,7 @@
 //             I3 Leases have deadlines only while the lessor is the primary. Deadlines use the
 //                monotonic time that callers pass in.
 //             I4 Every callback that WaitSettled() queues is counted, and is called exactly once.
+//             I5 A hint never ends a lease early. See docs/internals/leases.md.
 // Threads     All methods are thread-safe, but only the apply thread changes the replicated state.
 //             No lock is held while a WaitSettled() callback runs.
 // Errors      Requests fail with kLeaseExist, kLeaseTtlTooLarge or kLeaseNotFound. A malformed
@@ -50,16 +51,18 @@ inline constexpr int64_t kTtlMaxSeconds = 9'000'000'000;
 // rounded down to whole heartbeat intervals and then rounded up to whole seconds.
 int64_t MinTtlSeconds(int election_ticks, std::chrono::milliseconds heartbeat);
 
-// The interval at which the leader calls Lessor::ExpiredLeases().
+// The interval at which the leader calls Lessor::QueueExpired().
 inline constexpr Time kExpiryRound = std::chrono::milliseconds(500);
 
 struct LessorOptions {
   int64_t min_ttl_seconds = 2;
-  int revokes_per_second_max = 1000;  // Limits the rate at which expired leases are revoked.
-  // If an expired lease has not been revoked after this time, ExpiredLeases() returns it again.
+  // If an expired lease has not been revoked after this time, it is queued again.
   Time revoke_retry = std::chrono::seconds(7);
   bool checkpoints = false;  // True if the LeaseCheckpoint feature gate is enabled.
   Time checkpoint_interval = std::chrono::minutes(5);
+  Time hint_interval = std::chrono::minutes(1);  // Hints are sent unless `checkpoints` is set.
+  Index
+      loaded_index{};  // The applied index of the backend from which LoadEntry() gets its entries.
   size_t renew_waiters_max = 100'000;
   // If true, the primary assumes that the member was paused when it is not called for more than two
   // kExpiryRounds. Clients cannot renew during a pause, so all deadlines are postponed.
@@ -73,7 +76,7 @@ struct TimeLeft {
 };
 
 // A checkpoint records a lease's remaining TTL. Checkpoints are replicated through Raft, so that a
-// new leader continues with the remaining TTL instead of restarting the full TTL.
+// new leader continues with the remaining TTL instead of restarting the full TTL. A hint is a checkpoint that is not stored, and that only the next leader uses.
 struct Checkpoint {
   LeaseId id;
   int64_t remaining_ttl_seconds = 0;
@@ -129,9 +132,10 @@ class Lessor {
   int64_t EffectiveTtl(int64_t ttl_seconds) const;
   // Creates a lease and returns its granted TTL in seconds. Fails with kLeaseTtlTooLarge if
   // `ttl_seconds` exceeds kTtlMaxSeconds, and with kLeaseExist if `id` is in use. Only the leader
-  // uses `now`, to set the lease's deadline.
+  // uses `now`, to set the lease's deadline. `index` is that of the Raft entry.
   // REQUIRES: `id` is not 0.
-  ErrorOr<int64_t> Grant(LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch);
+  ErrorOr<int64_t> Grant(
+      LeaseId id, int64_t ttl_seconds, Time now, backend::WriteBatch& batch, Index index = {});
   // Removes the lease, or fails with kLeaseNotFound. The caller must delete the lease's keys from the
   // MVCC store in the same batch.
   Error Revoke(LeaseId id, backend::WriteBatch& batch);
@@ -141,16 +145,21 @@ class Lessor {
   void ApplyCheckpoints(const std::vector<Checkpoint>& checkpoints,
                         bool persist,
                         Time now,
-                        backend::WriteBatch& batch);
+                        backend::WriteBatch& batch,
+                        Index index = {});
+  // Remembers a hint that the leader has computed after applying `index`. Ignores the hint if a later
+  // entry has granted the lease or cleared its checkpoint.
+  void ApplyHint(Checkpoint hint, Index index);
+  // Forgets all hints. Call this when a term begins, after any Promote().
+  void DropHints();
 
   // ---- Expiring and renewing leases on the leader
   // Makes this lessor the primary (the one that expires leases) when the member becomes leader in
-  // `term`. Each lease gets the deadline `now` + `extend` + its TTL. A lease with a checkpoint uses
-  // the checkpoint's remaining TTL instead. `extend` is a grace period, because the previous leader
+  // `term`. Each lease gets the deadline `now` + `extend` + its TTL. A lease with a checkpoint or a hint uses
+  // its remaining TTL instead. `extend` is a grace period, because the previous leader
   // may still be renewing leases.
   //
-  // Deadlines that fall close together are spread out, so that revocations stay within
-  // `revokes_per_second_max`.
+  // As in etcd, deadlines that fall close together are spread out.
   void Promote(Term term, Time extend, Time now);
   // Stops expiring leases, because the member is no longer the leader. Clears all deadlines and
   // runs the WaitSettled() callbacks.
@@ -165,15 +174,15 @@ class Lessor {
   void InheritDeadlines(Term previous, const std::vector<TimeLeft>& leases, Time now);
   // Returns the term that was passed to Promote(), or nullopt if this lessor is not the primary.
   std::optional<Term> primary_term() const;
-  // Returns up to `max` expired leases, earliest first. A lease that has not been revoked after
-  // `revoke_retry` is returned again. Call this every 500 ms with `max` = expired_batch_max().
-  // Returns no leases if this lessor is not the primary.
-  std::vector<LeaseId> ExpiredLeases(Time now, size_t max);
-  // Returns the `max` to pass to ExpiredLeases(): the number of leases that may be revoked in one
-  // 500 ms polling interval.
-  size_t expired_batch_max() const;
-  // Returns up to `max` checkpoints that are due. The caller proposes them through Raft. Returns
-  // none unless this lessor is the primary and LessorOptions::checkpoints is set.
+  // Queues the leases that have expired. Call this once per kExpiryRound.
+  void QueueExpired(Time now);
+  // Takes the most urgent lease from that queue, or returns nullopt if it is empty. The caller proposes
+  // the revocation. A lease that still exists after `revoke_retry` is queued again.
+  std::optional<LeaseId> NextExpired(Time now);
+  // Returns the length of that queue, which is 0 unless this lessor is the primary.
+  size_t expired_count() const;
+  // Returns up to `max` checkpoints that are due. The caller proposes them through Raft. They are
+  // hints unless LessorOptions::checkpoints is set. Returns none unless this lessor is the primary.
   std::vector<Checkpoint> DueCheckpoints(Time now, size_t max);
   // Call this after the checkpoints from the last DueCheckpoints() call have been proposed to Raft
   // or dropped. A renewal clears a lease's checkpoint with a proposal of its own, which must come

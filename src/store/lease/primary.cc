@@ -11,6 +11,12 @@
 namespace mainstay::lease {
 namespace {
 
+// A new leader lets at most this many leases expire in each second, as etcd does. That leaves a crowd of
+// clients the time to reconnect.
+constexpr size_t kRestartedExpiriesPerSecond = 750;
+// A lease gets hints if its TTL is longer than this many intervals between hints.
+constexpr int kHintedIntervalsMin = 2;
+
 // Postpones deadlines so that at most `per_second` of them fall within any one second.
 // REQUIRES: `deadlines` is sorted in ascending order.
 void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second) {
@@ -25,12 +31,26 @@ void Spread(std::vector<std::pair<Time, LeaseId>>* deadlines, size_t per_second)
 void Lessor::State::Arm(LeaseId id, Lease& lease, Time deadline) {
   MS_CHECK(term.has_value());  // Only the leader tracks lease deadlines (invariant I3 in lessor.h).
   lease.deadline = deadline;
-  expiries.Move(id, lease.timer_at, deadline);
+  SetTimer(id, lease, deadline);
+}
+
+void Lessor::State::SetTimer(LeaseId id, Lease& lease, Time at) {
+  if (std::exchange(lease.queued, false)) {
+    expired.Move(id, lease.timer_at, kForever);
+  }
+  expiries.Move(id, lease.timer_at, at);
 }
 
 void Lessor::State::ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) {
   MS_CHECK(term.has_value());  // Only the leader tracks lease deadlines (invariant I3 in lessor.h).
   if (!options.checkpoints) {
+    // All hints are due together. They are then equally old when the leader fails, so the deadlines keep
+    // their distances. A lease that is kept alive gets none, because each renewal would have to clear one.
+    const Time interval = options.hint_interval;
+    const Time due = std::min(lease.checkpoint_at, (now / interval + 1) * interval);
+    const bool needed = !lease.renewed && due < lease.deadline &&
+                        After(Time(0), lease.ttl_seconds) > kHintedIntervalsMin * interval;
+    checkpoints.Move(id, lease.checkpoint_at, needed ? due : kForever);
     return;
   }
   const bool needed =
@@ -63,20 +83,20 @@ void Lessor::Promote(Term term, Time extend, Time now) {
   std::vector<std::pair<Time, LeaseId>> deadlines;
   deadlines.reserve(state_->leases.size());
   for (auto& [id, lease] : state_->leases) {
-    const int64_t ttl = lease.remaining_seconds > 0
-                            ? std::min(lease.remaining_seconds, lease.ttl_seconds)
-                            : lease.ttl_seconds;
+    const int64_t left = lease.hint_seconds > 0 ? lease.hint_seconds : lease.remaining_seconds;
+    const int64_t ttl = left > 0 ? std::min(left, lease.ttl_seconds) : lease.ttl_seconds;
+    if (lease.hint_seconds > 0) {
+      // The followers have dropped the hint, and this leader may soon fail too.
+      state_->checkpoints.Move(LeaseId(id), lease.checkpoint_at, now);
+    }
+    lease.renewed = false;
     lease.restarted = true;
     deadlines.emplace_back(
         MS_FAULT(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
         LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
-  // Spread out the deadlines, because a new leader restarts all TTLs at once and many leases could
-  // expire together. Let these leases expire at no more than 3/4 of the revocation rate limit. The
-  // remaining quarter is left for leases that are granted later.
-  Spread(&deadlines,
-         static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max * 3 / 4)));
+  Spread(&deadlines, kRestartedExpiriesPerSecond);
   for (const auto& [deadline, id] : deadlines) {
     Lease& lease = *state_->Find(id);
     state_->Arm(id, lease, deadline);
@@ -93,12 +113,14 @@ void Lessor::Demote() {
       state_->former_term = std::exchange(state_->term, std::nullopt);
     }
     state_->expiries.Clear();
+    state_->expired.Clear();
     state_->checkpoints.Clear();
     for (auto& [id, lease] : state_->leases) {
       if (was_primary) {
         lease.former_deadline = std::exchange(lease.deadline, kForever);
       }
       lease.timer_at = lease.checkpoint_at = kForever;
+      lease.queued = false;
     }
     waiters.swap(state_->waiters);
     // `waiter_count` is the number of callbacks in `waiters`, so it must be 0 if and only if
@@ -151,34 +173,37 @@ std::optional<Term> Lessor::primary_term() const {
   return state_->term;
 }
 
-size_t Lessor::expired_batch_max() const {
-  return static_cast<size_t>(std::max(1, state_->options.revokes_per_second_max / 2));
-}
-
-std::vector<LeaseId> Lessor::ExpiredLeases(Time now, size_t max) {
-  std::vector<LeaseId> out;
-  while (out.size() < max) {
+void Lessor::QueueExpired(Time now) {
+  while (true) {
     MutexLock lock(state_->mu);
-    if (!state_->term.has_value()) {
-      return {};
-    }
     state_->DiscountPause(now);
-    for (int i = 0; i < kLeasesPerLock && out.size() < max; ++i) {
+    for (int i = 0; i < kLeasesPerLock; ++i) {
       const std::optional<LeaseId> id = state_->expiries.Due(now);
       if (!id.has_value()) {
-        return out;
+        return;
       }
       Lease& lease = *state_->Find(*id);
-      const bool expired = lease.deadline <= now;
-      if (expired) {
-        out.push_back(*id);
+      lease.queued = lease.deadline <= now;
+      state_->expiries.Move(*id, lease.timer_at, lease.queued ? kForever : lease.deadline);
+      if (lease.queued) {
+        state_->expired.Move(*id, lease.timer_at, After(lease.deadline, lease.ttl_seconds));
       }
-      // An expired lease is returned again if the proposal to revoke it is lost.
-      state_->expiries.Move(*id, lease.timer_at,
-                            expired ? now + state_->options.revoke_retry : lease.deadline);
     }
   }
-  return out;
+}
+
+std::optional<LeaseId> Lessor::NextExpired(Time now) {
+  MutexLock lock(state_->mu);
+  const std::optional<LeaseId> id = state_->expired.Due(kForever);
+  if (id.has_value()) {
+    state_->SetTimer(*id, *state_->Find(*id), now + state_->options.revoke_retry);
+  }
+  return id;
+}
+
+size_t Lessor::expired_count() const {
+  MutexLock lock(state_->mu);
+  return state_->expired.size();
 }
 
 std::vector<Checkpoint> Lessor::DueCheckpoints(Time now, size_t max) {
@@ -196,6 +221,7 @@ std::vector<Checkpoint> Lessor::DueCheckpoints(Time now, size_t max) {
       out.push_back({*id, left});
       lease.checkpoint_round = state_->checkpoint_rounds_proposed + 1;
     }
+    state_->checkpoints.Move(*id, lease.checkpoint_at, kForever);
     state_->ScheduleCheckpoint(*id, lease, now);
   }
   return out;
@@ -217,13 +243,15 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
     return {Outcome::kNotFound, 0};
   }
   state_->DiscountPause(now);
-  if (lease->deadline <= now && !MS_FAULT(kRenewExpired)) {
+  // The caller may have read `now` before another thread found the lease expired at `ran_at`.
+  if (lease->deadline <= state_->ran_at && !MS_FAULT(kRenewExpired)) {
     return {Outcome::kExpiredWaiting, 0};
   }
   // A renewal never moves the deadline earlier. The deadline can be more than one TTL away, because
   // a new leader adds a grace period in Promote().
   lease->deadline = std::max(lease->deadline, After(now, lease->ttl_seconds));
   lease->restarted = false;
+  lease->renewed = true;
   state_->ScheduleCheckpoint(id, *lease, now);
   // If a checkpoint was proposed or applied for this lease, ask the caller to clear it. Otherwise
   // the next leader would use that outdated TTL and expire the lease too early. Check even if

@@ -43,7 +43,12 @@ struct Lease {
   // counting from 1. It is 0 if there was no checkpoint since the last renewal. Renew() uses it to
   // detect a checkpoint that may be in the Raft log but is not applied yet.
   uint64_t checkpoint_round = 0;
-  bool restarted = false;  // True if `deadline` comes from Promote(), and not from a client.
+  // The entry that granted the lease or applied its last checkpoint, or a later one.
+  Index changed_at{};
+  int32_t hint_seconds = 0;  // The remaining TTL from the current term's last hint, or 0.
+  bool renewed = false;      // True if this member has renewed the lease since its last Promote().
+  bool queued = false;       // True if `timer_at` is a position in State::expired.
+  bool restarted = false;    // True if `deadline` comes from Promote(), and not from a client.
 };
 
 // The timers of one kind, ordered by time. Each lease remembers the time of its own timer.
@@ -80,8 +85,9 @@ struct Lessor::State {
   }
   // Sets the lease's deadline and starts its expiry timer. Only called on the leader.
   void Arm(LeaseId id, Lease& lease, Time deadline) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
-  // Schedules the lease's next checkpoint, which replicates its remaining TTL through Raft.
-  // Schedules none if lease checkpoints are disabled or the lease would expire first.
+  // Moves the lease's expiry timer to `at`, and takes the lease out of `expired`.
+  void SetTimer(LeaseId id, Lease& lease, Time at) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
+  // Schedules the lease's next checkpoint or hint, if it needs one before it expires.
   void ScheduleCheckpoint(LeaseId id, Lease& lease, Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu);
 
   // Records that the member runs at `now`. If it was paused before, postpones the deadlines. Call
@@ -101,8 +107,11 @@ struct Lessor::State {
   std::optional<Term> term ABSL_GUARDED_BY(mu);
   std::optional<Term> former_term ABSL_GUARDED_BY(mu);  // The last term that Demote() has ended.
   Time ran_at ABSL_GUARDED_BY(mu){0};  // The last time at which the primary is known to have run.
-  // The timers that expire leases. On the leader, every lease has one.
+  // The timers that expire leases. On the leader, every lease has one or is in `expired`.
   Timers expiries ABSL_GUARDED_BY(mu);
+  // The leases that wait for their revocation, ordered by the deadline plus the TTL. Short leases
+  // thus overtake long ones, but not forever.
+  Timers expired ABSL_GUARDED_BY(mu);
   Timers checkpoints ABSL_GUARDED_BY(mu);  // Checkpoint timers, at most one per lease.
   uint64_t checkpoint_rounds_proposed ABSL_GUARDED_BY(mu) = 0;
   std::map<LeaseId, std::vector<Waiter>> waiters ABSL_GUARDED_BY(mu);

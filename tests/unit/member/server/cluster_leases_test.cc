@@ -194,6 +194,44 @@ TEST_F(ClusterLeasesTest, RenewalClearsTheCheckpointForTheNextLeader) {
   EXPECT_EQ(TimeToLive(Leader(), 7).ttl_s, 3600) << "the TTL must equal the granted TTL";
 }
 
+TEST_F(ClusterLeasesTest, LongLeasesKeepTheirDeadlinesWhenLeadersFail) {
+  for (int id = 1; id <= 4; ++id) {
+    ASSERT_EQ(Grant(1, 3600, id).error, Error::kOk);
+    Pass(seconds(100));
+  }
+  for (const int renewed : {3, 4}) {
+    EXPECT_EQ(Renew(Follower(), renewed), 3600);
+    const int old = Leader();
+    Stop(old);
+    ASSERT_TRUE(PassUntil(seconds(5), [&] { return Leader() != 0; }));
+    EXPECT_EQ(TimeToLive(Leader(), renewed).ttl_s, 3600);
+    Open(old);
+    Pass(seconds(5));
+    const int64_t left = TimeToLive(Leader(), 1).ttl_s;
+    EXPECT_GE(left, 3180);
+    EXPECT_LE(left, 3260);
+    EXPECT_LE(std::abs(TimeToLive(Leader(), 2).ttl_s - left - 100), 2);
+  }
+}
+
+TEST_F(ClusterLeasesTest, AWriteDoesNotWaitForAllExpiredLeases) {
+  const int leader = Leader();
+  for (int id = 1; id <= 5; ++id) {
+    ASSERT_EQ(Grant(leader, 10, id).error, Error::kOk);
+    for (int key = 0; key < 1000; ++key) {
+      StartPut(leader, std::to_string(1000 * id + key), "", id);
+    }
+  }
+  Pass(milliseconds(9900));
+  const int64_t before = At(leader).View().revision();
+  nodes_[leader]->executor.Hang("apply");
+  Pass(milliseconds(700));
+  EXPECT_EQ(Put(Follower(), "election", "").revision, before + 2);
+  nodes_[leader]->executor.Hang("");
+  Pass(milliseconds(100));
+  EXPECT_EQ(At(leader).lessor().size(), 0U);
+}
+
 TEST_F(ClusterLeasesTest, ALeaderThatHasNotAppliedARevocationDoesNotRenewTheLease) {
   const int leader = Leader();
   ASSERT_EQ(Grant(leader, 60, 7).error, Error::kOk);

@@ -21,8 +21,9 @@ class LessorFixture : public testing::Test {
   void TearDown() override { lessor_->CheckInvariants(); }
   ErrorOr<int64_t> Grant(int64_t id, int64_t ttl) {
     ErrorOr<int64_t> out = Error::kInternal;
-    backend_.Write(
-        [&](backend::WriteBatch& batch) { out = lessor_->Grant(LeaseId(id), ttl, now_, batch); });
+    backend_.Write([&](backend::WriteBatch& batch) {
+      out = lessor_->Grant(LeaseId(id), ttl, now_, batch, Index(++index_));
+    });
     return out;
   }
   Error Revoke(int64_t id) {
@@ -34,12 +35,17 @@ class LessorFixture : public testing::Test {
   void MustRevoke(int64_t id) { ASSERT_EQ(Revoke(id), Error::kOk); }
   void ApplyCheckpoint(int64_t id, int64_t remaining, bool persist = true) {
     backend_.Write([&](backend::WriteBatch& batch) {
-      lessor_->ApplyCheckpoints({{LeaseId(id), remaining}}, persist, now_, batch);
+      lessor_->ApplyCheckpoints({{LeaseId(id), remaining}}, persist, now_, batch, Index(++index_));
     });
   }
-  // Returns the next batch of leases that have expired at now_.
+  // Returns the leases that have expired at now_.
   std::vector<LeaseId> Expired() {
-    return lessor_->ExpiredLeases(now_, lessor_->expired_batch_max());
+    lessor_->QueueExpired(now_);
+    std::vector<LeaseId> out;
+    while (const std::optional<LeaseId> id = lessor_->NextExpired(now_)) {
+      out.push_back(*id);
+    }
+    return out;
   }
   // Returns the remaining TTL of a lease in seconds.
   int64_t Remaining(int64_t id) {
@@ -55,6 +61,7 @@ class LessorFixture : public testing::Test {
     });
   }
 
+  uint64_t index_ = 0;  // The Raft index of the last grant or checkpoint.
   Time now_ = seconds(1000);
   test::TestBackend backend_;
   std::unique_ptr<MetricRegistry> registry_ = std::make_unique<MetricRegistry>();

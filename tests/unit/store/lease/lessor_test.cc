@@ -139,7 +139,7 @@ TEST_F(LessorTest, EntriesDoNotDependOnTheClock) {
       }
       default:
         other.Renew(LeaseId(id), now_);
-        other.ExpiredLeases(now_, 10);
+        other.QueueExpired(now_);
     }
   }
   std::vector<std::string> mine, theirs;

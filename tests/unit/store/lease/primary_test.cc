@@ -7,6 +7,7 @@
 
 #include "base/env/random.h"
 #include "store/lease/lessor.h"
+#include "store/lease/revocation_window.h"
 #include "tests/unit/store/lease/lessor_fixture.h"
 
 namespace mainstay::lease {
@@ -194,21 +195,54 @@ TEST_F(PrimaryTest, ReusedIdDoesNotInheritTheOldDeadline) {
   EXPECT_THAT(Expired(), ElementsAre(LeaseId(1)));
 }
 
-TEST_F(PrimaryTest, RoundsAreBoundedAndEarliestComeFirst) {
+TEST_F(PrimaryTest, AShortLeaseOvertakesLongOnesButNotForever) {
   Lead();
-  for (int i = 1; i <= 1200; ++i) {
-    MustGrant(i, i <= 600 ? 10 : 5);
+  for (int id = 1; id <= 3; ++id) {
+    MustGrant(id, 3600);
   }
-  now_ += seconds(20);
-  const std::vector<LeaseId> first = Expired();
-  EXPECT_EQ(first.size(), 500U);
-  EXPECT_TRUE(std::all_of(first.begin(), first.end(), [](LeaseId id) { return id.value() > 600; }));
-  EXPECT_EQ(Expired().size(), 500U);
-  EXPECT_EQ(Expired().size(), 200U);
-  EXPECT_EQ(Expired().size(), 0U);
+  now_ += seconds(3700);
+  MustGrant(4, 10);
+  now_ += seconds(3600);
+  MustGrant(5, 10);
+  now_ += seconds(10);
+  lessor_->QueueExpired(now_);
+  EXPECT_EQ(lessor_->expired_count(), 5U);
+  MustRevoke(2);
+  lessor_->CheckInvariants();
+  EXPECT_THAT(Expired(), ElementsAre(LeaseId(4), LeaseId(1), LeaseId(3), LeaseId(5)));
 }
 
-TEST_F(PrimaryTest, MassExpiryIsSpreadBelowTheRevokeRate) {
+TEST_F(PrimaryTest, ARenewalWithAnOutdatedTimeDoesNotReviveAnExpiredLease) {
+  Lead();
+  MustGrant(1, 10);
+  lessor_->QueueExpired(now_ + seconds(10));
+  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_ + seconds(9)).outcome, Outcome::kExpiredWaiting);
+}
+
+TEST(RevocationWindowTest, GrowsOnlyWhileTheApplierHasLittleToDo) {
+  RevocationWindow window;
+  // Returns how many leases of 1,000 keys fit into a batch. Applying one takes 4 ms.
+  const auto batch = [&](Time commit) {
+    EXPECT_TRUE(window.Begin(Time(0)));
+    int leases = 0;
+    for (; window.has_room(); ++leases) {
+      window.Add(1000);
+    }
+    for (int i = 1; i <= leases; ++i) {
+      EXPECT_FALSE(window.Begin(Time(0)));
+      window.OnDone(milliseconds(4), commit + i * milliseconds(4));
+    }
+    return leases;
+  };
+  for (const int leases : {1, 2, 4, 8, 16, 16}) {
+    EXPECT_EQ(batch(seconds(1)), leases);
+  }
+  for (const int leases : {16, 8, 4, 2, 1, 1}) {
+    EXPECT_EQ(batch(milliseconds(1)), leases);
+  }
+}
+
+TEST_F(PrimaryTest, ANewLeaderSpreadsTheRestartedDeadlines) {
   for (int i = 1; i <= 3000; ++i) {
     MustGrant(i, 10);
   }
@@ -243,12 +277,50 @@ TEST_F(PrimaryTest, LeasesAreListedByRemainingTime) {
   EXPECT_THAT(lessor_->Leases(), ElementsAre(LeaseId(1), LeaseId(2), LeaseId(3)));
 }
 
-TEST_F(PrimaryTest, CheckpointsAreOffByDefault) {
+TEST_F(PrimaryTest, OnlyLongLeasesThatNobodyRenewsGetHints) {
   Lead();
-  MustGrant(1, 10'000);
-  now_ += seconds(1000);
-  EXPECT_TRUE(lessor_->DueCheckpoints(now_, 1000).empty());
-  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_).outcome, Outcome::kRenewed);
+  MustGrant(1, 3600);
+  MustGrant(2, 3600);
+  MustGrant(3, 120);
+  EXPECT_EQ(lessor_->Renew(LeaseId(2), now_).outcome, Outcome::kRenewed);
+  for (const int left : {3540, 3480}) {
+    EXPECT_THAT(lessor_->DueCheckpoints(now_, 1000), ElementsAre());
+    now_ += seconds(60);
+    EXPECT_THAT(lessor_->DueCheckpoints(now_, 1000),
+                ElementsAre(testing::FieldsAre(LeaseId(1), left)));
+  }
+  EXPECT_EQ(lessor_->Renew(LeaseId(1), now_).outcome, Outcome::kClearCheckpoint);
+  EXPECT_EQ(lessor_->Renew(LeaseId(2), now_).outcome, Outcome::kRenewed);
+}
+
+TEST_F(PrimaryTest, AHintDoesNotOutliveARenewalAGrantOrItsTerm) {
+  for (int id = 1; id <= 5; ++id) {
+    MustGrant(id, 3600);
+  }
+  const auto hint = [this, index = Index(index_)](int id) {
+    lessor_->ApplyHint({LeaseId(id), 5}, index);
+  };
+  hint(1);
+  lessor_->DropHints();
+  hint(2);
+  ApplyCheckpoint(2, 0);
+  ApplyCheckpoint(3, 0);
+  hint(3);
+  MustRevoke(4);
+  MustGrant(4, 3600);
+  hint(4);
+  hint(5);
+  Lead();
+  now_ += seconds(3599);
+  EXPECT_THAT(Expired(), ElementsAre(LeaseId(5)));
+}
+
+TEST_F(PrimaryTest, AHintFromBeforeTheLoadedStateIsIgnored) {
+  MustGrant(1, 3600);
+  Restart({.loaded_index = Index(9)});
+  lessor_->ApplyHint({LeaseId(1), 5}, Index(8));
+  Lead();
+  EXPECT_EQ(Remaining(1), 3600);
 }
 
 TEST_F(PrimaryTest, CheckpointsEveryIntervalForLongLeases) {
@@ -305,7 +377,7 @@ TEST_F(PrimaryTest, RandomOperationsMatchAModel) {
         model[id].second = now_ + seconds(model[id].first);
       }
     }
-    for (const LeaseId due : lessor_->ExpiredLeases(now_, 1000)) {
+    for (const LeaseId due : Expired()) {
       ASSERT_TRUE(model.contains(due.value()));
       ASSERT_LE(model[due.value()].second, now_) << "never early";
       MustRevoke(due.value());
