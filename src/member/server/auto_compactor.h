@@ -31,8 +31,9 @@ class AutoCompactor {
   void Done(int64_t revision, bool success, MonoTime now);
 
  private:
-  std::optional<int64_t> TickPeriodic(MonoTime now, int64_t current_revision, bool leader);
-  std::optional<int64_t> TickRevision(int64_t current_revision, bool leader);
+  // Returns the revision up to which the retention allows a compaction at this tick, if any.
+  // In periodic mode, it also records `current_revision`.
+  std::optional<int64_t> NextTarget(MonoTime now, int64_t current_revision);
 
   const AutoCompactionMode mode_;
   const std::chrono::nanoseconds period_;  // Periodic mode: the retention time.
