@@ -30,7 +30,7 @@ QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
 
 void QuotaRepeater::Tick() {
   const std::shared_ptr<const QuotaTable> table = space_.quota_table();
-  if (busy_ || !c_.shared.repair.store_ok() || table->version == 0) {
+  if (round_.running() || !c_.shared.repair.store_ok() || table->version == 0) {
     return;
   }
   const Readers readers = ConnectedReaders();
@@ -40,25 +40,21 @@ void QuotaRepeater::Tick() {
     informed_.clear();
   }
   if (readers != informed_) {
-    Repeat(*table, readers);
+    round_ = Repeat(EncodeQuotaRepetition(*table), readers);
   }
 }
 
-void QuotaRepeater::Repeat(const QuotaTable& table, const Readers& readers) {
-  busy_ = true;
-  Responder responder = Responder::Calling([this, readers](const Reply& reply) {
-    c_.mailbox.Post([this, readers, error = reply.error] {
-      busy_ = false;
-      if (error == Error::kOk) {
-        informed_ = readers;
-      } else if (error != Error::kCanceled && failures_.Allow(c_.clock.Now())) {
-        MS_LOG(kWarn, "failed to replicate the prefix quotas; trying again")
-            .Error(ErrorText(error));
-      }
-    });
-  });
-  proposer_.ProposeOwn(kQuotaRequestKind, EncodeQuotaRepetition(table), Term(0),
-                       std::move(responder));
+Round QuotaRepeater::Repeat(Buffer request, Readers readers) {
+  Pending<Reply> proposed(c_.mailbox);
+  proposer_.ProposeOwn(kQuotaRequestKind, std::move(request), Term(0),
+                       Responder::Calling(proposed.callback()));
+  const Reply reply = co_await proposed;
+  if (reply.error == Error::kOk) {
+    informed_ = std::move(readers);
+  } else if (reply.error != Error::kCanceled && failures_.Allow(c_.clock.Now())) {
+    MS_LOG(kWarn, "failed to replicate the prefix quotas; trying again")
+        .Error(ErrorText(reply.error));
+  }
 }
 
 }  // namespace mainstay::member

@@ -30,13 +30,13 @@ class QuotaRepeater {
   using Readers = std::map<MemberId, MonoTime>;
 
   Readers ConnectedReaders() const;
-  // Proposes `table`, and records on success that `readers` have it.
-  void Repeat(const QuotaTable& table, const Readers& readers);
+  // Proposes `request`, and records on success that `readers` have its table.
+  Round Repeat(Buffer request, Readers readers);
 
   const Context& c_;
   const SpaceState& space_;
   Proposer& proposer_;
-  bool busy_ = false;
+  Round round_;
   uint64_t installs_ = 0;  // How many snapshots this member had installed at the last tick.
   Readers informed_;       // The readers at the last repetition of the table.
   LogLimit failures_{std::chrono::minutes(1)};
