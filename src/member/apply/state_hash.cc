@@ -286,7 +286,7 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   // diverged later.
   for (size_t to = 1; to < table.size(); ++to) {
     for (size_t after = to; after-- > 0;) {
-      const auto groups = table.Growth(after, to);
+      auto groups = table.Growth(after, to);
       const auto right = std::find_if(groups.begin(), groups.end(), [&](const auto& group) {
         return HasQuorum(group.second, quorum);
       });
@@ -300,11 +300,10 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
       if (right == groups.end()) {
         continue;
       }
-      for (auto group = groups.begin(); group != groups.end(); ++group) {
-        for (const HashReport* report : group->second) {
-          if (group != right) {
-            wrong.insert(report->member);
-          }
+      groups.erase(right);
+      for (const auto& [growth, outvoted] : groups) {
+        for (const HashReport* report : outvoted) {
+          wrong.insert(report->member);
         }
       }
     }

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <charconv>
+#include <sstream>
 #include <string_view>
 
+#include "absl/strings/str_split.h"
 #include "fmt/format.h"
 
 #include "base/common/check.h"
@@ -565,17 +567,11 @@ Status LoadMembersCopy(FileSystem& files,
                        membership::Cluster* cluster) {
   MS_ASSIGN_OR_RETURN(const std::string content,
                       ReadWholeFile(files, member_dir + kMembersFile, kMembersBytesMax));
-  for (std::string_view rest = content; !rest.empty();) {
-    std::string_view line = rest.substr(0, rest.find('\n'));
-    rest.remove_prefix(std::min(rest.size(), line.size() + 1));
-    const auto word = [&line] {
-      const std::string_view out = line.substr(0, line.find(' '));
-      line.remove_prefix(std::min(line.size(), out.size() + 1));
-      return out;
-    };
-    const std::string_view bucket = word();
-    const std::string_view id = word();
-    MS_RETURN_IF_ERROR(cluster->LoadEntry(bucket, id, line));
+  std::istringstream lines(content);
+  for (std::string line; std::getline(lines, line);) {
+    std::vector<std::string> fields = absl::StrSplit(line, absl::MaxSplits(' ', 2));
+    fields.resize(3);  // A line has a bucket, a member ID and a value, which may be absent.
+    MS_RETURN_IF_ERROR(cluster->LoadEntry(fields[0], fields[1], fields[2]));
   }
   return absl::OkStatus();
 }

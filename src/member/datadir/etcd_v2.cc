@@ -1,7 +1,6 @@
 #include "member/datadir/etcd_v2.h"
 
 #include <array>
-#include <charconv>
 #include <map>
 #include <optional>
 #include <utility>
@@ -14,6 +13,7 @@
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
 #include "base/common/log.h"
+#include "base/common/text.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
 #include "proto/membershippb/membership.pb.h"
@@ -96,15 +96,13 @@ void AddV2Cluster(JsonWriter& out, const membership::View& cluster) {
 std::optional<MemberId> IdInV2Path(std::string_view path,
                                    const std::string& directory,
                                    std::string_view suffix) {
-  if (!path.starts_with(directory + "/")) {
+  if (!path.starts_with(directory + "/") || !path.ends_with(suffix)) {
     return std::nullopt;
   }
-  const char* const end = path.data() + path.size();
-  uint64_t id = 0;
-  const auto [rest, error] = std::from_chars(path.data() + directory.size() + 1, end, id, 16);
-  return error == std::errc() && id != 0 && std::string_view(rest, end) == suffix
-             ? std::optional(MemberId(id))
-             : std::nullopt;
+  path.remove_suffix(suffix.size());
+  path.remove_prefix(std::min(path.size(), directory.size() + 1));
+  const uint64_t id = ToInteger<uint64_t>(path, 16).value_or(0);
+  return id != 0 ? std::optional(MemberId(id)) : std::nullopt;
 }
 
 // Adds the path and value of every key below `node` to `keys`. The recursion is safe, because the

@@ -108,8 +108,7 @@ std::vector<std::string> PeerUrlsInFlags(const Options& options) {
 }
 
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_members) {
-  std::sort(initial_members.begin(), initial_members.end(),
-            [](const auto& a, const auto& b) { return a.id < b.id; });
+  std::ranges::sort(initial_members, {}, &membership::Member::id);
   std::vector<raft::Entry> entries;
   for (const membership::Member& member : initial_members) {
     entries.push_back(ConfEntry({Term(1), Index(entries.size() + 1)},

@@ -28,15 +28,10 @@ CallResponse Unreadable() {
   return TextResponse(kHttpBadRequest, "error unmarshalling request");
 }
 
-struct ErrorResponse {
-  Error error;
-  int status;
-};
-
 // The HTTP responses for a failed learner promotion. Only Mainstay sends the last two responses in
 // the table. etcd sends a generic "Internal Server Error" instead, which hides the cause and makes
 // the forwarding member retry until its client times out.
-constexpr ErrorResponse kPromoteErrors[] = {
+constexpr std::pair<Error, int> kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound},
     {Error::kMemberNotLearner, kHttpPreconditionFailed},
     {Error::kLearnerNotReady, kHttpPreconditionFailed},
@@ -45,9 +40,9 @@ constexpr ErrorResponse kPromoteErrors[] = {
 };
 
 CallResponse PromoteError(Error error) {
-  for (const ErrorResponse& mapping : kPromoteErrors) {
-    if (mapping.error == error) {
-      return TextResponse(mapping.status, InternalErrorText(error));
+  for (const auto& [known, status] : kPromoteErrors) {
+    if (known == error) {
+      return TextResponse(status, InternalErrorText(error));
     }
   }
   return {kHttpInternalError, transport::kJsonBody,
@@ -289,8 +284,8 @@ void AddPeerCalls(Components& member) {
 }
 
 std::string_view PromoteErrorText(Error error) {
-  for (const ErrorResponse& mapping : kPromoteErrors) {
-    if (mapping.error == error) {
+  for (const auto& [known, status] : kPromoteErrors) {
+    if (known == error) {
       return InternalErrorText(error);
     }
   }

@@ -1,7 +1,6 @@
 #include "member/space/quota_table.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
@@ -60,8 +59,7 @@ StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
   const Json json(text);
   QuotaTable table{.version = json["version"].Unsigned()};
   for (const Json& item : json["quotas"].Items()) {
-    MS_ASSIGN_OR_RETURN(PrefixQuota quota, QuotaFromJson(item));
-    table.quotas.push_back(std::move(quota));
+    MS_ASSIGN_OR_RETURN(table.quotas.emplace_back(), QuotaFromJson(item));
   }
   if (!json.ok() || table.version == 0 || table.quotas.size() > kQuotasMax) {
     return InvalidArgument("the quota table is malformed");
