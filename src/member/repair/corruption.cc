@@ -177,8 +177,7 @@ CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& o
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   std::map<uint32_t, size_t> voters_by_hash;
   const auto count = [&](MemberId id, uint32_t hash) {
-    const membership::Member* const member = cluster->Find(id);
-    voters_by_hash[hash] += member != nullptr && !member->is_learner ? 1 : 0;
+    voters_by_hash[hash] += cluster->IsVoter(id) ? 1 : 0;
   };
   count(c_.self, own.hash.hash);
   for (const auto& [peer, theirs] : peers) {

@@ -123,23 +123,18 @@ MembershipChanges::MembershipChanges(const Context& context, Consensus& consensu
           "The total number of successful learner promotions through this member.")) {}
 
 void MembershipChanges::Change(MemberChange change, Responder responder) {
+  if (change.kind == Kind::kUpdate) {
+    return Update(change, std::move(responder));
+  }
   if (change.kind == Kind::kAdd) {
-    Add(std::move(change), std::move(responder));
-  } else if (change.kind == Kind::kUpdate) {
-    Update(change, std::move(responder));
-  } else {
-    CheckAndPropose(std::move(change), std::move(responder));
+    StatusOr<std::vector<std::string>> urls = membership::ParseUrls(change.peer_urls);
+    if (!urls.ok()) {
+      return responder.Send(Error::kMemberBadUrls);
+    }
+    change.peer_urls = *std::move(urls);
+    const auto now = std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow());
+    change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
   }
-}
-
-void MembershipChanges::Add(MemberChange change, Responder responder) {
-  StatusOr<std::vector<std::string>> urls = membership::ParseUrls(change.peer_urls);
-  if (!urls.ok()) {
-    return responder.Send(Error::kMemberBadUrls);
-  }
-  change.peer_urls = *std::move(urls);
-  const auto now = std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow());
-  change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
   CheckAndPropose(std::move(change), std::move(responder));
 }
 
@@ -227,9 +222,7 @@ void MembershipChanges::OnRemovedByPeers() {
   for (auto& [number, responder] : own_removals_.TakeAll()) {
     auto rest = std::make_shared<membership::View>(*c_.cluster.view());
     rest->members.erase(c_.self);
-    responder.Send(Reply{.revision = c_.shared.revision.load(),
-                         .raft_term = c_.shared.applied_term.load(),
-                         .body = MembersResult{c_.self, std::move(rest)}});
+    responder.Send(CurrentReply(c_.shared, MembersResult{c_.self, std::move(rest)}));
   }
 }
 
@@ -304,7 +297,7 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
     return cluster->Voters().size() > 1 ? EvaluateQuorum(*cluster, change, probes) : Reply();
   }
   if (change.kind == Kind::kRemove) {
-    if (member == nullptr || member->is_learner) {
+    if (!cluster->IsVoter(change.id)) {
       // Removing a learner or an unknown member cannot affect the quorum, unless it is a relay.
       const auto needs_it = [&](MemberId id) { return RemovesRelayOf(c_, change, id); };
       return std::ranges::any_of(cluster->Voters(), needs_it)

@@ -41,7 +41,6 @@ class MembershipChanges {
   // The members' responses to the health probe, or nullopt if they have not been probed yet.
   using Probes = std::optional<MemberResponses>;
 
-  void Add(MemberChange change, Responder responder);
   void Update(const MemberChange& change, Responder responder);
   // Checks and proposes an addition, a removal or a promotion. Starts over if another change is
   // committed in between, because two changes that are safe alone can lose the quorum together.

@@ -69,6 +69,8 @@ struct View {
   std::vector<MemberId> Others(MemberId self) const;
   // Returns the IDs of the learners, in ascending order.
   std::vector<MemberId> Learners() const;
+  // Returns true if `id` is a member and not a learner.
+  bool IsVoter(MemberId id) const { return members.contains(id) && !members.at(id).is_learner; }
   // Returns true if `id` is the only voting member. Callers use this to reject the removal of the
   // last voter, which would leave the cluster unable to elect a leader.
   bool IsOnlyVoter(MemberId id) const { return Voters() == std::vector{id}; }
