@@ -593,7 +593,6 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
 StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   BootResult out;
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(boot.env.files, boot.options));
-  out.was_initialized = !out.dir.is_new;
   out.store_fault = out.dir.fault_may_have_passed ? Status() : out.dir.fault;
   if (out.store_fault.ok()) {
     const Status status = BootFromStore(boot, out);
@@ -616,7 +615,6 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
     }
     BootResult again;
     again.dir = std::move(out.dir);
-    again.was_initialized = out.was_initialized;
     again.store_fault = out.store_fault;
     out.store.reset();  // Destroy the store before the backend that it borrows.
     out = std::move(again);
@@ -625,7 +623,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
   MS_RETURN_IF_ERROR(LoadDirectoryId(boot, out));
   MS_RETURN_IF_ERROR(DecideStanding(boot, out));
-  MS_LOG(kInfo, out.was_initialized ? "restarting local member" : "starting local member")
+  MS_LOG(kInfo, out.dir.is_new ? "starting local member" : "restarting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())
       .Hex("directory-id", out.directory)
@@ -637,13 +635,6 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
 }
 
 }  // namespace
-
-std::optional<StoreFault> StoreFaultOf(const BootResult& boot) {
-  if (boot.store_fault.ok()) {
-    return std::nullopt;
-  }
-  return StoreFault{boot.dir.fault_kind, std::string(Message(boot.store_fault))};
-}
 
 // A disk read can transiently return wrong bytes. So if the first attempt to boot finds damage, try
 // again, and start a repair only if the second attempt also finds damage. The second attempt can

@@ -39,8 +39,7 @@ struct BootResult {
   MemberId self;
   raft::DirectoryId directory = 0;
   StoredLineage lineage;
-  raft::EntryId applied;         // The last entry that the store has applied.
-  bool was_initialized = false;  // True if the member had a WAL before this startup.
+  raft::EntryId applied;  // The last entry that the store has applied.
   // Why the store on disk is unusable, or OK if the store is fine. With an unusable store,
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
   // store. The placeholders count as applied up to the oldest usable entry of the WAL.
@@ -63,9 +62,6 @@ struct BootResult {
   bool release_log_at_start = false;
   raft::InitialState initial;
 };
-
-// Returns the fault that Boot() has found in the store, or nullopt if the store is fine.
-std::optional<StoreFault> StoreFaultOf(const BootResult& boot);
 
 // Returns an error if the member `self` must not carry out --force-new-cluster. `cluster` lists all
 // members that the data directory knows of.

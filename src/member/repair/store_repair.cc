@@ -37,13 +37,11 @@ StoreFault DamageFrom(const Status& error) {
 StoreRepair::StoreRepair(const Context& context,
                          RepairHost& host,
                          StoreRegistry& stores,
-                         const std::optional<StoreFault>& fault,
-                         std::function<Status()> reset_store)
+                         const BootResult& boot)
     : c_(context),
       host_(host),
       stores_(stores),
-      reset_store_(std::move(reset_store)),
-      fault_(fault.value_or(StoreFault())),
+      reset_store_(boot.reset_store),
       replacements_(kPauseMin, kPauseMax, Backoff::FirstRetry::kAtOnce),
       faulty_(c_.metrics.AddGauge("mainstay_store_faulty",
                                   "1 while this member rejects client requests because its store "
@@ -61,7 +59,8 @@ StoreRepair::StoreRepair(const Context& context,
       differences_(c_.metrics.AddCounter(
           "mainstay_state_hash_differences_total",
           "Number of state hash comparisons which found that the members hold different data.")) {
-  if (fault) {
+  if (!boot.store_fault.ok()) {
+    fault_ = {boot.dir.fault_kind, std::string(Message(boot.store_fault))};
     state_.Move({State::kHealthy}, State::kFenced);
     faulty_dir_ = stores_.dir();
     stores_.Keep(faulty_dir_);
@@ -143,11 +142,9 @@ Round StoreRepair::GiveUpUnreadableStore(Status error) {
   const MemberResponses responses = co_await asked;
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const auto can_help = [&](const MemberResponse& one) {
-    const membership::Member* const member = cluster->Find(one.member);
-    return one.ok() && member != nullptr && !member->is_learner;
+    return one.ok() && cluster->IsVoter(one.member);
   };
-  if (std::none_of(responses.begin(), responses.end(), can_help) ||
-      stores_.backend()->read_error().ok()) {
+  if (std::ranges::none_of(responses, can_help) || stores_.backend()->read_error().ok()) {
     co_return;
   }
   const MemberId leader = c_.shared.leadership.leader();

@@ -47,7 +47,7 @@
 #include "base/common/status.h"
 #include "member/apply/state_hash.h"
 #include "member/context/context.h"
-#include "member/datadir/data_dir.h"
+#include "member/datadir/boot.h"
 #include "member/datadir/store_registry.h"
 #include "member/repair/host.h"
 #include "member/repair/phase.h"
@@ -56,13 +56,11 @@ namespace mainstay::member {
 
 class StoreRepair {
  public:
-  // `fault` says why the store was found faulty at startup, and is nullopt if it is healthy.
-  // `reset_store` is BootResult::reset_store.
+  // Begins with a fenced store if `boot` says that startup has found it faulty.
   StoreRepair(const Context& context,
               RepairHost& host,
               StoreRegistry& stores,
-              const std::optional<StoreFault>& fault,
-              std::function<Status()> reset_store);
+              const BootResult& boot);
 
   // If the store is healthy, checks it for read errors and for divergence from the other members.
   // If the store is faulty, takes the next step toward replacing it with a peer's copy. Does not

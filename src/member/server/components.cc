@@ -135,12 +135,10 @@ Components::Components(Options settings, Environment environment, BootResult rec
           {options, env.files, env.metrics, env.open_backend, boot.dir.member, boot.dir.spool}),
       disk_monitor(context, boot.dir.wal, stores, *boot.store, space, snapshot_receiver),
       log_repair(context, boot.log_fault, boot.initial),
-      corruption(context, *this, boot.was_initialized),
-      store_repair(context, *this, stores, StoreFaultOf(boot), boot.reset_store),
+      corruption(context, *this, /*was_initialized=*/!boot.dir.is_new),
+      store_repair(context, *this, stores, boot),
       split_guard(context, *this, lineage_guard, log_repair, env.get_from_peer),
-      peer_host(context,
-                {driver, snapshot_sender, snapshot_receiver, routes, log_repair, lineage_guard,
-                 split_guard, changes, housekeeper}),
+      peer_host(NewPeerHost(*this)),
       cluster_id_(boot.cluster->view()->cluster_id),
       metrics_(*this) {
   AddPeerCalls(*this);

@@ -19,6 +19,8 @@
 #include "member/datadir/store_registry.h"
 #include "member/repair/corruption.h"
 #include "member/repair/lineage_guard.h"
+#include "member/repair/log_repair.h"
+#include "member/repair/split_guard.h"
 #include "member/repair/store_repair.h"
 #include "member/replication/proposer.h"
 #include "member/replication/raft_driver.h"
@@ -170,7 +172,7 @@ class Components final : public watch::HeaderSource,
   CorruptionMonitor corruption;
   StoreRepair store_repair;
   SplitGuard split_guard;
-  PeerHost peer_host;
+  const std::unique_ptr<transport::Host> peer_host;
 
  private:
   Status CheckStoreForPeers() const;

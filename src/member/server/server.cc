@@ -44,7 +44,7 @@ void Server::Start() {
   parts_->disk_monitor.RunOnce();  // No entry may be taken before the first measurement.
   parts_->shared.accepting.store(true, std::memory_order_release);
   parts_->hub.Start(parts_->env.executor);
-  parts_->router->Start(parts_->peer_host, Header().cluster_id, parts_->boot.self,
+  parts_->router->Start(*parts_->peer_host, Header().cluster_id, parts_->boot.self,
                         parts_->PeerMembers());
   const auto start = [this](const char* name, auto& task, Waker& waker) {
     waker.Open(*tasks_.emplace_back(parts_->env.executor.Start(name, task)));

@@ -400,7 +400,7 @@ class PeerCallsTest : public ClusterMembersTest {
  protected:
   transport::CallResponse Call(int i, transport::Call call) {
     std::optional<transport::CallResponse> response;
-    At(i).components().peer_host.OnCall(
+    At(i).components().peer_host->OnCall(
         raft::kNoMember, call, [&](transport::CallResponse a) { response = std::move(a); });
     EXPECT_TRUE(PassUntil(seconds(10), [&] { return response.has_value(); }));
     return *std::move(response);
