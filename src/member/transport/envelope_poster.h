@@ -12,18 +12,16 @@
 #include <string_view>
 
 #include "base/common/backoff.h"
-#include "member/transport/link_context.h"
+#include "member/transport/link_part.h"
 #include "member/transport/stream_writer.h"
-#include "member/transport/url_picker.h"
 
 namespace mainstay::transport {
 
 inline constexpr char kEnvelopesPath[] = "/mainstay/v2/envelopes";
 
-class EnvelopePoster : private net::ResponseSink {
+class EnvelopePoster : private Requester {
  public:
-  EnvelopePoster(const LinkContext& context, MemberId remote, UrlPicker& urls, StreamEvents& events)
-      : context_(context), remote_(remote), urls_(urls), events_(events) {}
+  using Requester::Requester;
 
   // Moves `envelope` into the queue, unless the queue is full or the peer rejects the requests.
   void Offer(raft::Message& envelope);
@@ -31,22 +29,12 @@ class EnvelopePoster : private net::ResponseSink {
   void Flush();
 
  private:
-  void OnHead(int status, const net::Headers&) override { status_ = status; }
-  void OnBody(std::string_view) override {}
   void OnEnd(const net::Ended& ended) override;
 
-  const LinkContext& context_;
-  const MemberId remote_;
-  UrlPicker& urls_;
-  StreamEvents& events_;
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
   Backoff rejections_{kRedialMax, net::kRejectionPauseMax};
-  // The running request.
-  net::Url url_;
-  size_t bytes_ = 0;
-  int status_ = 0;
-  std::unique_ptr<net::Exchange> exchange_;
+  size_t bytes_ = 0;  // The size of the running request.
 };
 
 }  // namespace mainstay::transport

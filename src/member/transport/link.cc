@@ -52,17 +52,15 @@ Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> url
       kind_(kind),
       urls_(std::move(urls)),
       metrics_(std::make_unique<Metrics>(context.metrics, context.identity.self, id)),
-      pipeline_(context, id, picker_, *this),
-      poster_(context, id, picker_, *this),
-      message_writer_(context, StreamType::kMessage, *this),
-      app_writer_(context, StreamType::kMsgAppV2, *this) {
+      pipeline_(ref()),
+      poster_(ref()),
+      message_writer_(ref(), StreamType::kMessage),
+      app_writer_(ref(), StreamType::kMsgAppV2) {
   picker_.Set(urls_);
   if (kind == Kind::kMember) {
-    StreamEvents& events = *this;
-    ReaderEvents& reader_events = *this;
-    message_reader_.emplace(context, id, StreamType::kMessage, picker_, events, reader_events);
-    app_reader_.emplace(context, id, StreamType::kMsgAppV2, picker_, events, reader_events);
-    prober_.emplace(context, id, picker_);
+    message_reader_.emplace(ref(), StreamType::kMessage);
+    app_reader_.emplace(ref(), StreamType::kMsgAppV2);
+    prober_.emplace(ref());
   }
 }
 
@@ -134,8 +132,7 @@ void Link::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
   }
   const uint64_t number = ++last_snapshot_;
   snapshots_[number] = std::make_unique<SnapshotSender>(
-      context_, std::move(message), std::move(snapshot), picker_,
-      [this, number](const std::string& failure) {
+      ref(), std::move(message), std::move(snapshot), [this, number](const std::string& failure) {
         const std::unique_ptr<SnapshotSender> over = std::move(snapshots_[number]);
         snapshots_.erase(number);
         if (!failure.empty()) {
@@ -164,7 +161,7 @@ std::unique_ptr<net::StreamSink> Link::Attach(StreamType type, net::Stream& stre
   }
   message_reader_->ResetBackoff();
   app_reader_->ResetBackoff();
-  return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(id_, stream);
+  return (type == StreamType::kMessage ? message_writer_ : app_writer_).Attach(stream);
 }
 
 void Link::OnStreamUp(const char* field, const char* what) {
@@ -245,7 +242,7 @@ void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size
   }
 }
 
-void Link::OnRefused(const net::Url&) {
+void Link::OnRefused() {
   // Report the peer as down only if all of its URLs refuse connections and all streams have closed.
   // Refused connections alone are not enough, because a member that is shutting down closes its
   // listener while its streams are still in use.

@@ -25,7 +25,7 @@
 
 namespace mainstay::transport {
 
-class Link : private StreamEvents, private ReaderEvents {
+class Link : private LinkEvents {
  public:
   enum class Kind : uint8_t { kMember, kRemote };
   Link(const LinkContext& context, MemberId id, std::vector<std::string> urls, Kind kind);
@@ -65,7 +65,8 @@ class Link : private StreamEvents, private ReaderEvents {
   void OnSent(size_t bytes) override;
   void OnDropped(size_t count) override;
   void OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) override;
-  void OnRefused(const net::Url& url) override;
+  void OnRefused() override;
+  LinkRef ref() { return {context_, id_, picker_, *this}; }
   void SendEnvelope(raft::Message& envelope);
   void UpdateActive(const std::string& reason);
 

@@ -17,41 +17,38 @@ bool SaysRemoved(int status, std::string_view body) {
          body.find("removed member") != std::string_view::npos;
 }
 
-class Pipeline::Post : public net::ResponseSink {
+class Pipeline::Post : public Requester {
  public:
   Post(Pipeline& pipeline, const raft::Message& message)
-      : pipeline_(pipeline), url_(pipeline.urls_.Pick()) {
+      : Requester(pipeline.link_), pipeline_(pipeline) {
     net::ClientRequest request;
     request.method = "POST";
     request.path = "/raft";
-    request.headers = pipeline.context_.HeadersFor(pipeline.remote_);
+    request.headers = link_.context.HeadersFor(link_.remote);
     request.headers.emplace_back("Content-Type", "application/protobuf");
     request.body = raft::EncodeMessage(message);
-    request.timeout = pipeline.context_.times.write;
+    request.timeout = link_.context.times.write;
     request.reuse = true;
     bytes_ = request.body.size();
-    exchange_ = pipeline.context_.posts.Start(url_, std::move(request), *this);
+    Start(link_.context.posts, link_.urls.Pick(), std::move(request));
   }
-  void OnHead(int status, const net::Headers&) override { status_ = status; }
-  void OnBody(std::string_view bytes) override {
-    text_.append(bytes.substr(0, 1024 - text_.size()));
-  }
+
   void OnEnd(const net::Ended& ended) override {
     std::string failure = ended.reason;
     if (ended.ok() && status_ != kHttpNoContent) {
-      if (SaysRemoved(status_, text_)) {
-        pipeline_.context_.host.OnRemoved(pipeline_.remote_);
+      if (SaysRemoved(status_, body_)) {
+        link_.context.host.OnRemoved(link_.remote);
       }
-      failure = fmt::format("{} ({})", text_.substr(0, text_.find('\n')), status_);
+      failure = fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_);
     }
     if (status_ == kHttpPreconditionFailed) {
-      pipeline_.mismatches_.Failed(pipeline_.context_.loop.now());
+      pipeline_.mismatches_.Failed(link_.context.loop.now());
     }
     if (failure.empty()) {
       pipeline_.mismatches_.Reset();
-      pipeline_.events_.OnSent(bytes_);
+      link_.events.OnSent(bytes_);
     } else {
-      pipeline_.urls_.Failed(url_);
+      link_.urls.Failed(url_);
     }
     // Done() destroys this object, so it must be the last statement.
     pipeline_.Done(this, failure, ended.ok());
@@ -59,24 +56,16 @@ class Pipeline::Post : public net::ResponseSink {
 
  private:
   Pipeline& pipeline_;
-  const net::Url url_;
   size_t bytes_ = 0;
-  int status_ = 0;
-  std::string text_;
-  std::unique_ptr<net::Exchange> exchange_;
 };
 
-Pipeline::Pipeline(const LinkContext& context,
-                   MemberId remote,
-                   UrlPicker& urls,
-                   StreamEvents& events)
-    : context_(context), remote_(remote), urls_(urls), events_(events) {}
+Pipeline::Pipeline(LinkRef link) : link_(link) {}
 
 Pipeline::~Pipeline() = default;
 
 bool Pipeline::Offer(raft::Message& message) {
-  if (queue_.size() >= kPipelineQueueMax || urls_.size() == 0 ||
-      mismatches_.Paused(context_.loop.now())) {
+  if (queue_.size() >= kPipelineQueueMax || link_.urls.size() == 0 ||
+      mismatches_.Paused(link_.context.loop.now())) {
     return false;
   }
   queue_.push_back(std::move(message));
@@ -103,10 +92,10 @@ void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
       MS_LOG(kError, failure.starts_with(kClusterMismatch)
                          ? "request sent was ignored due to cluster ID mismatch"
                          : "request sent was ignored by peer")
-          .Hex("remote-peer-id", remote_.value())
+          .Hex("remote-peer-id", link_.remote.value())
           .Error(failure);
     }
-    events_.OnDropped(1);
+    link_.events.OnDropped(1);
   }
   StartSome();
 }

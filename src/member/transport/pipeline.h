@@ -14,16 +14,14 @@
 #include <string_view>
 
 #include "base/common/backoff.h"
-#include "member/transport/link_context.h"
-#include "member/transport/stream_writer.h"
-#include "member/transport/url_picker.h"
+#include "member/transport/link_part.h"
 #include "raft/types.h"
 
 namespace mainstay::transport {
 
 class Pipeline {
  public:
-  Pipeline(const LinkContext& context, MemberId remote, UrlPicker& urls, StreamEvents& events);
+  explicit Pipeline(LinkRef link);
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
   ~Pipeline();
@@ -37,10 +35,7 @@ class Pipeline {
   void StartSome();
   void Done(Post* post, const std::string& failure, bool reached);
 
-  const LinkContext& context_;
-  const MemberId remote_;
-  UrlPicker& urls_;
-  StreamEvents& events_;
+  const LinkRef link_;
   std::deque<raft::Message> queue_;
   std::map<Post*, std::unique_ptr<Post>> posts_;
   // Delays sending while the peer keeps rejecting messages with HTTP status 412 (Precondition

@@ -18,7 +18,6 @@ namespace {
 
 constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
 constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
-constexpr size_t kProbeResponseBytesMax = 1024;
 constexpr size_t kRecentProbes = 4;
 
 }  // namespace
@@ -40,22 +39,20 @@ std::optional<WallTime> ParseProbeResponse(std::string_view json) {
   return WallTime(std::clamp<int64_t>(absl::ToUnixNanos(now), 0, INT64_MAX / 2));
 }
 
-Prober::Prober(const LinkContext& context, MemberId remote, UrlPicker& urls)
-    : context_(context),
-      remote_(remote),
-      labels_({{"To", HexId(remote.value())}}),
-      round_trips_(context.metrics.AddHistogram(kRoundTrips,
-                                                "Round-Trip-Time histogram between peers",
-                                                ExponentialBuckets(0.0001, 2, 16),
-                                                labels_)),
-      urls_(urls),
-      timer_(context.loop) {
+Prober::Prober(LinkRef link)
+    : Requester(link),
+      labels_({{"To", HexId(link.remote.value())}}),
+      round_trips_(link.context.metrics.AddHistogram(kRoundTrips,
+                                                     "Round-Trip-Time histogram between peers",
+                                                     ExponentialBuckets(0.0001, 2, 16),
+                                                     labels_)),
+      timer_(link.context.loop) {
   ScheduleProbe();
 }
 
 Prober::~Prober() {
-  context_.metrics.Remove(kRoundTrips, labels_);
-  context_.probes.Erase(remote_);
+  link_.context.metrics.Remove(kRoundTrips, labels_);
+  link_.context.probes.Erase(link_.remote);
 }
 
 void Prober::ScheduleProbe() {
@@ -66,65 +63,53 @@ void Prober::ScheduleProbe() {
 }
 
 void Prober::Probe() {
-  if (urls_.size() == 0) {
+  if (link_.urls.size() == 0) {
     return;
   }
-  url_ = urls_.Pick();
-  status_ = 0;
-  body_.clear();
-  sent_at_ = context_.loop.clock().Now();
+  sent_at_ = link_.context.loop.clock().Now();
   net::ClientRequest request;
   request.path = "/raft/probing";
-  request.headers = HeadersOf(context_.identity);
+  request.headers = HeadersOf(link_.context.identity);
   request.timeout = kProbeInterval * 3 / 4;
   request.reuse = true;
-  exchange_ = context_.streams.Start(url_, std::move(request), *this);
-}
-
-void Prober::OnHead(int status, const net::Headers&) {
-  status_ = status;
-}
-
-void Prober::OnBody(std::string_view bytes) {
-  body_.append(
-      bytes.substr(0, kProbeResponseBytesMax - std::min(kProbeResponseBytesMax, body_.size())));
+  Start(link_.context.streams, link_.urls.Pick(), std::move(request));
 }
 
 void Prober::OnEnd(const net::Ended& ended) {
   const std::optional<WallTime> theirs =
       ended.ok() && status_ == kHttpOk ? ParseProbeResponse(body_) : std::nullopt;
   if (theirs) {
-    const std::chrono::nanoseconds round_trip = context_.loop.clock().Now() - sent_at_;
+    const std::chrono::nanoseconds round_trip = link_.context.loop.clock().Now() - sent_at_;
     // Smooth the round-trip time as etcd and TCP (RFC 6298) do.
     smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
     round_trips_.Observe(Seconds(smoothed_));
     healthy_ = true;
     // The peer read its clock at some point during this round trip. Assume the middle.
     const std::chrono::nanoseconds error = round_trip / 2;
-    const std::chrono::nanoseconds drift = context_.loop.clock().WallNow() - error - *theirs;
+    const std::chrono::nanoseconds drift = link_.context.loop.clock().WallNow() - error - *theirs;
     recent_.push_back(round_trip);
     if (recent_.size() > kRecentProbes) {
       recent_.pop_front();
     }
-    context_.probes.Set(
-        remote_, {std::ranges::min(recent_), -drift, error, static_cast<int>(recent_.size())});
+    link_.context.probes.Set(
+        link_.remote, {std::ranges::min(recent_), -drift, error, static_cast<int>(recent_.size())});
     if (std::chrono::abs(drift) - error > kClockDifferenceMax) {
       MS_LOG(kWarn, "prober found high clock drift")
-          .Hex("remote-peer-id", remote_.value())
+          .Hex("remote-peer-id", link_.remote.value())
           .Duration("clock-drift", drift)
           .Duration("rtt", smoothed_);
     }
     return;
   }
-  context_.probes.Erase(remote_);
+  link_.context.probes.Erase(link_.remote);
   const std::string reason = ended.ok() ? fmt::format("HTTP status {}", status_) : ended.reason;
   if (std::exchange(healthy_, false)) {
     MS_LOG(kWarn, "prober detected unhealthy status")
-        .Hex("remote-peer-id", remote_.value())
+        .Hex("remote-peer-id", link_.remote.value())
         .Duration("rtt", smoothed_)
         .Error(reason);
   }
-  urls_.Failed(url_);
+  link_.urls.Failed(url_);
 }
 
 }  // namespace mainstay::transport

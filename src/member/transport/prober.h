@@ -12,33 +12,23 @@
 
 #include "base/common/metrics.h"
 #include "base/env/clock.h"
-#include "member/transport/link_context.h"
-#include "member/transport/url_picker.h"
+#include "member/transport/link_part.h"
 
 namespace mainstay::transport {
 
-class Prober : public net::ResponseSink {
+class Prober : public Requester {
  public:
-  Prober(const LinkContext& context, MemberId remote, UrlPicker& urls);
+  explicit Prober(LinkRef link);
   ~Prober() override;
 
-  void OnHead(int status, const net::Headers& headers) override;
-  void OnBody(std::string_view bytes) override;
   void OnEnd(const net::Ended& ended) override;
 
  private:
   void ScheduleProbe();
   void Probe();
 
-  const LinkContext& context_;
-  const MemberId remote_;
   const MetricLabels labels_;
   Histogram& round_trips_;
-  UrlPicker& urls_;
-  net::Url url_;
-  std::unique_ptr<net::Exchange> exchange_;
-  int status_ = 0;
-  std::string body_;
   MonoTime sent_at_{};
   // Smoothed round-trip time, or 0 before the first response.
   std::chrono::nanoseconds smoothed_{};

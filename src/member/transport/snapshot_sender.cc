@@ -26,23 +26,20 @@ struct SnapshotSender::Source {
   Status status;
 };
 
-SnapshotSender::SnapshotSender(const LinkContext& context,
+SnapshotSender::SnapshotSender(LinkRef link,
                                raft::Message message,
                                SnapshotSource snapshot,
-                               UrlPicker& urls,
                                Done done)
-    : context_(context),
+    : Requester(link, /*body_bytes_max=*/512),
       message_(std::move(message)),
-      urls_(urls),
       done_(std::move(done)),
       offered_(std::move(snapshot)),
       source_(std::make_shared<Source>()),
-      metrics_(std::make_unique<SnapshotMetrics>(
-          context.metrics, "send", MetricLabels{{"To", HexId(message_.to.value())}})),
-      began_(context.loop.clock().Now()),
-      start_(context.loop),
-      response_deadline_(context.loop),
-      disk_(context.loop, context.pool) {
+      metrics_(link.context.metrics, "send", {{"To", HexId(message_.to.value())}}),
+      began_(link.context.loop.clock().Now()),
+      start_(link.context.loop),
+      response_deadline_(link.context.loop),
+      disk_(link.context.loop, link.context.pool) {
   // Start from a timer, so that `done` is never called from inside the constructor.
   start_.Set(std::chrono::nanoseconds(0), [this] { QueryFormat(); });
 }
@@ -52,15 +49,13 @@ SnapshotSender::~SnapshotSender() = default;
 // Asks the peer which snapshot format it accepts. The result is not cached, because the peer may
 // have switched between etcd and Mainstay since the previous snapshot.
 void SnapshotSender::QueryFormat() {
-  if (urls_.size() == 0) {
+  if (link_.urls.size() == 0) {
     return Finish("the member has no URL");
   }
-  url_ = urls_.Pick();
-  exchange_ = context_.posts.Start(url_,
-                                   {.path = kEntryStreamPath,
-                                    .headers = HeadersOf(context_.identity),
-                                    .timeout = kFormatQueryTimeout},
-                                   *this);
+  Start(link_.context.posts, link_.urls.Pick(),
+        {.path = kEntryStreamPath,
+         .headers = HeadersOf(link_.context.identity),
+         .timeout = kFormatQueryTimeout});
 }
 
 void SnapshotSender::Begin(SnapshotFormat format) {
@@ -68,8 +63,6 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   source_->snapshot = std::move(entry_stream ? offered_.entry_stream : offered_.database);
   source_->size = source_->snapshot->size();
   offered_ = {};
-  status_ = 0;
-  response_.clear();
   MS_LOG(kInfo, "sending database snapshot")
       .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
       .Hex("remote-peer-id", message_.to.value())
@@ -78,7 +71,7 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   net::ClientRequest request;
   request.method = "POST";
   request.path = entry_stream ? kEntryStreamPath : kSnapshotPath;
-  request.headers = context_.HeadersFor(message_.to);
+  request.headers = link_.context.HeadersFor(message_.to);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
   BufferChain frame;
   AppendFrame(message_, &frame);
@@ -88,7 +81,7 @@ void SnapshotSender::Begin(SnapshotFormat format) {
     request.headers.emplace_back(kCompressionHeader, kZstd);
     request.body_bytes = net::ClientRequest::kChunked;
   }
-  exchange_ = context_.posts.Start(url_, std::move(request), *this);
+  Start(link_.context.posts, url_, std::move(request));
   Write(frame);
 }
 
@@ -140,12 +133,8 @@ void SnapshotSender::ReadNext() {
 }
 
 void SnapshotSender::OnHead(int status, const net::Headers& headers) {
-  status_ = status;
+  Requester::OnHead(status, headers);
   peer_decompresses_ = AgreesToCompress(headers);
-}
-
-void SnapshotSender::OnBody(std::string_view bytes) {
-  response_.append(bytes.substr(0, 512 - response_.size()));
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
@@ -162,25 +151,25 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
   }
-  urls_.Failed(url_);
-  if (SaysRemoved(status_, response_)) {
-    context_.host.OnRemoved(message_.to);
+  link_.urls.Failed(url_);
+  if (SaysRemoved(status_, body_)) {
+    link_.context.host.OnRemoved(message_.to);
   }
-  Finish(ended.ok() ? fmt::format("{} ({})", response_.substr(0, response_.find('\n')), status_)
+  Finish(ended.ok() ? fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_)
                     : ended.reason);
 }
 
 void SnapshotSender::Finish(std::string failure) {
   MS_CHECK(done_ != nullptr);  // The result must be reported only once.
   if (failure.empty()) {
-    metrics_->success.Add();
-    metrics_->seconds.Observe(Seconds(context_.loop.clock().Now() - began_));
+    metrics_.success.Add();
+    metrics_.seconds.Observe(Seconds(link_.context.loop.clock().Now() - began_));
     MS_LOG(kInfo, "sent database snapshot")
         .Hex("remote-peer-id", message_.to.value())
         .Unsigned("bytes", source_->size)
         .Unsigned("bytes-sent", sent_bytes_);
   } else {
-    metrics_->failures.Add();
+    metrics_.failures.Add();
     MS_LOG(kWarn, "failed to send database snapshot")
         .Hex("remote-peer-id", message_.to.value())
         .Unsigned("bytes", source_->size)

@@ -17,9 +17,8 @@
 
 #include "absl/functional/any_invocable.h"
 
-#include "member/transport/link_context.h"
+#include "member/transport/link_part.h"
 #include "member/transport/pool_runner.h"
-#include "member/transport/url_picker.h"
 
 namespace mainstay::transport {
 
@@ -29,21 +28,16 @@ inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::sec
 inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;
 inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
 
-class SnapshotSender : public net::ResponseSink {
+class SnapshotSender : public Requester {
  public:
   // Called once with the result, which is an error text, or an empty string on success. The
   // callback may destroy the SnapshotSender.
   using Done = absl::AnyInvocable<void(const std::string& failure)>;
-  // Starts the transfer. `urls` must outlive the sender.
-  SnapshotSender(const LinkContext& context,
-                 raft::Message message,
-                 SnapshotSource snapshot,
-                 UrlPicker& urls,
-                 Done done);
+  // Starts the transfer.
+  SnapshotSender(LinkRef link, raft::Message message, SnapshotSource snapshot, Done done);
   ~SnapshotSender() override;
 
   void OnHead(int status, const net::Headers& headers) override;
-  void OnBody(std::string_view bytes) override;
   void OnDrained() override;
   void OnEnd(const net::Ended& ended) override;
 
@@ -55,23 +49,17 @@ class SnapshotSender : public net::ResponseSink {
   void Write(const BufferChain& bytes);
   void Finish(std::string failure);
 
-  const LinkContext& context_;
   const raft::Message message_;
-  UrlPicker& urls_;
   Done done_;
   // The snapshot in both formats, Mainstay's and etcd's. This field is cleared once the peer has
   // said which format it accepts.
   SnapshotSource offered_;
   const std::shared_ptr<Source> source_;
-  const std::unique_ptr<SnapshotMetrics> metrics_;
+  const SnapshotMetrics metrics_;
   const MonoTime began_;
   uint64_t offset_ = 0;      // Snapshot bytes written to the request so far, before compression.
   uint64_t sent_bytes_ = 0;  // The size of the request body so far.
   bool peer_decompresses_ = false;
-  net::Url url_;
-  int status_ = 0;
-  std::string response_;
-  std::unique_ptr<net::Exchange> exchange_;
   net::LoopTimer start_;
   net::LoopTimer response_deadline_;
   PoolRunner disk_;

@@ -31,7 +31,7 @@ std::string_view StreamPath(StreamType type) {
 // One request for the stream. The reader may destroy it in each callback.
 struct StreamReader::Request : net::ResponseSink {
   explicit Request(StreamReader& owner)
-      : reader(owner), url(owner.urls_.Pick()), silence_max(owner.context_.times.read) {}
+      : reader(owner), url(owner.link_.urls.Pick()), silence_max(owner.link_.context.times.read) {}
   void OnDrained() override { sent = true; }
   void OnHead(int code, const net::Headers& headers) override { reader.OnHead(code, headers); }
   void OnBody(std::string_view bytes) override { reader.OnBody(*this, bytes); }
@@ -55,19 +55,8 @@ struct StreamReader::Request : net::ResponseSink {
   std::unique_ptr<net::Exchange> exchange;
 };
 
-StreamReader::StreamReader(const LinkContext& context,
-                           MemberId remote,
-                           StreamType type,
-                           UrlPicker& urls,
-                           StreamEvents& events,
-                           ReaderEvents& reader_events)
-    : context_(context),
-      remote_(remote),
-      type_(type),
-      urls_(urls),
-      events_(events),
-      reader_events_(reader_events),
-      redial_(context.loop) {
+StreamReader::StreamReader(LinkRef link, StreamType type)
+    : link_(link), type_(type), redial_(link.context.loop) {
   Dial();
 }
 
@@ -82,18 +71,18 @@ net::ResponseSink* StreamReader::sink() {
 }
 
 void StreamReader::Dial() {
-  if (up() || urls_.size() == 0) {
+  if (up() || link_.urls.size() == 0) {
     return;
   }
   redial_.Cancel();
   current_ = std::make_unique<Request>(*this);
   net::ClientRequest request;
-  request.path = std::string(StreamPath(type_)) + HexId(context_.identity.self.value());
-  request.headers = context_.HeadersFor(remote_);
-  request.headers.emplace_back("X-Raft-To", HexId(remote_.value()));
+  request.path = std::string(StreamPath(type_)) + HexId(link_.context.identity.self.value());
+  request.headers = link_.context.HeadersFor(link_.remote);
+  request.headers.emplace_back("X-Raft-To", HexId(link_.remote.value()));
   request.headers.emplace_back(kCompressionHeader, kZstd);
   request.headers.emplace_back(kExtensionHeader, "1");
-  current_->exchange = context_.streams.Start(current_->url, std::move(request), *current_);
+  current_->exchange = link_.context.streams.Start(current_->url, std::move(request), *current_);
 }
 
 void StreamReader::ResetBackoff() {
@@ -104,8 +93,8 @@ void StreamReader::ResetBackoff() {
 }
 
 void StreamReader::CheckSilence() {
-  const LinkTimes& times = context_.times;
-  const MonoTime now = context_.loop.now();
+  const LinkTimes& times = link_.context.times;
+  const MonoTime now = link_.context.loop.now();
   if (now - std::exchange(checked_at_, now) > 3 * times.heartbeat) {
     starved_until_ = now + times.read;
   }
@@ -118,18 +107,18 @@ void StreamReader::CheckSilence() {
   }
   // A new stream costs a TLS handshake, and Raft sends again what was queued on the old one. That
   // would make starvation or congestion worse, so this member then waits longer.
-  if ((now < starved_until_ || context_.host.Congested(remote_)) &&
+  if ((now < starved_until_ || link_.context.host.Congested(link_.remote)) &&
       current_->silence < kPatienceFactor * current_->silence_max) {
     return;
   }
-  urls_.Failed(current_->url);
+  link_.urls.Failed(current_->url);
   if (up()) {
     replaced_ = std::move(current_);
     redials_.Reset();
-    events_.OnStreamDown("stream-reader-type", NameOf(type_),
-                         fmt::format("silent for {}", GoDuration(replaced_->silence)));
+    link_.events.OnStreamDown("stream-reader-type", NameOf(type_),
+                              fmt::format("silent for {}", GoDuration(replaced_->silence)));
   }
-  DialStepwise();
+  DialAfter(redials_.NextPause());
 }
 
 void StreamReader::OnHead(int status, const net::Headers& headers) {
@@ -140,12 +129,12 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   if (status != kHttpOk) {
     return;
   }
-  if (!ServesStreams(headers, context_.identity)) {
+  if (!ServesStreams(headers, link_.context.identity)) {
     request.status = 0;
     request.refusal = "unsupported stream type";
     return;
   }
-  if (!context_.host.AdmitLineage(remote_, headers.Get(kLineageHeader)).ok()) {
+  if (!link_.context.host.AdmitLineage(link_.remote, headers.Get(kLineageHeader)).ok()) {
     // The peer is not known to belong to this member's lineage, so its Raft messages are unsafe to
     // accept. Cancel the request and retry later. AdmitLineage() has already logged the details.
     return DialAfter(kAfterRefusal);
@@ -156,22 +145,22 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
-  request.silence_max = beat_ms > 0
-                            ? std::max<std::chrono::nanoseconds>(
-                                  context_.times.silence, 7 * std::chrono::milliseconds(beat_ms))
-                            : context_.times.read;
-  request.decoder = NewStreamDecoder(type_, context_.identity.self, remote_);
+  request.silence_max =
+      beat_ms > 0 ? std::max<std::chrono::nanoseconds>(link_.context.times.silence,
+                                                       7 * std::chrono::milliseconds(beat_ms))
+                  : link_.context.times.read;
+  request.decoder = NewStreamDecoder(type_, link_.context.identity.self, link_.remote);
   if (AgreesToCompress(headers)) {
-    request.decoder = context_.compressor.Wrap(std::move(request.decoder));
+    request.decoder = link_.context.compressor.Wrap(std::move(request.decoder));
   }
   request.from_etcd = promise.empty();
   if (request.from_etcd) {
-    context_.host.OnEtcdStream(remote_);
+    link_.context.host.OnEtcdStream(link_.remote);
   }
-  up_since_ = context_.loop.now();
+  up_since_ = link_.context.loop.now();
   logged_.clear();
   refusals_.Reset();
-  events_.OnStreamUp("stream-reader-type", NameOf(type_));
+  link_.events.OnStreamUp("stream-reader-type", NameOf(type_));
 }
 
 void StreamReader::OnBody(Request& request, std::string_view bytes) {
@@ -182,18 +171,18 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
   }
   if (request.from_etcd) {
     // Repeat this, because a late ping from a Mainstay process that etcd has replaced undoes it.
-    context_.host.OnEtcdStream(remote_);
+    link_.context.host.OnEtcdStream(link_.remote);
   }
   // Return to a stream that has recovered, unless the peer may already be writing to its successor.
   if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {
     redial_.Cancel();
     current_ = std::move(replaced_);
-    events_.OnStreamUp("stream-reader-type", NameOf(type_));
+    link_.events.OnStreamUp("stream-reader-type", NameOf(type_));
   }
   std::vector<raft::Message> messages;
   const Status status = request.decoder->Feed(bytes, &messages);
-  reader_events_.OnMessages(type_ == StreamType::kMessage ? Channel::kMessages : Channel::kAppends,
-                            std::move(messages), bytes.size());
+  link_.events.OnMessages(type_ == StreamType::kMessage ? Channel::kMessages : Channel::kAppends,
+                          std::move(messages), bytes.size());
   if (!status.ok()) {
     Lost(request, std::string(Message(status)));
   }
@@ -203,25 +192,25 @@ void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
   if (request.decoder != nullptr) {
     return Lost(request, ended.ok() ? "EOF" : ended.reason);
   }
-  urls_.Failed(request.url);
+  link_.urls.Failed(request.url);
   if (ended.ok()) {
     return Refused(request.status, request.refusal);
   }
   if (ended.kind == net::Ended::Kind::kRefused) {
-    reader_events_.OnRefused(request.url);
+    link_.events.OnRefused();
   }
   MS_LOG(kDebug, "failed to dial a stream")
-      .Hex("remote-peer-id", remote_.value())
+      .Hex("remote-peer-id", link_.remote.value())
       .Error(ended.reason);
-  DialStepwise();
+  DialAfter(redials_.NextPause());
 }
 
 void StreamReader::Refused(int status, const std::string& text) {
   const std::string reason = text.substr(0, text.find_last_not_of('\n') + 1);
   if (SaysRemoved(status, text)) {
-    context_.host.OnRemoved(remote_);
+    link_.context.host.OnRemoved(link_.remote);
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
-    context_.host.OnLineageRefused(remote_);
+    link_.context.host.OnLineageRefused(link_.remote);
   }
   if (const std::string refusal = fmt::format("{} ({})", reason, status);
       std::exchange(logged_, refusal) != refusal && LogEnabled(LogLevel::kWarn)) {
@@ -233,9 +222,9 @@ void StreamReader::Refused(int status, const std::string& text) {
     LogLine line(LogLevel::kWarn, __FILE__, __LINE__,
                  "request sent was ignored by remote peer" + cause);
     // Start scripts compare the error with etcd's text, so additions need their own fields.
-    line.Hex("remote-peer-id", remote_.value())
-        .Hex("local-member-id", context_.identity.self.value())
-        .Hex("local-member-cluster-id", context_.identity.cluster.value())
+    line.Hex("remote-peer-id", link_.remote.value())
+        .Hex("local-member-id", link_.context.identity.self.value())
+        .Hex("local-member-cluster-id", link_.context.identity.cluster.value())
         .Error(reason)
         .Num("http-status", status);
     if (other_cluster) {
@@ -253,14 +242,10 @@ void StreamReader::Lost(Request& request, const std::string& reason) {
     return;
   }
   current_ = nullptr;
-  if (context_.loop.now() - up_since_ > kRedialMax) {
+  if (link_.context.loop.now() - up_since_ > kRedialMax) {
     redials_.Reset();
   }
-  events_.OnStreamDown("stream-reader-type", NameOf(type_), reason);
-  DialStepwise();
-}
-
-void StreamReader::DialStepwise() {
+  link_.events.OnStreamDown("stream-reader-type", NameOf(type_), reason);
   DialAfter(redials_.NextPause());
 }
 

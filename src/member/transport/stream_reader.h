@@ -13,36 +13,17 @@
 #include <vector>
 
 #include "base/common/backoff.h"
-#include "member/transport/link_context.h"
+#include "member/transport/link_part.h"
 #include "member/transport/stream_codec.h"
 #include "member/transport/stream_writer.h"
-#include "member/transport/url_picker.h"
 #include "net/client/client.h"
 
 namespace mainstay::transport {
 
-// The events that a StreamReader reports to its owner, a Link. The events that are common to
-// readers and writers are in StreamEvents.
-class ReaderEvents {
- public:
-  virtual ~ReaderEvents() = default;
-  // Delivers the Raft messages that were decoded from the latest input. `bytes` is the size of that
-  // input, for metrics.
-  virtual void OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) = 0;
-  // Reports that the connection to `url` was refused.
-  virtual void OnRefused(const net::Url& url) = 0;
-};
-
 class StreamReader {
  public:
-  // Starts connecting to the peer `remote` at one of `urls`. The caller owns `urls` and may change
-  // them at any time.
-  StreamReader(const LinkContext& context,
-               MemberId remote,
-               StreamType type,
-               UrlPicker& urls,
-               StreamEvents& events,
-               ReaderEvents& reader_events);
+  // Starts connecting to the peer.
+  StreamReader(LinkRef link, StreamType type);
   ~StreamReader();
   // Connects immediately, unless the stream is already up. The Link calls this when the peer's URLs
   // change.
@@ -64,20 +45,15 @@ class StreamReader {
   void OnEnd(Request& request, const net::Ended& ended);
   void Refused(int status, const std::string& text);
   void Lost(Request& request, const std::string& reason);
-  void DialStepwise();
   void DialAfter(std::chrono::nanoseconds delay);
 
-  const LinkContext& context_;
-  const MemberId remote_;
+  const LinkRef link_;
   const StreamType type_;
-  UrlPicker& urls_;
-  StreamEvents& events_;
-  ReaderEvents& reader_events_;
 
   std::unique_ptr<Request> current_;   // The stream that is open or being opened, or null.
   std::unique_ptr<Request> replaced_;  // An open stream that went silent, or null.
   MonoTime up_since_{};
-  MonoTime checked_at_ = context_.loop.now();
+  MonoTime checked_at_ = link_.context.loop.now();
   MonoTime starved_until_{};  // Until then, this process counts as short of processor time.
   // How long to wait before reconnecting if the current connection fails.
   Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};

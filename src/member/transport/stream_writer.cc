@@ -56,8 +56,7 @@ class StreamWriter::Sink : public net::StreamSink {
   StreamWriter* writer_;
 };
 
-StreamWriter::StreamWriter(const LinkContext& context, StreamType type, StreamEvents& events)
-    : context_(context), type_(type), events_(events) {}
+StreamWriter::StreamWriter(LinkRef link, StreamType type) : link_(link), type_(type) {}
 
 StreamWriter::~StreamWriter() {
   if (up()) {
@@ -66,7 +65,7 @@ StreamWriter::~StreamWriter() {
   }
 }
 
-std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stream& stream) {
+std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   const bool replaced = up();
   if (replaced) {
     sink_->Forget();
@@ -81,34 +80,35 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
       return IsEnvelope(message);
     });
   }
-  const std::string cluster = HexId(context_.identity.cluster.value());
+  const std::string cluster = HexId(link_.context.identity.cluster.value());
   const std::string beat = std::to_string(
-      std::chrono::duration_cast<std::chrono::milliseconds>(context_.times.heartbeat).count());
-  const std::string claim = context_.host.LineageClaimFor(reader);
+      std::chrono::duration_cast<std::chrono::milliseconds>(link_.context.times.heartbeat).count());
+  const std::string claim = link_.context.host.LineageClaimFor(link_.remote);
   // Exempt this stream from the peer port's memory budget. Otherwise other connections could use up
   // the budget and interrupt Raft traffic. Flush() still limits this stream's unsent output to
   // about kWindowBytes.
   stream.Exempt();
-  net::FieldList fields{{"X-Server-Version", context_.identity.version},
+  net::FieldList fields{{"X-Server-Version", link_.context.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
                         {kLineageHeader, claim},
                         {kHeartbeatHeader, beat}};
   encoder_ = NewStreamEncoder(type_);
   if (AgreesToCompress(stream.head().headers)) {
     fields.emplace_back(kCompressionHeader, kZstd);
-    encoder_ = context_.compressor.Wrap(std::move(encoder_));
+    encoder_ = link_.context.compressor.Wrap(std::move(encoder_));
   }
   stream.SendHead(kHttpOk, fields);
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();
   stream_ = &stream;
-  events_.OnStreamUp("stream-writer-type", NameOf(type_));
+  link_.events.OnStreamUp("stream-writer-type", NameOf(type_));
   if (replaced) {
     // Report a possible loss, because messages already written to the old stream may not have
     // arrived. The argument counts only messages dropped from the queue. It is 0, because the
     // queued messages will be sent on the new stream.
-    events_.OnDropped(0);
-    events_.OnStreamDown("stream-writer-type", NameOf(type_), "the peer has opened a new stream");
+    link_.events.OnDropped(0);
+    link_.events.OnStreamDown("stream-writer-type", NameOf(type_),
+                              "the peer has opened a new stream");
   }
   Flush();
   return sink;
@@ -117,7 +117,7 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(MemberId reader, net::Stre
 bool StreamWriter::Offer(raft::Message& message) {
   const size_t cost = CostOf(message);
   if (queue_.size() >= kStreamQueueMax ||
-      (!queue_.empty() && queue_bytes_ + cost > context_.queue_bytes_max)) {
+      (!queue_.empty() && queue_bytes_ + cost > link_.context.queue_bytes_max)) {
     return false;
   }
   queue_bytes_ += cost;
@@ -137,7 +137,7 @@ void StreamWriter::Flush() {
   }
   // queue_bytes_ must match the contents of the queue (invariant I1).
   MS_CHECK(queue_.empty() == (queue_bytes_ == 0));
-  events_.OnSent(out.size());
+  link_.events.OnSent(out.size());
   idle_intervals_ = 0;
   stream_->SendBody(std::move(out));
 }
@@ -148,7 +148,7 @@ void StreamWriter::SendHeartbeat() {
   } else if (up() && stream_->unsent_bytes() == 0) {
     BufferChain out;
     encoder_->EncodeHeartbeat(&out);
-    events_.OnSent(out.size());
+    link_.events.OnSent(out.size());
     stream_->SendBody(std::move(out));
   }
 }
@@ -161,9 +161,9 @@ void StreamWriter::Lost() {
   queue_bytes_ = 0;
   // Report a loss even if the queue was empty, because messages in the socket's buffers may not
   // have arrived.
-  events_.OnDropped(lost);
-  events_.OnStreamDown("stream-writer-type", NameOf(type_),
-                       "the peer closed the stream, or the connection broke");
+  link_.events.OnDropped(lost);
+  link_.events.OnStreamDown("stream-writer-type", NameOf(type_),
+                            "the peer closed the stream, or the connection broke");
 }
 
 }  // namespace mainstay::transport

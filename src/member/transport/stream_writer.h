@@ -14,39 +14,24 @@
 #include <memory>
 
 #include "base/env/clock.h"
-#include "member/transport/link_context.h"
+#include "member/transport/link_part.h"
 #include "member/transport/stream_codec.h"
 #include "net/http/http.h"
 #include "raft/types.h"
 
 namespace mainstay::transport {
 
-// Receives the events of the Raft streams to and from one peer. Link implements this interface.
-class StreamEvents {
- public:
-  virtual ~StreamEvents() = default;
-  // Reports that a stream has been established. `what` names the stream type for the log.
-  // `field` is the name of the log field for `what`, which differs for readers and writers.
-  virtual void OnStreamUp(const char* field, const char* what) = 0;
-  // Reports that a stream has ended. It is called once for each OnStreamUp().
-  virtual void OnStreamDown(const char* field, const char* what, const std::string& reason) = 0;
-  virtual void OnSent(size_t bytes) = 0;
-  // Reports that outgoing messages may have been lost. `count` is the number of messages dropped
-  // from the queue. It excludes messages lost in a broken connection, so it can be 0.
-  virtual void OnDropped(size_t count) = 0;
-};
-
 class StreamWriter {
  public:
-  StreamWriter(const LinkContext& context, StreamType type, StreamEvents& events);
+  StreamWriter(LinkRef link, StreamType type);
   StreamWriter(const StreamWriter&) = delete;
   StreamWriter& operator=(const StreamWriter&) = delete;
   ~StreamWriter();
 
-  // Accepts the HTTP request with which the peer `reader` opens this stream, and closes any
+  // Accepts the HTTP request with which the peer opens this stream, and closes any
   // previous stream. From now on, Raft messages are sent in the response body. Returns the handler
   // for the request's events.
-  std::unique_ptr<net::StreamSink> Attach(MemberId reader, net::Stream& stream);
+  std::unique_ptr<net::StreamSink> Attach(net::Stream& stream);
   bool up() const { return sink_ != nullptr; }
   // Returns true if the stream is up and its reader understands envelopes.
   bool takes_envelopes() const { return up() && takes_envelopes_; }
@@ -63,9 +48,8 @@ class StreamWriter {
   class Sink;
   void Lost();
 
-  const LinkContext& context_;
+  const LinkRef link_;
   const StreamType type_;
-  StreamEvents& events_;
   net::Stream* stream_ = nullptr;
   Sink* sink_ = nullptr;
   std::unique_ptr<StreamEncoder> encoder_;

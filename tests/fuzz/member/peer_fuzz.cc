@@ -31,9 +31,7 @@ using namespace std::chrono_literals;
 
 // The peer port and the dialed connections of a member, without sockets. The links have no URLs, so
 // they never connect to anything.
-class PeerPort : private net::SessionHost,
-                 private transport::StreamEvents,
-                 private transport::ReaderEvents {
+class PeerPort : private net::SessionHost, private transport::LinkEvents {
  public:
   PeerPort(MemberRig& rig, net::Loop& loop)
       : rig_(rig),
@@ -86,7 +84,7 @@ class PeerPort : private net::SessionHost,
   void Stream(const StreamResponse& response) {
     transport::UrlPicker urls;  // The reader ends before the event loop could connect.
     urls.Set({"http://127.0.0.1:1"});
-    transport::StreamReader reader(context_, response.from, response.type, urls, *this, *this);
+    transport::StreamReader reader({context_, response.from, urls, *this}, response.type);
     reader.sink()->OnHead(response.status, response.headers);
     if (reader.sink() != nullptr) {
       reader.sink()->OnBody(response.body);
@@ -98,7 +96,7 @@ class PeerPort : private net::SessionHost,
 
   // Passes a response to a probe of the peer `from`.
   void ProbeResponse(MemberId from, std::string_view body) {
-    transport::Prober prober(context_, from, no_urls_);
+    transport::Prober prober({context_, from, no_urls_, *this});
     prober.OnHead(kHttpOk, {});
     prober.OnBody(body);
     prober.OnEnd({});
@@ -120,7 +118,7 @@ class PeerPort : private net::SessionHost,
   void OnStreamDown(const char*, const char*, const std::string&) override {}
   void OnSent(size_t) override {}
   void OnDropped(size_t) override {}
-  void OnRefused(const net::Url&) override {}
+  void OnRefused() override {}
   void OnMessages(transport::Channel, std::vector<raft::Message> messages, size_t) override {
     for (raft::Message& message : messages) {
       if (message.to == identity_.self) {  // transport::Link makes the same check.
