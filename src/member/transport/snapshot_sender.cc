@@ -16,7 +16,7 @@ namespace mainstay::transport {
 
 // The snapshot being sent, and the result of the last read from it. Two threads use this struct,
 // but never at the same time, so it needs no lock. A worker thread uses it during a disk read
-// (while disk_.busy() is true), and the event loop at all other times.
+// (while reading_ is true), and the event loop at all other times.
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
@@ -39,12 +39,15 @@ SnapshotSender::SnapshotSender(LinkRef link,
       began_(link.context.loop.clock().Now()),
       start_(link.context.loop),
       response_deadline_(link.context.loop),
-      disk_(link.context.loop, link.context.pool) {
+      pool_retry_(link.context.loop),
+      gate_(net::LoopGate::Open(link.context.loop)) {
   // Start from a timer, so that `done` is never called from inside the constructor.
   start_.Set(std::chrono::nanoseconds(0), [this] { QueryFormat(); });
 }
 
-SnapshotSender::~SnapshotSender() = default;
+SnapshotSender::~SnapshotSender() {
+  gate_->Close();
+}
 
 // Asks the peer which snapshot format it accepts. The result is not cached, because the peer may
 // have switched between etcd and Mainstay since the previous snapshot.
@@ -96,7 +99,7 @@ void SnapshotSender::OnDrained() {
   if (source_->snapshot == nullptr) {
     return;
   }
-  if (offset_ < source_->size && !disk_.busy()) {
+  if (offset_ < source_->size && !reading_) {
     ReadNext();
   } else if (offset_ == source_->size && !response_deadline_.armed()) {
     response_deadline_.Set(kSnapshotResponseTimeout,
@@ -106,30 +109,37 @@ void SnapshotSender::OnDrained() {
 
 void SnapshotSender::ReadNext() {
   const auto n = static_cast<size_t>(std::min<uint64_t>(kSnapshotChunk, source_->size - offset_));
-  disk_.Run(
-      [source = source_, n] {
-        source->status = source->snapshot->Read(n, &source->read);
-        if (source->status.ok() && source->read.size() != n) {
-          source->status = Internal("the snapshot is shorter than its announced size");
-        }
-        if (source->status.ok() && source->codec) {
-          AppendSnapshotBlock(*source->codec, Buffer::Copy(source->read), &source->chunk);
-        } else {
-          source->chunk.Append(Buffer::Copy(source->read));
-        }
-      },
-      [this, n] {
-        if (!source_->status.ok()) {
-          return Finish(std::string(Message(source_->status)));
-        }
-        offset_ += n;
-        // The body must not exceed its announced Content-Length (invariant I1).
-        MS_CHECK_LE(offset_, source_->size);
-        Write(std::exchange(source_->chunk, {}));
-        if (source_->codec && offset_ == source_->size) {
-          exchange_->EndChunkedBody();
-        }
-      });
+  reading_ = true;
+  const bool taken = link_.context.pool.TrySubmit([this, gate = gate_, source = source_, n] {
+    source->status = source->snapshot->Read(n, &source->read);
+    if (source->status.ok() && source->read.size() != n) {
+      source->status = Internal("the snapshot is shorter than its announced size");
+    }
+    if (source->status.ok() && source->codec) {
+      AppendSnapshotBlock(*source->codec, Buffer::Copy(source->read), &source->chunk);
+    } else {
+      source->chunk.Append(Buffer::Copy(source->read));
+    }
+    gate->Post([this, n] { OnRead(n); });
+  });
+  if (!taken) {
+    pool_retry_.Set(kFullPoolPause, [this] { ReadNext(); });
+  }
+}
+
+void SnapshotSender::OnRead(size_t bytes) {
+  MS_CHECK(reading_);  // Only one read runs at a time.
+  reading_ = false;
+  if (!source_->status.ok()) {
+    return Finish(std::string(Message(source_->status)));
+  }
+  offset_ += bytes;
+  // The body must not exceed its announced Content-Length (invariant I1).
+  MS_CHECK_LE(offset_, source_->size);
+  Write(std::exchange(source_->chunk, {}));
+  if (source_->codec && offset_ == source_->size) {
+    exchange_->EndChunkedBody();
+  }
 }
 
 void SnapshotSender::OnHead(int status, const net::Headers& headers) {

@@ -18,13 +18,15 @@
 #include "absl/functional/any_invocable.h"
 
 #include "member/transport/link_part.h"
-#include "member/transport/pool_runner.h"
+#include "net/io/loop_gate.h"
 
 namespace mainstay::transport {
 
 inline constexpr char kSnapshotPath[] = "/raft/snapshot";
 inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
 inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
+// If the work pool's queue is full, a read is submitted again after this pause.
+inline constexpr std::chrono::nanoseconds kFullPoolPause = std::chrono::milliseconds(20);
 inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;
 inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
 
@@ -45,7 +47,10 @@ class SnapshotSender : public Requester {
   struct Source;
   void QueryFormat();
   void Begin(SnapshotFormat format);
+  // Reads the next chunk on the work pool, and then calls OnRead() on the event loop. If the sender
+  // is destroyed meanwhile, the read finishes but OnRead() is skipped.
   void ReadNext();
+  void OnRead(size_t bytes);
   void Write(const BufferChain& bytes);
   void Finish(std::string failure);
 
@@ -62,7 +67,9 @@ class SnapshotSender : public Requester {
   bool peer_decompresses_ = false;
   net::LoopTimer start_;
   net::LoopTimer response_deadline_;
-  PoolRunner disk_;
+  bool reading_ = false;  // True from ReadNext() until OnRead().
+  net::LoopTimer pool_retry_;
+  const std::shared_ptr<net::LoopGate> gate_;
 };
 
 }  // namespace mainstay::transport
