@@ -8,6 +8,7 @@
 #include "member/transport/envelope.h"
 #include "member/transport/envelope_poster.h"
 #include "member/transport/prober.h"
+#include "member/transport/snapshot_receiver.h"
 #include "net/io/memory_budget.h"
 #include "raft/codec.h"
 
@@ -60,8 +61,7 @@ class Acceptor::MessageSink : public net::StreamSink {
           .Str("remote-addr", stream_.peer().address);
       return Fail(kHttpBadRequest, "error unmarshalling raft message");
     }
-    if (const SnapshotReceiver::Refusal refusal = acceptor_.CheckMessage(*message);
-        refusal.status != 0) {
+    if (const Refusal refusal = acceptor_.CheckMessage(*message); refusal.status != 0) {
       return Fail(refusal.status, refusal.text);
     }
     // An envelope counts only on a channel, where its sender is checked.
@@ -160,7 +160,7 @@ class Acceptor::CallSink : public net::StreamSink {
   size_t held_bytes() const override { return call_.body.capacity(); }
   void OnEnd() override {
     if (responded_ || acceptor_.links_ == nullptr) {
-      return responded_ ? void() : Fail(kHttpUnavailable, "stopped");
+      return Fail(kHttpUnavailable, "stopped");  // This does nothing after a response.
     }
     const net::RequestHead& head = stream_.head();
     call_.method = head.method;
@@ -237,14 +237,17 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
                      Buffer::Static("Method Not Allowed\n"));
       return discard();
     }
-    if (!Admit(stream)) {
-      return discard();
+    if (const Refusal refusal = Admit(head.headers); refusal.status != 0) {
+      return Reject(stream, refusal);
     }
     if (is_stream) {
       return OpenStream(stream);
     }
     if (is_snapshot) {
-      return ReceiveSnapshot(stream);
+      if (snapshots_ >= kSnapshotsMax) {
+        return Reject(stream, {kHttpUnavailable, "too many snapshots"});
+      }
+      return std::make_unique<SnapshotReceiver>(*this, stream);
     }
     if (head.path == kEnvelopesPath) {
       return std::make_unique<EnvelopeSink>(*this, stream);
@@ -253,23 +256,22 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   }
   const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
-    RespondError(stream, kHttpPreconditionFailed, kClusterMismatch, cluster_);
-    return discard();
+    return Reject(stream, {kHttpPreconditionFailed, std::string(kClusterMismatch)});
   }
   // Reject a sender of another lineage. The sender names its lineage in kLineageHeader. Skip the
   // check if the header is missing, because etcd members and joining members do not send it.
-  if (!head.headers.Get(kLineageHeader).empty() && !IsServedToAnyLineage(head.path) &&
-      !AdmitLineage(stream)) {
-    return discard();
+  if (!head.headers.Get(kLineageHeader).empty() && !IsServedToAnyLineage(head.path)) {
+    if (const Refusal refusal = AdmitLineage(head.headers); refusal.status != 0) {
+      return Reject(stream, refusal);
+    }
   }
   if (calls_ >= kCallsMax) {
-    RespondError(stream, kHttpUnavailable, "too many requests", cluster_);
-    return discard();
+    return Reject(stream, {kHttpUnavailable, "too many requests"});
   }
   return std::make_unique<CallSink>(*this, stream);
 }
 
-SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) const {
+Refusal Acceptor::CheckMessage(const raft::Message& message) const {
   if (links_->IsRemoved(message.from)) {
     MS_LOG(kWarn, "rejected Raft message from removed member")
         .Hex("local-member-id", links_->context().identity.self.value())
@@ -288,43 +290,33 @@ SnapshotReceiver::Refusal Acceptor::CheckMessage(const raft::Message& message) c
   return {};
 }
 
-std::unique_ptr<net::StreamSink> Acceptor::ReceiveSnapshot(net::Stream& stream) {
-  if (snapshots_.use_count() > static_cast<long>(kSnapshotsMax)) {
-    RespondError(stream, kHttpUnavailable, "too many snapshots", cluster_);
-    return std::make_unique<net::DiscardingSink>();
-  }
-  return std::make_unique<SnapshotReceiver>(
-      stream,
-      stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream
-                                             : SnapshotFormat::kDatabase,
-      [this, share = snapshots_] { return links_ != nullptr ? &links_->context() : nullptr; },
-      [this](const raft::Message& message) { return CheckMessage(message); });
+std::unique_ptr<net::StreamSink> Acceptor::Reject(net::Stream& stream,
+                                                  const Refusal& refusal) const {
+  RespondError(stream, refusal.status, refusal.text, cluster_);
+  return std::make_unique<net::DiscardingSink>();
 }
 
-bool Acceptor::Admit(net::Stream& stream) {
+Refusal Acceptor::Admit(const net::Headers& headers) {
   const Identity& identity = links_->context().identity;
-  const net::Headers& headers = stream.head().headers;
   const bool same_cluster = headers.Get("x-etcd-cluster-id") == HexId(identity.cluster.value());
   if (!same_cluster || links_->FindMember(SenderOf(headers)) == nullptr) {
     links_->context().host.OnUnknownCaller(PeerUrlsOf(headers), same_cluster);
   }
   if (const std::string_view refusal = CheckSender(headers, identity); !refusal.empty()) {
-    RespondError(stream, kHttpPreconditionFailed, refusal, identity.cluster);
-    return false;
+    return {kHttpPreconditionFailed, std::string(refusal)};
   }
   links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
-  return AdmitLineage(stream);
+  return AdmitLineage(headers);
 }
 
-bool Acceptor::AdmitLineage(net::Stream& stream) {
-  const net::Headers& headers = stream.head().headers;
+Refusal Acceptor::AdmitLineage(const net::Headers& headers) {
   const Status admitted =
       links_->context().host.AdmitLineage(SenderOf(headers), headers.Get(kLineageHeader));
-  if (!admitted.ok()) {
-    RespondError(stream, absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
-                 Message(admitted), cluster_);
+  if (admitted.ok()) {
+    return {};
   }
-  return admitted.ok();
+  return {absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
+          std::string(Message(admitted))};
 }
 
 std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {

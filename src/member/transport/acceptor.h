@@ -16,7 +16,6 @@
 
 #include "member/transport/link_context.h"
 #include "member/transport/links.h"
-#include "member/transport/snapshot_receiver.h"
 #include "net/http/http.h"
 
 namespace mainstay::transport {
@@ -27,6 +26,13 @@ inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30
 // The timeout that replaces kCallTimeout for GET /members/hashkv. That request takes much longer,
 // because it reads the whole store.
 inline constexpr std::chrono::nanoseconds kHashCallTimeout = std::chrono::minutes(15);
+
+// The result of checking a request: the HTTP status and text with which to reject it, or status 0
+// to accept it.
+struct Refusal {
+  int status = 0;
+  std::string text{};
+};
 
 class Acceptor : public net::Handler {
  public:
@@ -42,29 +48,27 @@ class Acceptor : public net::Handler {
   std::unique_ptr<net::StreamSink> OnRequest(net::Stream& stream) override;
 
  private:
+  friend class SnapshotReceiver;
   class MessageSink;
   class EnvelopeSink;
   class CallSink;
   std::unique_ptr<net::StreamSink> OpenStream(net::Stream& stream);
-  std::unique_ptr<net::StreamSink> ReceiveSnapshot(net::Stream& stream);
+  // Responds with an error, and returns a sink that discards the request's body.
+  std::unique_ptr<net::StreamSink> Reject(net::Stream& stream, const Refusal& refusal) const;
   // Checks a Raft message that arrived in a POST request. Returns an HTTP error if the sender has
   // been removed from the cluster, or if the message is addressed to another member.
-  SnapshotReceiver::Refusal CheckMessage(const raft::Message& message) const;
-  // Returns true if the request's sender passes the version check, the cluster ID check and
-  // AdmitLineage(). Otherwise responds with an error and returns false. If the sender is not a
+  Refusal CheckMessage(const raft::Message& message) const;
+  // Checks the version, the cluster ID and the lineage of a request's sender. If the sender is not a
   // known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
-  bool Admit(net::Stream& stream);
-  // Returns true if the request's sender belongs to this member's lineage. Otherwise responds with
-  // an error and returns false. This check keeps an old member from rejoining a cluster that was
-  // restored without it.
-  bool AdmitLineage(net::Stream& stream);
+  Refusal Admit(const net::Headers& headers);
+  // Checks that a request's sender belongs to this member's lineage. This keeps an old member from
+  // rejoining a cluster that was restored without it.
+  Refusal AdmitLineage(const net::Headers& headers);
 
   Links* links_ = nullptr;
   ClusterId cluster_{};
   size_t calls_ = 0;
-  // Counts the snapshots that are being received. Each SnapshotReceiver holds a copy of this
-  // pointer, so the count is use_count() - 1.
-  const std::shared_ptr<char> snapshots_ = std::make_shared<char>();
+  size_t snapshots_ = 0;  // The number of SnapshotReceiver objects.
 };
 
 // Responds with a plain-text error in the format of Go's http.Error(), and adds the cluster ID

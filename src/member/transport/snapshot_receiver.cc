@@ -7,22 +7,18 @@
 #include "base/common/coding.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
-#include "member/transport/acceptor.h"
 #include "raft/codec.h"
 
 namespace mainstay::transport {
 
-SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
-                                   SnapshotFormat format,
-                                   Context context,
-                                   Check check)
-    : stream_(stream),
-      format_(format),
-      find_context_(std::move(context)),
-      check_(std::move(check)),
-      cluster_(find_context_()->identity.cluster),
+SnapshotReceiver::SnapshotReceiver(Acceptor& acceptor, net::Stream& stream)
+    : acceptor_(acceptor),
+      stream_(stream),
+      format_(stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream
+                                                     : SnapshotFormat::kDatabase),
       began_(stream.loop().clock().Now()),
       gate_(net::LoopGate::Open(stream.loop())) {
+  ++acceptor_.snapshots_;
   head_.Want(8);
   if (AgreesToCompress(stream.head().headers)) {
     blocks_.emplace();
@@ -31,6 +27,7 @@ SnapshotReceiver::SnapshotReceiver(net::Stream& stream,
 
 SnapshotReceiver::~SnapshotReceiver() {
   gate_->Close();
+  --acceptor_.snapshots_;
 }
 
 void SnapshotReceiver::OnBody(Buffer data) {
@@ -49,8 +46,8 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ != State::kSnapshotData || in.empty()) {
     return;
   }
-  if (const LinkContext* const context = find_context_()) {
-    context->host.OnSnapshotData();
+  if (acceptor_.links_ != nullptr) {
+    acceptor_.links_->context().host.OnSnapshotData();
   }
   if (const Status status = Enqueue(data.Within(in)); !status.ok()) {
     return Fail(kHttpBadRequest, fmt::format("failed to decode snapshot ({})", Message(status)));
@@ -75,10 +72,10 @@ Status SnapshotReceiver::Enqueue(Buffer data) {
 }
 
 void SnapshotReceiver::ReadMessage() {
-  const LinkContext* const context = find_context_();
-  if (context == nullptr) {
+  if (acceptor_.links_ == nullptr) {
     return Fail(kHttpUnavailable, "stopped");
   }
+  const LinkContext& context = acceptor_.links_->context();
   StatusOr<raft::Message> message = raft::DecodeMessage(head_.Finish());
   if (!message.ok()) {
     return Fail(kHttpBadRequest,
@@ -88,18 +85,18 @@ void SnapshotReceiver::ReadMessage() {
   if (message_.type != raft::MessageType::kSnap || !message_.snapshot) {
     return Fail(kHttpBadRequest, "wrong raft message type");
   }
-  if (const Refusal refusal = check_(message_); refusal.status != 0) {
+  if (const Refusal refusal = acceptor_.CheckMessage(message_); refusal.status != 0) {
     return Fail(refusal.status, refusal.text);
   }
-  metrics_ = std::make_unique<SnapshotMetrics>(
-      context->metrics, "receive", MetricLabels{{"From", HexId(message_.from.value())}});
-  StatusOr<std::unique_ptr<SnapshotSink>> sink = context->host.OnSnapshot(message_, format_);
+  metrics_.emplace(context.metrics, "receive",
+                   MetricLabels{{"From", HexId(message_.from.value())}});
+  StatusOr<std::unique_ptr<SnapshotSink>> sink = context.host.OnSnapshot(message_, format_);
   if (!sink.ok()) {
     return OnInstallResult(sink.status());
   }
   sink_ = *std::move(sink);
   MS_LOG(kInfo, "receiving database snapshot")
-      .Hex("local-member-id", context->identity.self.value())
+      .Hex("local-member-id", context.identity.self.value())
       .Hex("remote-snapshot-sender-id", message_.from.value())
       .Unsigned("incoming-snapshot-index", message_.snapshot->meta.index.value());
   state_ = State::kSnapshotData;
@@ -109,7 +106,7 @@ void SnapshotReceiver::WriteNext() {
   if (writing_) {
     return;
   }
-  if (find_context_() == nullptr) {
+  if (acceptor_.links_ == nullptr) {
     return Fail(kHttpUnavailable, "stopped");
   }
   if (waiting_.empty()) {
@@ -168,7 +165,7 @@ void SnapshotReceiver::OnInstallResult(const Status& status) {
   metrics_->success.Add();
   metrics_->seconds.Observe(Seconds(stream_.loop().clock().Now() - began_));
   state_ = State::kOver;
-  const std::string id = HexId(cluster_.value());
+  const std::string id = HexId(acceptor_.cluster_.value());
   stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
   stream_.End();
 }
@@ -180,17 +177,17 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
   MS_LOG(kWarn, "failed to receive a database snapshot")
       .Str("remote-addr", stream_.peer().address)
       .Error(text);
-  if (metrics_ != nullptr) {
+  if (metrics_) {
     metrics_->failures.Add();
   }
   waiting_.clear();
   sink_.reset();
   // Send the error now, even if the peer is still uploading the snapshot.
-  RespondError(stream_, status, text, cluster_);
+  RespondError(stream_, status, text, acceptor_.cluster_);
 }
 
 void SnapshotReceiver::OnClosed() {
-  if (std::exchange(state_, State::kOver) != State::kOver && metrics_ != nullptr) {
+  if (std::exchange(state_, State::kOver) != State::kOver && metrics_) {
     metrics_->failures.Add();
   }
   gate_->Close();

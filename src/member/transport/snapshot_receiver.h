@@ -7,13 +7,12 @@
 //             SnapshotSink. Compressed data counts with its original size.
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "member/transport/link_context.h"
+#include "member/transport/acceptor.h"
 #include "member/transport/stream_codec.h"
 #include "net/http/http.h"
 #include "net/io/loop_gate.h"
@@ -25,18 +24,8 @@ inline constexpr size_t kSnapshotBufferBytes = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {
  public:
-  // The result of checking a request: the HTTP status and text with which to reject it, or status 0
-  // to accept it.
-  struct Refusal {
-    int status = 0;
-    std::string text{};
-  };
-  // A callback that checks the Raft message at the start of the snapshot request, before any
-  // snapshot data is accepted.
-  using Check = std::function<Refusal(const raft::Message&)>;
-  // A callback that returns the network's LinkContext, or null once the network has stopped.
-  using Context = std::function<const LinkContext*()>;
-  SnapshotReceiver(net::Stream& stream, SnapshotFormat format, Context context, Check check);
+  // `acceptor` must outlive the receiver.
+  SnapshotReceiver(Acceptor& acceptor, net::Stream& stream);
   ~SnapshotReceiver() override;
 
   void OnBody(Buffer data) override;
@@ -53,11 +42,9 @@ class SnapshotReceiver : public net::StreamSink {
   void OnInstallResult(const Status& status);
   void Fail(int status, std::string_view text);
 
+  Acceptor& acceptor_;
   net::Stream& stream_;
   const SnapshotFormat format_;
-  const Context find_context_;
-  const Check check_;
-  const ClusterId cluster_;
   const MonoTime began_;
   enum class State : uint8_t { kLength, kMessage, kSnapshotData, kInstalling, kOver };
   State state_ = State::kLength;
@@ -67,7 +54,7 @@ class SnapshotReceiver : public net::StreamSink {
   std::unique_ptr<SnapshotSink> sink_;
   bool writing_ = false;
   uint64_t snapshot_bytes_ = 0;
-  std::unique_ptr<SnapshotMetrics> metrics_;
+  std::optional<SnapshotMetrics> metrics_;
   // Received snapshot data that has not been passed to SnapshotSink::Write() yet.
   std::vector<Buffer> waiting_;
   size_t waiting_bytes_ = 0;
