@@ -16,7 +16,7 @@
 #include "backup/scheduler/admin_responder.h"
 #include "cmd/config/config.h"
 #include "member/server/server.h"
-#include "member/transport/probe_table.h"
+#include "member/transport/peer_table.h"
 #include "net/tls/tls_monitor.h"
 #include "proto/mainstay/diagnostics.pb.h"
 

@@ -68,7 +68,7 @@ Link::~Link() {
   for (size_t i = 0; i < snapshots_.size(); ++i) {
     context_.host.OnSnapshotSent(id_, false);
   }
-  context_.active.Set(id_, kNever);
+  context_.active.Erase(id_);
 }
 
 void Link::SetUrls(std::vector<std::string> urls) {
@@ -194,12 +194,13 @@ void Link::UpdateActive(const std::string& reason) {
   if (std::exchange(active_, active) == active) {
     return;
   }
-  context_.active.Set(id_, active ? context_.loop.clock().Now() : kNever);
   metrics_->active.Set(active ? 1 : 0);
   if (active) {
+    context_.active.Set(id_, context_.loop.clock().Now());
     MS_LOG(kInfo, "peer became active").Hex("peer-id", id_.value());
     return;
   }
+  context_.active.Erase(id_);
   MS_LOG(kWarn, "peer became inactive (message send to peer failed)")
       .Hex("peer-id", id_.value())
       .Error(reason);

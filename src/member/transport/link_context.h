@@ -10,13 +10,12 @@
 #include <memory>
 
 #include "base/common/metrics.h"
-#include "base/common/mutex.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "member/transport/compression.h"
 #include "member/transport/identity.h"
+#include "member/transport/peer_table.h"
 #include "member/transport/peers.h"
-#include "member/transport/probe_table.h"
 #include "net/client/client.h"
 #include "net/io/loop.h"
 
@@ -74,30 +73,7 @@ struct LinkTimes {
 };
 
 // Records when each peer became active. A peer is active while a Raft stream from that peer is up.
-// This class is thread-safe.
-class ActiveTable {
- public:
-  // Records that `peer` has been active (has had a Raft stream to this member) since the given
-  // time. Pass kNever to mark the peer as inactive.
-  void Set(MemberId peer, MonoTime since) {
-    MutexLock lock(mu_);
-    if (since == kNever) {
-      since_.erase(peer);
-    } else {
-      since_[peer] = since;
-    }
-  }
-  // Returns the time at which `peer` became active, or kNever if it is inactive.
-  MonoTime Get(MemberId peer) const {
-    MutexLock lock(mu_);
-    const auto found = since_.find(peer);
-    return found == since_.end() ? kNever : found->second;
-  }
-
- private:
-  mutable Mutex mu_;
-  std::map<MemberId, MonoTime> since_ ABSL_GUARDED_BY(mu_);
-};
+using ActiveTable = PeerTable<MonoTime>;
 
 // Returns true if `headers` offer or confirm compression.
 inline bool AgreesToCompress(const net::Headers& headers) {

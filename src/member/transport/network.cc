@@ -53,7 +53,7 @@ class NetworkImpl : public Network {
   }
   void SendSnapshot(raft::Message message, SnapshotSource snapshot) override;
   void SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) override;
-  MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer); }
+  MonoTime ActiveSince(MemberId peer) const override { return active_.Get(peer).value_or(kNever); }
 
  private:
   // The state that exists between Start() and Stop(). It is used only on the event loop for peer

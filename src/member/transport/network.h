@@ -26,8 +26,8 @@
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
+#include "member/transport/peer_table.h"
 #include "member/transport/peers.h"
-#include "member/transport/probe_table.h"
 #include "net/io/connection_limit.h"
 #include "net/tls/tls.h"
 

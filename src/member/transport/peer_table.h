@@ -1,10 +1,12 @@
-// ProbeTable holds the latest measurements of each peer's Prober, so that other threads can read them.
+// The tables in which the "peer" event loop stores what it knows about each peer, so that other
+// threads can read it.
 //
 // Threads     All methods are thread-safe.
 #pragma once
 
 #include <chrono>
 #include <map>
+#include <optional>
 
 #include "base/common/mutex.h"
 #include "base/common/types.h"
@@ -22,27 +24,37 @@ struct ProbeResult {
   int probes = 0;  // The number of probes behind `round_trip`.
 };
 
-class ProbeTable {
+template <class T>
+class PeerTable {
  public:
-  // Records the result of a successful probe.
-  void Set(MemberId peer, ProbeResult result) {
+  // Adds or replaces the result for `peer`.
+  void Set(MemberId peer, T result) {
     MutexLock lock(mu_);
     results_[peer] = result;
   }
-  // Forgets a peer whose last probe failed, or that has left the cluster.
+  // Forgets the result for `peer`.
   void Erase(MemberId peer) {
     MutexLock lock(mu_);
     results_.erase(peer);
   }
-  // Returns the results of all peers whose last probe succeeded.
-  std::map<MemberId, ProbeResult> results() const {
+  // Returns the result for `peer`, or nullopt if there is none.
+  std::optional<T> Get(MemberId peer) const {
+    MutexLock lock(mu_);
+    const auto found = results_.find(peer);
+    return found != results_.end() ? std::optional(found->second) : std::nullopt;
+  }
+  // Returns the results of all peers.
+  std::map<MemberId, T> results() const {
     MutexLock lock(mu_);
     return results_;
   }
 
  private:
   mutable Mutex mu_;
-  std::map<MemberId, ProbeResult> results_ ABSL_GUARDED_BY(mu_);
+  std::map<MemberId, T> results_ ABSL_GUARDED_BY(mu_);
 };
+
+// The latest measurements of each member whose last probe succeeded.
+using ProbeTable = PeerTable<ProbeResult>;
 
 }  // namespace mainstay::transport
