@@ -230,24 +230,15 @@ class MsgAppV2Decoder : public StreamDecoder {
 
 }  // namespace
 
-ByteCollector::~ByteCollector() {
-  if (block_ != nullptr) {
-    block_->Unref();
-  }
-}
-
 bool ByteCollector::Feed(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
-  if (n > 0 && !is_small() && (block_ == nullptr || block_->size() < got_ + n)) {
+  if (n > 0 && !is_small() && (!block_ || block_->size() < got_ + n)) {
     // Grow the buffer in steps, so that a peer cannot consume memory just by announcing a large
     // frame.
     const uint64_t size = std::min(want_, std::max<uint64_t>({kFirstBlock, 2 * got_, got_ + n}));
-    BufferOwner* const bigger = BufferOwner::Allocate(static_cast<size_t>(size));
-    if (block_ != nullptr) {
-      std::memcpy(bigger->data(), block_->data(), static_cast<size_t>(got_));
-      block_->Unref();
-    }
-    block_ = bigger;
+    const Buffer collected = block_ ? std::move(*block_).Finish(got_) : Buffer();
+    block_.emplace(static_cast<size_t>(size));
+    std::ranges::copy(collected.view(), block_->data());
   }
   if (n > 0) {
     std::memcpy((is_small() ? small_ : block_->data()) + got_, in->data(), n);
@@ -265,8 +256,9 @@ Buffer ByteCollector::Finish() {
   if (is_small()) {
     return Buffer::Copy({small_, static_cast<size_t>(want_)});
   }
-  BufferOwner* const block = std::exchange(block_, nullptr);
-  return Buffer::Adopt(block, {block->data(), static_cast<size_t>(want_)});
+  Buffer collected = std::move(*block_).Finish(got_);
+  block_.reset();
+  return collected;
 }
 
 void AppendFrame(const raft::Message& message, BufferChain* out) {

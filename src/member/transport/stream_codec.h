@@ -18,6 +18,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -62,11 +63,6 @@ void AppendFrame(const raft::Message& message, BufferChain* out);
 // Accumulates a known number of bytes from input that arrives in arbitrary parts.
 class ByteCollector {
  public:
-  ByteCollector() = default;
-  ByteCollector(const ByteCollector&) = delete;
-  ByteCollector& operator=(const ByteCollector&) = delete;
-  ~ByteCollector();
-
   // Starts collecting the next `count` bytes.
   void Want(uint64_t count) {
     want_ = count;
@@ -88,7 +84,7 @@ class ByteCollector {
   uint64_t want_ = 0;
   uint64_t got_ = 0;
   char small_[kSmall] = {};
-  BufferOwner* block_ = nullptr;  // Holds the collected bytes if they do not fit in small_.
+  std::optional<MutableBuffer> block_;  // Holds the collected bytes if they do not fit in small_.
 };
 
 }  // namespace mainstay::transport
