@@ -492,9 +492,8 @@ class Process {
       network.server_tls->watch = {tls_monitor_.get(), kPeerRole, verified};
     }
     call_peer_ = UrlCallerWith(network.client_tls, network.source_ip);
-    MS_ASSIGN_OR_RETURN(peers_,
-                        transport::NewNetwork(std::move(network), {SystemClock(), *snapshot_pool_,
-                                                                   *metrics_, PosixFileSystem()}));
+    MS_ASSIGN_OR_RETURN(peers_, transport::NewNetwork(std::move(network),
+                                                      {SystemClock(), *snapshot_pool_, *metrics_}));
     return absl::OkStatus();
   }
 

@@ -25,7 +25,6 @@
 #include "base/common/status.h"
 #include "base/env/clock.h"
 #include "base/env/executor.h"
-#include "base/env/file_system.h"
 #include "member/transport/peer_table.h"
 #include "member/transport/peers.h"
 #include "net/io/connection_limit.h"
@@ -69,7 +68,6 @@ struct NetworkParams {
   Clock& clock;
   WorkPool& pool;  // The thread pool on which outgoing snapshots are read from disk.
   MetricRegistry& metrics;
-  FileSystem& files;
 };
 
 class Network : public Peers {

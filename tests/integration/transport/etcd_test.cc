@@ -128,7 +128,7 @@ class EtcdTest : public ::testing::Test {
                    "--peer-trusted-ca-file=" + authority.ca_file(), "--peer-client-cert-auth"};
     }
     StatusOr<std::unique_ptr<Network>> made =
-        NewNetwork(options, {SystemClock(), *pool_, metrics_, PosixFileSystem()});
+        NewNetwork(options, {SystemClock(), *pool_, metrics_});
     ASSERT_TRUE(made.ok()) << made.status();
     network_ = *std::move(made);
     host_->network = network_.get();

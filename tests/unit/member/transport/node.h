@@ -35,8 +35,7 @@ struct Node {
       options.listen_urls = {fmt::format("http://127.0.0.1:{}", port)};
     }
     scheme = options.listen_urls[0].substr(0, options.listen_urls[0].find(':'));
-    StatusOr<std::unique_ptr<Network>> made =
-        NewNetwork(options, {clock, *pool, metrics, PosixFileSystem()});
+    StatusOr<std::unique_ptr<Network>> made = NewNetwork(options, {clock, *pool, metrics});
     EXPECT_TRUE(made.ok()) << made.status();
     network = *std::move(made);
     peer_urls = {url()};
