@@ -52,15 +52,29 @@ Buffer EncodeAlarmRequest(AlarmMember alarm, bool active) {
   return wire::Serialize(request);
 }
 
-void Alarms::Count(AlarmMember alarm, int by) {
+bool Alarms::Set(AlarmMember alarm, bool active) {
+  {
+    MutexLock lock(mu_);
+    const bool changed = active ? alarms_.insert(alarm).second : alarms_.erase(alarm) > 0;
+    if (!changed) {
+      return false;
+    }
+  }
+  const int by = active ? 1 : -1;
   if (alarm.type == AlarmType::kNoSpace) {
     no_space_.fetch_add(by);
   } else if (alarm.type == AlarmType::kCorrupt) {
     corrupt_.fetch_add(by);
   }
   if (alarm.type != kPrivateAlarm) {
-    Export(alarm, by > 0);
+    Export(alarm, active);
   }
+  return true;
+}
+
+std::set<AlarmMember> Alarms::All() const {
+  MutexLock lock(mu_);
+  return alarms_;
 }
 
 void Alarms::Export(AlarmMember alarm, bool active) const {
@@ -73,13 +87,8 @@ void Alarms::Export(AlarmMember alarm, bool active) const {
 }
 
 void Alarms::Clear() {
-  std::set<AlarmMember> old;
-  {
-    MutexLock lock(mu_);
-    old.swap(alarms_);
-  }
-  for (const AlarmMember& alarm : old) {
-    Count(alarm, -1);
+  for (const AlarmMember& alarm : All()) {
+    Set(alarm, /*active=*/false);
   }
 }
 
@@ -89,51 +98,28 @@ Status Alarms::Load(std::string_view key) {
     return DataLoss("a key in the alarm bucket is not a valid AlarmMember");
   }
   const AlarmMember alarm{MemberId(message.memberid()), static_cast<AlarmType>(message.alarm())};
-  bool added = false;
-  {
-    MutexLock lock(mu_);
-    added = alarms_.insert(alarm).second;
-  }
-  if (added) {
-    Count(alarm, 1);
-  }
+  Set(alarm, /*active=*/true);
   return absl::OkStatus();
 }
 
 bool Alarms::Activate(AlarmMember alarm, backend::WriteBatch& batch) {
-  if (alarm.type == AlarmType::kNone) {
+  if (alarm.type == AlarmType::kNone || !Set(alarm, /*active=*/true)) {
     return false;
   }
-  {
-    MutexLock lock(mu_);
-    if (!alarms_.insert(alarm).second) {
-      return false;
-    }
-  }
   backend::PutBucketEntry(batch, kAlarmBucket, EncodeAlarm(alarm), "");
-  Count(alarm, 1);
   return true;
 }
 
 bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
-  {
-    MutexLock lock(mu_);
-    if (alarms_.erase(alarm) == 0) {
-      return false;
-    }
+  if (!Set(alarm, /*active=*/false)) {
+    return false;
   }
   backend::DeleteBucketEntry(batch, kAlarmBucket, EncodeAlarm(alarm));
-  Count(alarm, -1);
   return true;
 }
 
 void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
-  std::set<AlarmMember> stored;
-  {
-    MutexLock lock(mu_);
-    stored = alarms_;
-  }
-  for (const AlarmMember& alarm : stored) {
+  for (const AlarmMember& alarm : All()) {
     if (alarm.member == member) {
       Deactivate(alarm, batch);
     }

@@ -66,9 +66,11 @@ class Alarms {
   bool corrupt() const { return corrupt_.load(std::memory_order_acquire) > 0; }
 
  private:
-  // Adds `by` (1 or -1) to the number of active alarms of this type, and updates the alarm's
-  // metric.
-  void Count(AlarmMember alarm, int by);
+  // Adds `alarm` to the set or removes it, and updates the counts and the alarm's metric. Returns
+  // false if nothing has changed.
+  bool Set(AlarmMember alarm, bool active);
+  // Returns a copy of the set, including private alarms.
+  std::set<AlarmMember> All() const;
 
   MetricRegistry& metrics_;
   std::atomic<int> no_space_{0};
