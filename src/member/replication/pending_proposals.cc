@@ -223,7 +223,7 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     Fail(waiter, TimeoutError(waiter));
   }
   stamps_.Tick(now);
-  if (undelivered_since() == kNever && !stamps_.awaits_proof()) {
+  if (stamps_.undelivered_since() == kNever && !stamps_.awaits_proof()) {
     // A leader can drop a proposal without notice. It must not keep the write window closed.
     scheduler_.Abandon(now - c_.options.election_timeout);
   }

@@ -66,8 +66,6 @@ class PendingProposals {
   void FailAll(Error error);
 
   StampSender& stamps() { return stamps_; }
-  // See StampSender::undelivered_since().
-  MonoTime undelivered_since() const { return stamps_.undelivered_since(); }
   size_t size() const { return waiters_.size() + held_.size() + scheduler_.backlog(); }
   // Returns the number of proposals that the next Run() may have to handle.
   size_t inbox_size() const { return inbox_.size() + scheduler_.backlog(); }

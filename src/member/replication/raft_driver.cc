@@ -203,7 +203,7 @@ bool RaftDriver::Tick(MonoTime now) {
 }
 
 void RaftDriver::Control(MonoTime now) {
-  progress_.proposals_wait = proposals_.undelivered_since() != kNever;
+  progress_.proposals_wait = proposals_.stamps().undelivered_since() != kNever;
   progress_.reads_wait = reads_.waiting();
   progress_.rejecting_since = disk_guard_.rejecting_since();
   if (const std::optional<Handover> handover = controller_.Tick(progress_, now)) {

@@ -9,9 +9,8 @@
 
 namespace mainstay::member {
 
-Status WalTask::Write(const WalItem& item, bool* must_sync) {
+Status WalTask::Write(const WalItem& item) {
   MS_RETURN_IF_ERROR(log_.SaveSpace(c_.shared.disk.short_of_space()));
-  *must_sync = *must_sync || item.must_sync;
   if (item.install) {
     // The old store is deleted after the installation, so the new store must not be behind it.
     MS_CHECK_GE(item.install->meta.index.value(), c_.shared.applied_index.load());
@@ -67,10 +66,11 @@ bool WalTask::RunOnce() {
   bool must_sync = false;
   Status status;
   for (const WalItem& item : popped_) {
-    status = Write(item, &must_sync);
+    status = Write(item);
     if (!status.ok()) {
       break;
     }
+    must_sync = must_sync || item.must_sync;
     seq = std::max(seq, item.seq);
     for (const raft::Entry& entry : item.entries) {
       bytes += entry.cost_bytes();

@@ -31,7 +31,7 @@ class WalTask : public Task {
   bool HasMore() const override { return false; }
 
  private:
-  Status Write(const WalItem& item, bool* must_sync);
+  Status Write(const WalItem& item);
   Status Install(const WalItem::Install& install, const raft::HardState& state);
 
   const Context& c_;

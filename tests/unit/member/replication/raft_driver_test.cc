@@ -510,11 +510,11 @@ TEST_F(StampTest, BatchIsRepeatedUntilTheLeaderAcknowledgesIt) {
   heartbeat_.extension = Acknowledgment(stamp.session() + 1, stamp.sequence() + 1);
   Follow(3);
   EXPECT_EQ(Forwarded(), first);
-  EXPECT_NE(driver_->proposals().undelivered_since(), kNever);
+  EXPECT_NE(driver_->proposals().stamps().undelivered_since(), kNever);
   heartbeat_.extension = Acknowledgment(stamp.session(), stamp.sequence() + 1);
   Follow(30);
   EXPECT_TRUE(Forwarded().empty());
-  EXPECT_EQ(driver_->proposals().undelivered_since(), kNever);
+  EXPECT_EQ(driver_->proposals().stamps().undelivered_since(), kNever);
 }
 
 TEST_F(StampTest, BatchIsNotRepeatedWhileItMayStillBeOnItsWay) {
