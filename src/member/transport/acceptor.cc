@@ -129,7 +129,8 @@ class Acceptor::EnvelopeSink : public net::StreamSink {
   net::Stream& stream_;
   const MemberId from_;
   // Null after an error.
-  std::unique_ptr<StreamDecoder> decoder_ = NewStreamDecoder(StreamType::kMessage, {}, {});
+  std::unique_ptr<StreamDecoder> decoder_ =
+      std::make_unique<StreamDecoder>(StreamType::kMessage, MemberId(), MemberId());
   size_t bytes_ = 0;
 };
 

@@ -70,71 +70,22 @@ StatusOr<Buffer> PayloadCodec::Decode(const Buffer& payload, size_t plain_bytes_
   return std::move(plain).Finish(*size);
 }
 
-class EntryCompressor::Encoder : public StreamEncoder {
- public:
-  Encoder(EntryCompressor& shared, std::unique_ptr<StreamEncoder> inner)
-      : shared_(shared), inner_(std::move(inner)) {}
-
-  void Encode(const raft::Message& message, BufferChain* out) override {
-    const auto changes = [](const raft::Entry& entry) {
-      return entry.data.size() >= kCompressedEntryBytesMin || entry.data.view().starts_with('\0');
-    };
-    if (!CarriesLogEntries(message) ||
-        std::none_of(message.entries.begin(), message.entries.end(), changes)) {
-      return inner_->Encode(message, out);
-    }
-    raft::Message compressed = message;
-    shared_.Compress(compressed.entries);
-    inner_->Encode(compressed, out);
-  }
-  void EncodeHeartbeat(BufferChain* out) override {
-    shared_.Evict();  // Frees the remembered entries once the writes have stopped.
-    inner_->EncodeHeartbeat(out);
-  }
-
- private:
-  EntryCompressor& shared_;
-  const std::unique_ptr<StreamEncoder> inner_;
-};
-
-class EntryCompressor::Decoder : public StreamDecoder {
- public:
-  Decoder(EntryCompressor& shared, std::unique_ptr<StreamDecoder> inner)
-      : shared_(shared), inner_(std::move(inner)) {}
-
-  Status Feed(std::string_view bytes, std::vector<raft::Message>* out) override {
-    const size_t first = out->size();
-    Status framing = inner_->Feed(bytes, out);
-    for (size_t i = first; i < out->size(); ++i) {
-      if (Status status = shared_.Decompress((*out)[i]); !status.ok()) {
-        out->resize(i);  // Raft must never see an entry that is still compressed.
-        return status;
-      }
-    }
-    return framing;
-  }
-
- private:
-  EntryCompressor& shared_;
-  const std::unique_ptr<StreamDecoder> inner_;
-};
-
-std::unique_ptr<StreamEncoder> EntryCompressor::Wrap(std::unique_ptr<StreamEncoder> inner) {
-  return std::make_unique<Encoder>(*this, std::move(inner));
+bool EntryCompressor::Changes(const raft::Message& message) {
+  const auto changes = [](const raft::Entry& entry) {
+    return entry.data.size() >= kCompressedEntryBytesMin || entry.data.view().starts_with('\0');
+  };
+  return CarriesLogEntries(message) && std::ranges::any_of(message.entries, changes);
 }
 
-std::unique_ptr<StreamDecoder> EntryCompressor::Wrap(std::unique_ptr<StreamDecoder> inner) {
-  return std::make_unique<Decoder>(*this, std::move(inner));
-}
-
-void EntryCompressor::Compress(std::vector<raft::Entry>& entries) {
+raft::Message EntryCompressor::Compress(raft::Message message) {
   size_t bytes_left = kCompressedMessageBytesMax;
-  for (raft::Entry& entry : entries) {
+  for (raft::Entry& entry : message.entries) {
     const size_t size = entry.data.size();
     const bool fits = size >= kCompressedEntryBytesMin && size <= bytes_left;
     entry.data = fits ? PayloadOf(entry.data) : PayloadCodec::Verbatim(entry.data);
     bytes_left -= fits ? size : 0;
   }
+  return message;
 }
 
 Status EntryCompressor::Decompress(raft::Message& message) {

@@ -75,16 +75,16 @@ class EntryCompressor {
 
   explicit EntryCompressor(Clock& clock) : clock_(clock) {}
 
-  // Returns an encoder that replaces the data of entries with payloads, and passes the messages to
-  // `inner`. This object must outlive the encoder.
-  std::unique_ptr<StreamEncoder> Wrap(std::unique_ptr<StreamEncoder> inner);
-  // Returns a decoder that restores the data of the entries that `inner` decodes. This object must
-  // outlive the decoder.
-  std::unique_ptr<StreamDecoder> Wrap(std::unique_ptr<StreamDecoder> inner);
+  // Returns false if Compress() would certainly leave `message` as it is.
+  static bool Changes(const raft::Message& message);
+  // Replaces the data of the entries with payloads. REQUIRES: Changes(message).
+  raft::Message Compress(raft::Message message);
+  // Restores the data of the entries. After an error, `message` must be dropped.
+  Status Decompress(raft::Message& message);
+  // Forgets the remembered payloads that are too old, or that exceed the limits.
+  void Evict();
 
  private:
-  class Encoder;
-  class Decoder;
   // An entry's data and its payload. The reference keeps the address of the data from being reused,
   // so that the address identifies the entry.
   struct Recent {
@@ -93,12 +93,8 @@ class EntryCompressor {
     MonoTime added;
   };
 
-  void Compress(std::vector<raft::Entry>& entries);
-  Status Decompress(raft::Message& message);
   Buffer PayloadOf(const Buffer& plain);
   void Remember(const Buffer& plain, Buffer payload);
-  // Removes the elements of `recent_` that are too old, or that exceed its limits.
-  void Evict();
 
   Clock& clock_;
   PayloadCodec codec_{kLevel};

@@ -11,6 +11,7 @@
 #include "base/common/coding.h"
 #include "base/common/field_numbers.h"
 #include "base/common/limits.h"
+#include "member/transport/compression.h"
 #include "member/transport/envelope.h"
 #include "raft/codec.h"
 
@@ -29,206 +30,172 @@ bool IsLinkHeartbeat(const raft::Message& message) {
          message.to == raft::kNoMember;
 }
 
-class MessageEncoder : public StreamEncoder {
- public:
-  void Encode(const raft::Message& message, BufferChain* out) override {
-    AppendFrame(message, out);
-  }
-  void EncodeHeartbeat(BufferChain* out) override {
-    AppendFrame({.type = raft::MessageType::kHeartbeat}, out);
-  }
-};
-
-class MsgAppV2Encoder : public StreamEncoder {
- public:
-  void Encode(const raft::Message& message, BufferChain* out) override {
-    MS_CHECK(message.type == raft::MessageType::kApp || IsEnvelope(message));
-    std::string text;
-    if (IsEnvelope(message) || message.index != index_ || message.log_term != term_ ||
-        message.term != term_) {
-      text.push_back(kApp);
-      out->Append(Buffer::Copy(text));
-      AppendFrame(message, out);
-      term_ = message.term;
-      index_ = message.entries.empty() ? message.index : message.entries.back().index;
-      return;
-    }
-    text.push_back(kAppEntries);
-    AppendBE64(&text, message.entries.size());
-    for (const raft::Entry& entry : message.entries) {
-      AppendBE64(&text, raft::EntrySize(entry));
-      if (entry.data.size() < kReferenceBytesMin) {
-        raft::AppendEntry(&text, entry);
-        continue;
-      }
-      // Append a large payload by reference instead of copying it. The payload is the entry's last
-      // protobuf field, so it can simply follow the encoding of the other fields.
-      raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
-      AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
-      AppendVarint(&text, entry.data.size());
-      out->Append(Buffer::Copy(std::exchange(text, {})));
-      out->Append(entry.data);
-    }
-    AppendBE64(&text, message.commit.value());
-    out->Append(Buffer::Copy(text));
-    index_ = index_ + message.entries.size();
-  }
-  void EncodeHeartbeat(BufferChain* out) override {
-    static constexpr char kFrame[] = {kLinkHeartbeat};
-    out->Append(Buffer::Static({kFrame, 1}));
-  }
-
- private:
-  Term term_{};
-  Index index_{};
-};
-
 Status TooLong(uint64_t length) {
   return DataLoss(fmt::format("a frame of {} bytes exceeds the limit", length));
 }
 
-class MessageDecoder : public StreamDecoder {
- public:
-  MessageDecoder() { bytes_.Want(8); }
+}  // namespace
 
-  Status Feed(std::string_view in, std::vector<raft::Message>* out) override {
-    while (bytes_.Feed(&in)) {
-      if (std::exchange(in_length_, !in_length_)) {
-        const uint64_t length = bytes_.number();
-        if (length > kFrameBytesMax) {
-          return TooLong(length);
-        }
-        bytes_.Want(length);
-        continue;
-      }
-      MS_ASSIGN_OR_RETURN(raft::Message message, raft::DecodeMessage(bytes_.Finish()));
-      if (!IsLinkHeartbeat(message)) {
-        out->push_back(std::move(message));
-      }
-      bytes_.Want(8);
-    }
-    return absl::OkStatus();
+void StreamEncoder::Encode(const raft::Message& message, BufferChain* out) {
+  if (compressor_ != nullptr && EntryCompressor::Changes(message)) {
+    return EncodeFrame(compressor_->Compress(message), out);
   }
+  EncodeFrame(message, out);
+}
 
- private:
-  ByteCollector bytes_;
-  bool in_length_ = true;
-};
-
-class MsgAppV2Decoder : public StreamDecoder {
- public:
-  MsgAppV2Decoder(MemberId local, MemberId remote) : local_(local), remote_(remote) {
-    bytes_.Want(1);
+void StreamEncoder::EncodeFrame(const raft::Message& message, BufferChain* out) {
+  if (type_ == StreamType::kMessage) {
+    return AppendFrame(message, out);
   }
-
-  Status Feed(std::string_view in, std::vector<raft::Message>* out) override {
-    while (bytes_.Feed(&in)) {
-      MS_RETURN_IF_ERROR(DecodeStep(out));
-    }
-    return absl::OkStatus();
-  }
-
- private:
-  enum class State : uint8_t {
-    kType,
-    kEntryCount,
-    kEntrySize,
-    kEntry,
-    kCommit,
-    kMessageSize,
-    kMessage
-  };
-
-  void Expect(State state, uint64_t bytes) {
-    state_ = state;
-    bytes_.Want(bytes);
-  }
-
-  Status DecodeStep(std::vector<raft::Message>* out) {
-    switch (state_) {
-      case State::kType:
-        return ReadType(bytes_.first());
-      case State::kEntryCount:
-        entries_left_ = bytes_.number();
-        frame_bytes_ = 0;
-        ExpectEntry();
-        return absl::OkStatus();
-      case State::kEntrySize: {
-        const uint64_t size = bytes_.number();
-        frame_bytes_ += size;
-        if (size > kFrameBytesMax || frame_bytes_ > kFrameBytesMax) {
-          return TooLong(std::max(size, frame_bytes_));
-        }
-        Expect(State::kEntry, size);
-        return absl::OkStatus();
-      }
-      case State::kEntry: {
-        MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(bytes_.Finish()));
-        index_ = index_.Next();
-        frame_bytes_ += sizeof entry;
-        app_.entries.push_back(std::move(entry));
-        --entries_left_;
-        ExpectEntry();
-        return absl::OkStatus();
-      }
-      case State::kCommit:
-        app_.commit = Index(bytes_.number());
-        out->push_back(std::exchange(app_, {}));
-        Expect(State::kType, 1);
-        return absl::OkStatus();
-      case State::kMessageSize:
-        if (const uint64_t size = bytes_.number(); size > kFrameBytesMax) {
-          return TooLong(size);
-        } else {
-          Expect(State::kMessage, size);
-        }
-        return absl::OkStatus();
-      case State::kMessage:
-        break;
-    }
-    MS_ASSIGN_OR_RETURN(raft::Message message, raft::DecodeMessage(bytes_.Finish()));
+  MS_CHECK(message.type == raft::MessageType::kApp || IsEnvelope(message));
+  std::string text;
+  if (IsEnvelope(message) || message.index != index_ || message.log_term != term_ ||
+      message.term != term_) {
+    text.push_back(kApp);
+    out->Append(Buffer::Copy(text));
+    AppendFrame(message, out);
     term_ = message.term;
     index_ = message.entries.empty() ? message.index : message.entries.back().index;
-    out->push_back(std::move(message));
-    Expect(State::kType, 1);
-    return absl::OkStatus();
+    return;
   }
-
-  Status ReadType(char type) {
-    switch (type) {
-      case kLinkHeartbeat:
-        Expect(State::kType, 1);
-        return absl::OkStatus();
-      case kAppEntries:
-        app_ = {.type = raft::MessageType::kApp,
-                .to = local_,
-                .from = remote_,
-                .term = term_,
-                .log_term = term_,
-                .index = index_};
-        Expect(State::kEntryCount, 8);
-        return absl::OkStatus();
-      case kApp:
-        Expect(State::kMessageSize, 8);
-        return absl::OkStatus();
-      default:
-        return DataLoss(fmt::format("type {} on a msgappv2 stream", static_cast<int>(type)));
+  text.push_back(kAppEntries);
+  AppendBE64(&text, message.entries.size());
+  for (const raft::Entry& entry : message.entries) {
+    AppendBE64(&text, raft::EntrySize(entry));
+    if (entry.data.size() < kReferenceBytesMin) {
+      raft::AppendEntry(&text, entry);
+      continue;
     }
+    // Append a large payload by reference instead of copying it. The payload is the entry's last
+    // protobuf field, so it can simply follow the encoding of the other fields.
+    raft::AppendEntry(&text, {.term = entry.term, .index = entry.index, .type = entry.type});
+    AppendVarint(&text, WireTag(field::entry::kData, WireType::kBytes));
+    AppendVarint(&text, entry.data.size());
+    out->Append(Buffer::Copy(std::exchange(text, {})));
+    out->Append(entry.data);
   }
+  AppendBE64(&text, message.commit.value());
+  out->Append(Buffer::Copy(text));
+  index_ = index_ + message.entries.size();
+}
 
-  void ExpectEntry() { Expect(entries_left_ > 0 ? State::kEntrySize : State::kCommit, 8); }
+void StreamEncoder::EncodeHeartbeat(BufferChain* out) {
+  if (compressor_ != nullptr) {
+    compressor_->Evict();  // Frees the remembered entries once the writes have stopped.
+  }
+  if (type_ == StreamType::kMessage) {
+    return AppendFrame({.type = raft::MessageType::kHeartbeat}, out);
+  }
+  static constexpr char kFrame[] = {kLinkHeartbeat};
+  out->Append(Buffer::Static({kFrame, 1}));
+}
 
-  const MemberId local_, remote_;
-  Term term_{};
-  Index index_{};
-  State state_ = State::kType;
-  ByteCollector bytes_;
-  raft::Message app_;  // The message being assembled from a kAppEntries frame.
-  uint64_t entries_left_ = 0;
-  uint64_t frame_bytes_ = 0;
-};
+StreamDecoder::StreamDecoder(StreamType type,
+                             MemberId local,
+                             MemberId remote,
+                             EntryCompressor* compressor)
+    : type_(type), local_(local), remote_(remote), compressor_(compressor) {
+  ExpectFrame();
+}
 
-}  // namespace
+Status StreamDecoder::Feed(std::string_view in, std::vector<raft::Message>* out) {
+  while (bytes_.Feed(&in)) {
+    MS_RETURN_IF_ERROR(DecodeStep(out));
+  }
+  return absl::OkStatus();
+}
+
+void StreamDecoder::Expect(State state, uint64_t bytes) {
+  state_ = state;
+  bytes_.Want(bytes);
+}
+
+void StreamDecoder::ExpectFrame() {
+  if (type_ == StreamType::kMessage) {
+    return Expect(State::kMessageSize, 8);
+  }
+  Expect(State::kType, 1);
+}
+
+Status StreamDecoder::DecodeStep(std::vector<raft::Message>* out) {
+  switch (state_) {
+    case State::kType:
+      return ReadType(bytes_.first());
+    case State::kEntryCount:
+      entries_left_ = bytes_.number();
+      frame_bytes_ = 0;
+      ExpectEntry();
+      return absl::OkStatus();
+    case State::kEntrySize: {
+      const uint64_t size = bytes_.number();
+      frame_bytes_ += size;
+      if (size > kFrameBytesMax || frame_bytes_ > kFrameBytesMax) {
+        return TooLong(std::max(size, frame_bytes_));
+      }
+      Expect(State::kEntry, size);
+      return absl::OkStatus();
+    }
+    case State::kEntry: {
+      MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(bytes_.Finish()));
+      index_ = index_.Next();
+      frame_bytes_ += sizeof entry;
+      app_.entries.push_back(std::move(entry));
+      --entries_left_;
+      ExpectEntry();
+      return absl::OkStatus();
+    }
+    case State::kCommit:
+      app_.commit = Index(bytes_.number());
+      return EndFrame(std::exchange(app_, {}), out);
+    case State::kMessageSize:
+      if (const uint64_t size = bytes_.number(); size > kFrameBytesMax) {
+        return TooLong(size);
+      } else {
+        Expect(State::kMessage, size);
+      }
+      return absl::OkStatus();
+    case State::kMessage:
+      break;
+  }
+  MS_ASSIGN_OR_RETURN(raft::Message message, raft::DecodeMessage(bytes_.Finish()));
+  term_ = message.term;
+  index_ = message.entries.empty() ? message.index : message.entries.back().index;
+  return EndFrame(std::move(message), out);
+}
+
+Status StreamDecoder::EndFrame(raft::Message&& message, std::vector<raft::Message>* out) {
+  ExpectFrame();
+  if (compressor_ != nullptr) {
+    // Raft must never see an entry that is still compressed.
+    MS_RETURN_IF_ERROR(compressor_->Decompress(message));
+  }
+  if (type_ != StreamType::kMessage || !IsLinkHeartbeat(message)) {
+    out->push_back(std::move(message));
+  }
+  return absl::OkStatus();
+}
+
+Status StreamDecoder::ReadType(char type) {
+  switch (type) {
+    case kLinkHeartbeat:
+      Expect(State::kType, 1);
+      return absl::OkStatus();
+    case kAppEntries:
+      app_ = {.type = raft::MessageType::kApp,
+              .to = local_,
+              .from = remote_,
+              .term = term_,
+              .log_term = term_,
+              .index = index_};
+      Expect(State::kEntryCount, 8);
+      return absl::OkStatus();
+    case kApp:
+      Expect(State::kMessageSize, 8);
+      return absl::OkStatus();
+    default:
+      return DataLoss(fmt::format("type {} on a msgappv2 stream", static_cast<int>(type)));
+  }
+}
 
 bool ByteCollector::Feed(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
@@ -267,20 +234,6 @@ void AppendFrame(const raft::Message& message, BufferChain* out) {
   AppendBE64(&length, encoded.size());
   out->Append(Buffer::Copy(length));
   out->Append(std::move(encoded));
-}
-
-std::unique_ptr<StreamEncoder> NewStreamEncoder(StreamType type) {
-  if (type == StreamType::kMessage) {
-    return std::make_unique<MessageEncoder>();
-  }
-  return std::make_unique<MsgAppV2Encoder>();
-}
-
-std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote) {
-  if (type == StreamType::kMessage) {
-    return std::make_unique<MessageDecoder>();
-  }
-  return std::make_unique<MsgAppV2Decoder>(local, remote);
 }
 
 }  // namespace mainstay::transport

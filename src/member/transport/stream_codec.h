@@ -33,28 +33,7 @@ enum class StreamType : uint8_t { kMessage, kMsgAppV2 };
 // Maximum size of one encoded Raft message. etcd has the same limit.
 inline constexpr uint64_t kFrameBytesMax = 512 << 20;
 
-class StreamEncoder {
- public:
-  virtual ~StreamEncoder() = default;
-  // Appends the frame for `message` to `out`. REQUIRES: On a kMsgAppV2 stream, `message` has the
-  // type kApp or is an envelope.
-  virtual void Encode(const raft::Message& message, BufferChain* out) = 0;
-  // Appends a keepalive frame, which etcd calls a "link heartbeat", to `out`.
-  virtual void EncodeHeartbeat(BufferChain* out) = 0;
-};
-// Returns an encoder for a new stream of the given type.
-std::unique_ptr<StreamEncoder> NewStreamEncoder(StreamType type);
-
-class StreamDecoder {
- public:
-  virtual ~StreamDecoder() = default;
-  // Consumes all of `bytes`, and appends each Raft message that is now complete to `out`. Keepalive
-  // frames are skipped.
-  virtual Status Feed(std::string_view bytes, std::vector<raft::Message>* out) = 0;
-};
-// Returns a decoder for a stream on which the member `remote` sends to the member `local`. The
-// decoder needs both IDs because most msgappv2 frames omit the sender and the recipient.
-std::unique_ptr<StreamDecoder> NewStreamDecoder(StreamType type, MemberId local, MemberId remote);
+class EntryCompressor;
 
 // Appends one frame to `out`: a big-endian 64-bit length, followed by the encoded `message`. Both
 // Raft streams and snapshot requests use this frame format.
@@ -85,6 +64,74 @@ class ByteCollector {
   uint64_t got_ = 0;
   char small_[kSmall] = {};
   std::optional<MutableBuffer> block_;  // Holds the collected bytes if they do not fit in small_.
+};
+
+class StreamEncoder {
+ public:
+  // `compressor` is null for a stream without compression. Otherwise it must outlive the encoder.
+  explicit StreamEncoder(StreamType type, EntryCompressor* compressor = nullptr)
+      : type_(type), compressor_(compressor) {}
+
+  // Appends the frame for `message` to `out`. REQUIRES: On a kMsgAppV2 stream, `message` has the
+  // type kApp or is an envelope.
+  void Encode(const raft::Message& message, BufferChain* out);
+  // Appends a keepalive frame, which etcd calls a "link heartbeat", to `out`.
+  void EncodeHeartbeat(BufferChain* out);
+
+ private:
+  void EncodeFrame(const raft::Message& message, BufferChain* out);
+
+  const StreamType type_;
+  EntryCompressor* const compressor_;
+  // Where the previous message of a msgappv2 stream has ended.
+  Term term_{};
+  Index index_{};
+};
+
+class StreamDecoder {
+ public:
+  // Decodes a stream on which the member `remote` sends to the member `local`. The decoder needs both
+  // IDs because most msgappv2 frames omit the sender and the recipient. `compressor` is null for a
+  // stream without compression. Otherwise it must outlive the decoder.
+  StreamDecoder(StreamType type,
+                MemberId local,
+                MemberId remote,
+                EntryCompressor* compressor = nullptr);
+
+  // Consumes all of `in`, and appends each Raft message that is now complete to `out`. Keepalive
+  // frames are skipped.
+  Status Feed(std::string_view in, std::vector<raft::Message>* out);
+
+ private:
+  // What the next bytes are. A "message" stream has only kMessageSize and kMessage.
+  enum class State : uint8_t {
+    kType,
+    kEntryCount,
+    kEntrySize,
+    kEntry,
+    kCommit,
+    kMessageSize,
+    kMessage
+  };
+
+  void Expect(State state, uint64_t bytes);
+  void ExpectFrame();
+  void ExpectEntry() { Expect(entries_left_ > 0 ? State::kEntrySize : State::kCommit, 8); }
+  Status DecodeStep(std::vector<raft::Message>* out);
+  Status ReadType(char type);
+  Status EndFrame(raft::Message&& message, std::vector<raft::Message>* out);
+
+  const StreamType type_;
+  const MemberId local_, remote_;
+  EntryCompressor* const compressor_;
+  // Where the previous message of a msgappv2 stream has ended.
+  Term term_{};
+  Index index_{};
+  State state_ = State::kType;
+  ByteCollector bytes_;
+  raft::Message app_;  // The message being assembled from a kAppEntries frame.
+  uint64_t entries_left_ = 0;
+  uint64_t frame_bytes_ = 0;
 };
 
 }  // namespace mainstay::transport

@@ -51,7 +51,7 @@ struct StreamReader::Request : net::ResponseSink {
   bool from_etcd = false;  // True if the stream is open, and its sender is not Mainstay.
   int status = 0;          // HTTP status of the response, or 0 before it arrives.
   std::string refusal;     // The body of an error response.
-  std::unique_ptr<StreamDecoder> decoder;  // Null until the stream is open.
+  std::optional<StreamDecoder> decoder;  // Unset until the stream is open.
   std::unique_ptr<net::Exchange> exchange;
 };
 
@@ -63,7 +63,7 @@ StreamReader::StreamReader(LinkRef link, StreamType type)
 StreamReader::~StreamReader() = default;
 
 bool StreamReader::up() const {
-  return current_ != nullptr && current_->decoder != nullptr;
+  return current_ != nullptr && current_->decoder;
 }
 
 net::ResponseSink* StreamReader::sink() {
@@ -149,10 +149,8 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
       beat_ms > 0 ? std::max<std::chrono::nanoseconds>(link_.context.times.silence,
                                                        7 * std::chrono::milliseconds(beat_ms))
                   : link_.context.times.read;
-  request.decoder = NewStreamDecoder(type_, link_.context.identity.self, link_.remote);
-  if (AgreesToCompress(headers)) {
-    request.decoder = link_.context.compressor.Wrap(std::move(request.decoder));
-  }
+  request.decoder.emplace(type_, link_.context.identity.self, link_.remote,
+                          AgreesToCompress(headers) ? &link_.context.compressor : nullptr);
   request.from_etcd = promise.empty();
   if (request.from_etcd) {
     link_.context.host.OnEtcdStream(link_.remote);
@@ -165,7 +163,7 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
 
 void StreamReader::OnBody(Request& request, std::string_view bytes) {
   request.silence = {};
-  if (request.decoder == nullptr) {
+  if (!request.decoder) {
     request.refusal.append(bytes.substr(0, kRefusalBytesMax - request.refusal.size()));
     return;
   }
@@ -189,7 +187,7 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
 }
 
 void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
-  if (request.decoder != nullptr) {
+  if (request.decoder) {
     return Lost(request, ended.ok() ? "EOF" : ended.reason);
   }
   link_.urls.Failed(request.url);

@@ -92,11 +92,11 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
                         {"X-Etcd-Cluster-ID", cluster},
                         {kLineageHeader, claim},
                         {kHeartbeatHeader, beat}};
-  encoder_ = NewStreamEncoder(type_);
-  if (AgreesToCompress(stream.head().headers)) {
+  const bool compresses = AgreesToCompress(stream.head().headers);
+  if (compresses) {
     fields.emplace_back(kCompressionHeader, kZstd);
-    encoder_ = link_.context.compressor.Wrap(std::move(encoder_));
   }
+  encoder_.emplace(type_, compresses ? &link_.context.compressor : nullptr);
   stream.SendHead(kHttpOk, fields);
   auto sink = std::make_unique<Sink>(*this);
   sink_ = sink.get();

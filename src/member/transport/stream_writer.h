@@ -12,6 +12,7 @@
 #include <cstddef>
 #include <deque>
 #include <memory>
+#include <optional>
 
 #include "base/env/clock.h"
 #include "member/transport/link_part.h"
@@ -52,7 +53,7 @@ class StreamWriter {
   const StreamType type_;
   net::Stream* stream_ = nullptr;
   Sink* sink_ = nullptr;
-  std::unique_ptr<StreamEncoder> encoder_;
+  std::optional<StreamEncoder> encoder_;
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
   bool takes_envelopes_ = false;

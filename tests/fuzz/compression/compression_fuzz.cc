@@ -142,7 +142,7 @@ void FuzzPeerEntries(Input& in) {
   testing::FakeClock clock;
   transport::EntryCompressor compressor(clock);
   const auto type = in.Pick({transport::StreamType::kMessage, transport::StreamType::kMsgAppV2});
-  const auto encoder = compressor.Wrap(transport::NewStreamEncoder(type));
+  transport::StreamEncoder encoder(type, &compressor);
   std::vector<raft::Message> sent;
   BufferChain stream;
   Buffer data;
@@ -159,11 +159,11 @@ void FuzzPeerEntries(Input& in) {
       index = index.Next();
       message.entries.push_back({Term(1), index, raft::EntryType::kNormal, data});
     }
-    encoder->Encode(sent.emplace_back(message), &stream);
+    encoder.Encode(sent.emplace_back(message), &stream);
     clock.Advance(in.Byte() * std::chrono::milliseconds(20));
   }
   const auto decode = [&](const std::string& bytes, std::vector<raft::Message>* out) {
-    return compressor.Wrap(NewStreamDecoder(type, MemberId(1), MemberId(2)))->Feed(bytes, out);
+    return transport::StreamDecoder(type, MemberId(1), MemberId(2), &compressor).Feed(bytes, out);
   };
   std::vector<raft::Message> received;
   MS_CHECK(decode(stream.ToString(), &received).ok() && received == sent);

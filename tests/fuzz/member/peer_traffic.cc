@@ -268,16 +268,16 @@ StreamResponse PeerTraffic::Stream() {
   out.headers.Add("x-mainstay-history", Claim(out.from));
   out.headers.Add("x-mainstay-heartbeat-ms", std::to_string(Near(125)));
   transport::EntryCompressor compressor(rig_.clock);
-  std::unique_ptr<transport::StreamEncoder> encoder = transport::NewStreamEncoder(out.type);
-  if (in_.OneIn(2)) {
+  const bool compresses = in_.OneIn(2);
+  transport::StreamEncoder encoder(out.type, compresses ? &compressor : nullptr);
+  if (compresses) {
     out.headers.Add(transport::kCompressionHeader, transport::kZstd);
-    encoder = compressor.Wrap(std::move(encoder));
   }
   BufferChain frames;
-  encoder->EncodeHeartbeat(&frames);
+  encoder.EncodeHeartbeat(&frames);
   for (int count = in_.Pick({1, 1, 2}); count > 0; --count) {
     const bool appends_only = out.type == StreamType::kMsgAppV2;
-    encoder->Encode(
+    encoder.Encode(
         RaftMessage(out.from, appends_only ? raft::MessageType::kApp : RaftMessageType()), &frames);
   }
   out.body = in_.OneIn(2) ? in_.Edited(frames.ToString()) : frames.ToString();

@@ -17,10 +17,10 @@ namespace mainstay::transport {
 namespace {
 
 std::vector<raft::Message> Decode(StreamType type, std::string_view bytes, size_t cut, bool* good) {
-  const auto decoder = NewStreamDecoder(type, MemberId(1), MemberId(2));
+  StreamDecoder decoder(type, MemberId(1), MemberId(2));
   std::vector<raft::Message> out;
   *good =
-      decoder->Feed(bytes.substr(0, cut), &out).ok() && decoder->Feed(bytes.substr(cut), &out).ok();
+      decoder.Feed(bytes.substr(0, cut), &out).ok() && decoder.Feed(bytes.substr(cut), &out).ok();
   return out;
 }
 
@@ -34,7 +34,7 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
     return;
   }
   // The fields that a msgappv2 stream always carries must survive encoding and decoding.
-  const auto encoder = NewStreamEncoder(type);
+  StreamEncoder encoder(type);
   BufferChain again;
   std::vector<raft::Message> sent;
   for (const raft::Message& message : whole) {
@@ -45,7 +45,7 @@ void FuzzDecoder(StreamType type, std::string_view bytes, size_t cut) {
                     .log_term = message.log_term,
                     .index = message.index,
                     .commit = message.commit});
-    encoder->Encode(sent.back(), &again);
+    encoder.Encode(sent.back(), &again);
   }
   bool good = false;
   MS_CHECK(Decode(type, again.ToString(), 0, &good) == sent && good);
@@ -61,22 +61,21 @@ class StoppedClock : public Clock {
 void FuzzEntryCompression(std::string_view bytes) {
   StoppedClock clock;
   EntryCompressor compressor(clock);
-  const auto round_trip = [&](StreamEncoder& encoder, const raft::Message& message) {
+  const auto round_trip = [&](StreamEncoder encoder, const raft::Message& message) {
     BufferChain frame;
     encoder.Encode(message, &frame);
     std::vector<raft::Message> out;
-    const Status status =
-        compressor.Wrap(NewStreamDecoder(StreamType::kMessage, MemberId(1), MemberId(2)))
-            ->Feed(frame.ToString(), &out);
+    const Status status = StreamDecoder(StreamType::kMessage, MemberId(1), MemberId(2), &compressor)
+                              .Feed(frame.ToString(), &out);
     MS_CHECK(out.size() == (status.ok() ? 1 : 0));
     return out;
   };
   const raft::Message message{.type = raft::MessageType::kProp,
                               .entries = {{.data = Buffer::Copy(bytes)}}};
-  for (const raft::Message& got : round_trip(*NewStreamEncoder(StreamType::kMessage), message)) {
+  for (const raft::Message& got : round_trip(StreamEncoder(StreamType::kMessage), message)) {
     MS_CHECK(got.entries[0].data.size() <= kExpansionMax * bytes.size());
   }
-  MS_CHECK(round_trip(*compressor.Wrap(NewStreamEncoder(StreamType::kMessage)), message) ==
+  MS_CHECK(round_trip(StreamEncoder(StreamType::kMessage, &compressor), message) ==
            std::vector{message});
 }
 

@@ -41,15 +41,13 @@ raft::Message Carrying(const std::vector<Buffer>& data,
 
 class EntryCompressionTest : public ::testing::Test {
  protected:
-  static std::unique_ptr<StreamDecoder> PlainDecoder(StreamType type = StreamType::kMessage) {
-    return NewStreamDecoder(type, MemberId(1), MemberId(2));
-  }
   // Sends `message` on a new stream, checks that it arrives intact, and returns its encoded size.
   size_t Send(const raft::Message& message, StreamType type = StreamType::kMessage) {
     BufferChain wire;
-    sender_.Wrap(NewStreamEncoder(type))->Encode(message, &wire);
+    StreamEncoder(type, &sender_).Encode(message, &wire);
     std::vector<raft::Message> got;
-    EXPECT_TRUE(receiver_.Wrap(PlainDecoder(type))->Feed(wire.ToString(), &got).ok());
+    EXPECT_TRUE(
+        StreamDecoder(type, MemberId(1), MemberId(2), &receiver_).Feed(wire.ToString(), &got).ok());
     EXPECT_TRUE(got == std::vector{message});
     return wire.size();
   }
@@ -59,7 +57,8 @@ class EntryCompressionTest : public ::testing::Test {
     BufferChain wire;
     AppendFrame(message, &wire);
     std::vector<raft::Message> got;
-    const Status status = sender_.Wrap(PlainDecoder())->Feed(wire.ToString(), &got);
+    const Status status = StreamDecoder(StreamType::kMessage, MemberId(1), MemberId(2), &sender_)
+                              .Feed(wire.ToString(), &got);
     EXPECT_EQ(got.size(), status.ok() ? 1U : 0U);
     MS_RETURN_IF_ERROR(status);
     return got.at(0);
@@ -89,10 +88,10 @@ TEST_F(EntryCompressionTest, DataThatLooksLikeAPayloadArrivesUnchanged) {
 // If the second entry were smaller than the first, its size would reveal that both are equal.
 TEST_F(EntryCompressionTest, TheSizeOfAnEntryDoesNotDependOnOtherEntries) {
   const auto size_after = [&](const Buffer& secret) {
-    const auto encoder = sender_.Wrap(NewStreamEncoder(StreamType::kMessage));
+    StreamEncoder encoder(StreamType::kMessage, &sender_);
     BufferChain first, second;
-    encoder->Encode(Carrying({secret}), &first);
-    encoder->Encode(Carrying({Compressible(10'000, 1)}), &second);
+    encoder.Encode(Carrying({secret}), &first);
+    encoder.Encode(Carrying({Compressible(10'000, 1)}), &second);
     return second.size();
   };
   EXPECT_EQ(size_after(Compressible(10'000, 1)), size_after(Compressible(10'000, 2)));

@@ -38,9 +38,9 @@ std::string Encode(StreamEncoder& encoder, const Message& message) {
 }
 
 TEST(MsgAppV2Test, BytesMatchEtcd) {
-  const auto encoder = NewStreamEncoder(StreamType::kMsgAppV2);
+  StreamEncoder encoder(StreamType::kMsgAppV2);
   // The first message is sent in full: type 2, the length, and a raftpb.Message.
-  EXPECT_EQ(Hex(Encode(*encoder, App(5, 4, 7, {At(5, 8, "a")}))),
+  EXPECT_EQ(Hex(Encode(encoder, App(5, 4, 7, {At(5, 8, "a")}))),
             "02"
             "0000000000000017"
             "0803"
@@ -57,7 +57,7 @@ TEST(MsgAppV2Test, BytesMatchEtcd) {
   // If a message has the same term as the previous one and its entries directly follow, it is sent
   // in compact form: type 1, the entry count, the length and bytes of each entry, and the commit
   // index.
-  EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 8, {At(5, 9, "b"), At(5, 10, "")}))),
+  EXPECT_EQ(Hex(Encode(encoder, App(5, 5, 8, {At(5, 9, "b"), At(5, 10, "")}))),
             "01"
             "0000000000000002"
             "0000000000000007"
@@ -69,28 +69,28 @@ TEST(MsgAppV2Test, BytesMatchEtcd) {
             "180a"
             "0000000000000003");
   // An append without entries is encoded as type 1, an entry count of 0, and the commit index.
-  EXPECT_EQ(Hex(Encode(*encoder, App(5, 5, 10, {}))),
+  EXPECT_EQ(Hex(Encode(encoder, App(5, 5, 10, {}))),
             "01"
             "0000000000000000"
             "0000000000000003");
   // A message is sent in full again (type 2) if it has a new term, or if it does not directly
   // follow the previous message in the log.
-  EXPECT_EQ(Encode(*encoder, App(6, 5, 10, {}))[0], 2);
-  EXPECT_EQ(Encode(*encoder, App(6, 6, 9, {}))[0], 2);
+  EXPECT_EQ(Encode(encoder, App(6, 5, 10, {}))[0], 2);
+  EXPECT_EQ(Encode(encoder, App(6, 6, 9, {}))[0], 2);
   BufferChain beat;
-  encoder->EncodeHeartbeat(&beat);
+  encoder.EncodeHeartbeat(&beat);
   EXPECT_EQ(Hex(beat.ToString()), "00");
 }
 
 TEST(MessageStreamTest, BytesMatchEtcd) {
-  const auto encoder = NewStreamEncoder(StreamType::kMessage);
+  StreamEncoder encoder(StreamType::kMessage);
   const Message vote{.type = MessageType::kVote,
                      .to = kLocal,
                      .from = kRemote,
                      .term = Term(5),
                      .log_term = Term(4),
                      .index = Index(7)};
-  EXPECT_EQ(Hex(Encode(*encoder, vote)),
+  EXPECT_EQ(Hex(Encode(encoder, vote)),
             "000000000000000c"
             "0805"
             "1011"
@@ -99,7 +99,7 @@ TEST(MessageStreamTest, BytesMatchEtcd) {
             "2804"
             "3007");
   BufferChain beat;
-  encoder->EncodeHeartbeat(&beat);
+  encoder.EncodeHeartbeat(&beat);
   EXPECT_EQ(Hex(beat.ToString()),
             "0000000000000002"
             "0808");
@@ -112,19 +112,19 @@ TEST(StreamCodecTest, RoundTripsWithRandomChunkBoundaries) {
                             App(7, 5, 10, {At(7, 11, "c")}), App(7, 7, 11, {At(7, 12, "d")})};
   SeededRandom random(1);
   for (const StreamType type : {StreamType::kMessage, StreamType::kMsgAppV2}) {
-    const auto encoder = NewStreamEncoder(type);
+    StreamEncoder encoder(type);
     BufferChain bytes;
     for (const Message& message : sent) {
-      encoder->Encode(message, &bytes);
-      encoder->EncodeHeartbeat(&bytes);
+      encoder.Encode(message, &bytes);
+      encoder.EncodeHeartbeat(&bytes);
     }
     const std::string all = bytes.ToString();
     for (int round = 0; round < 300; ++round) {
-      const auto decoder = NewStreamDecoder(type, kLocal, kRemote);
+      StreamDecoder decoder(type, kLocal, kRemote);
       std::vector<Message> got;
       for (size_t at = 0; at < all.size();) {
         const size_t n = 1 + random.Below(round % 3 == 0 ? 3 : all.size());
-        ASSERT_TRUE(decoder->Feed(std::string_view(all).substr(at, n), &got).ok());
+        ASSERT_TRUE(decoder.Feed(std::string_view(all).substr(at, n), &got).ok());
         at += n;
       }
       ASSERT_EQ(got, sent) << "round " << round;
@@ -135,7 +135,7 @@ TEST(StreamCodecTest, RoundTripsWithRandomChunkBoundaries) {
 TEST(StreamCodecTest, BadStreamsAreErrorsAndCostNoMemory) {
   std::vector<Message> got;
   const auto take = [&](StreamType type, std::string_view hex) {
-    return NewStreamDecoder(type, kLocal, kRemote)->Feed(*Unhex(hex), &got).ok();
+    return StreamDecoder(type, kLocal, kRemote).Feed(*Unhex(hex), &got).ok();
   };
   EXPECT_FALSE(take(StreamType::kMsgAppV2, "03"));
   EXPECT_FALSE(take(StreamType::kMsgAppV2,
