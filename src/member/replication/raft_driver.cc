@@ -127,7 +127,7 @@ bool RaftDriver::RunOnce() {
   c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
   PollLostLog();
   const MonoTime now = c_.clock.Now();
-  read_pacer_.BeginRound(now);
+  read_pacer_.BeginRound(now, controller_.sampler().latest().congested());
   const bool ticked = Tick(now);
   bool any = ticked;
   any |= PollPersisted();

@@ -1,6 +1,6 @@
 // ReadPacer decides when a ReadIndex round may overlap the rounds in progress. It allows that once
 // the newest round has taken a fiftieth of the heartbeat interval. On a fast network, rounds end
-// sooner, so they run one at a time and serve large batches.
+// sooner, so they run one at a time and serve large batches. They also run one at a time during congestion, where more rounds would only take bandwidth from the entries.
 //
 // Threads     The class is not thread-safe. It runs on the raft thread.
 // Sources     Decision D154.
@@ -21,8 +21,9 @@ class ReadPacer {
       : core_(core), spacing_(heartbeat / 50) {}
 
   // The driver calls these before it passes input to the core, and after it has taken the output.
-  void BeginRound(MonoTime now) {
-    overdue_ = now >= overlap_at_;
+  void BeginRound(MonoTime now, bool congested) {
+    slow_ = slow_ && !congested;
+    overdue_ = !congested && now >= overlap_at_;
     if (overdue_ && !core_.reads().rounds().empty()) {
       core_.AllowReadOverlap();
       slow_ = true;

@@ -39,6 +39,7 @@ class Sampler {
   const Readings& Sample(ReplicationProgress& progress, MonoTime now);
   // Returns the last readings, with the current state of the peers.
   const Readings& Refresh();
+  const Readings& latest() const { return r_; }
 
   // Reports that the leader has queued WAL write number `seq`, whose last entry is `last`.
   void OnWrite(uint64_t seq, Index last);

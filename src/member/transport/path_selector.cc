@@ -105,8 +105,9 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
-  return path.broken || (Since(path.data_at) + ahead > PatienceFor(path.resting) &&
-                         newest_tick_ - path.peer_tick >= kLagPingsMin);
+  const int64_t patience = queue_suspected_ ? steady_ : PatienceFor(path.resting);
+  return path.broken ||
+         (Since(path.data_at) + ahead > patience && newest_tick_ - path.peer_tick >= kLagPingsMin);
 }
 
 // Counts a delay when a stream falls behind, and again for each election timeout that this lasts.
@@ -224,6 +225,11 @@ void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
     echo_ = ping.echo;
     echoed_at_ = *tick_;
     round_trips_.push_back(std::max(now - ping.echo, ping.held) - ping.held);
+    const bool on_stream = std::ranges::any_of(kStreamChannels, [&](Channel channel) {
+      return incoming_.at(Path::Direct(channel)).peer_tick == ping.tick;
+    });
+    queue_suspected_ = (on_stream || queue_suspected_) &&
+                       round_trips_.back() - usual_round_trip_ >= kQueueDelayMin;
     if (round_trips_.size() > kRoundTripSamples) {
       round_trips_.pop_front();
     }

@@ -108,9 +108,9 @@ TEST_F(SamplerTest, ALeaderTimesItsFollowersAndItsWrites) {
 TEST_F(SamplerTest, ReadRoundsOverlapAndNeedATimerOnlyWhileTheyAreSlow) {
   Lead();
   ReadPacer pacer(c_.core, options_.heartbeat);
-  const auto read_after = [&](int ms) {
+  const auto read_after = [&](int ms, bool congested = false) {
     clock_.Advance(ms * 1ms);
-    pacer.BeginRound(clock_.Now());
+    pacer.BeginRound(clock_.Now(), congested);
     c_.core.ReadIndex(1);
     Settle();
     pacer.EndRound(clock_.Now());
@@ -123,6 +123,8 @@ TEST_F(SamplerTest, ReadRoundsOverlapAndNeedATimerOnlyWhileTheyAreSlow) {
   EXPECT_EQ(read_after(1), 2u);
   EXPECT_EQ(read_after(1), 2u);
   EXPECT_EQ(pacer.NextWake(), clock_.Now() + 1ms);
+  EXPECT_EQ(read_after(5, /*congested=*/true), 2u);
+  EXPECT_EQ(pacer.NextWake(), kNever);
   responds_ = true;
   EXPECT_EQ(read_after(1), 0u);
   responds_ = false;

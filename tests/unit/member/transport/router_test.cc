@@ -278,6 +278,17 @@ TEST_F(RouterTest, LongerRoundTripsDelayADetourAndThinOutThePings) {
   EXPECT_EQ(SentByAIn(4 * kElection), usual) << "the longer round trip has become the usual one";
 }
 
+TEST_F(RouterTest, TheFirstSlowRoundTripsHoldBackADetourUntilAQuickOne) {
+  Pass(2 * kElection);
+  delay_ = std::chrono::milliseconds(40);
+  drops_ = AppendsToB;
+  Pass(kSwitch);
+  EXPECT_FALSE(Reaches(kA, kB, MessageType::kApp));
+  delay_ = {};
+  Pass(kSwitch);
+  EXPECT_TRUE(Reaches(kA, kB, MessageType::kApp));
+}
+
 TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
   for (const bool resting : {false, true}) {
     for (int tick = 0; tick < kElection; ++tick) {
