@@ -21,6 +21,8 @@ constexpr size_t kFullTickBytes = 8 << 10;
 constexpr int kBehindTicksMin = 5;
 // A round trip that exceeds the usual one by this much may come from a full queue in the network.
 constexpr std::chrono::milliseconds kQueueDelayMin{25};
+// A queue drops packets before all samples are slow. This many hold back the verdict, but not the search.
+constexpr int64_t kSlowTripsMin = 3;
 // The usual round trip follows a longer one within about this many election timeouts.
 constexpr int64_t kUsualRoundTripMemory = 60;
 
@@ -65,9 +67,10 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 
 bool PathSelector::SeesQueue() const {
   const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
-  // A stream also falls behind after heavy loss. Some pings are still quick then, which a queue rules out.
-  const bool quick = !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin;
-  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin && !quick) ||
+  // A stream also falls behind after heavy loss. It has then been silent, while some pings are still quick.
+  const bool lost =
+      Troubled() && !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin;
+  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin && !lost) ||
          std::ranges::any_of(incoming_, [this](const auto& path) {
            return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
                   Since(path.second.full_at) <= 1;
@@ -105,7 +108,7 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
-  const int64_t patience = queue_suspected_ ? steady_ : PatienceFor(path.resting);
+  const int64_t patience = slow_trips_ >= kSlowTripsMin ? steady_ : PatienceFor(path.resting);
   return path.broken ||
          (Since(path.data_at) + ahead > patience && newest_tick_ - path.peer_tick >= kLagPingsMin);
 }
@@ -228,8 +231,8 @@ void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
     const bool on_stream = std::ranges::any_of(kStreamChannels, [&](Channel channel) {
       return incoming_.at(Path::Direct(channel)).peer_tick == ping.tick;
     });
-    queue_suspected_ = (on_stream || queue_suspected_) &&
-                       round_trips_.back() - usual_round_trip_ >= kQueueDelayMin;
+    const bool slow = round_trips_.back() - usual_round_trip_ >= kQueueDelayMin;
+    slow_trips_ = slow ? slow_trips_ + (on_stream ? 1 : 0) : 0;
     if (round_trips_.size() > kRoundTripSamples) {
       round_trips_.pop_front();
     }

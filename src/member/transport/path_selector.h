@@ -181,10 +181,8 @@ class PathSelector {
   std::chrono::nanoseconds usual_round_trip_ = std::chrono::nanoseconds::max();
   // The last tick at which the round trip was clearly longer than usual.
   int64_t slowed_at_ = kLongAgo;
-  // True from a slow round trip on a stream until a quick one on any path. A queue drops packets before
-  // there are enough samples for Slowed(), so this holds back the verdict, but not the search.
-  bool queue_suspected_ = false;
-  int64_t direct_at_;  // The last tick without a detour.
+  int64_t slow_trips_ = 0;  // The slow round trips on the streams since a quick one on any path.
+  int64_t direct_at_;       // The last tick without a detour.
   int64_t doubted_at_ = kLongAgo;
   int64_t troubled_at_ = kLongAgo;
   int64_t interrupted_at_ = kLongAgo;
