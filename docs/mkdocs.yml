@@ -147,6 +147,7 @@ nav:
       - internals/leader-placement.md
       - internals/storage-engine.md
       - internals/watch.md
+      - internals/leases.md
       - internals/bounded-work.md
       - internals/on-disk-format.md
       - internals/backup-format.md
@@ -155,6 +156,7 @@ nav:
       - internals/testing.md
       - internals/release.md
       - internals/simulator.md
+      - internals/scale-run.md
       - internals/helm-chart.md
       - internals/repeated-proposals.md
       - internals/dependencies.md

@@ -18,6 +18,7 @@ COMMANDS = {
     'kubeadm': 'tools/dev kubeadm --package build/package quorum-loss',
     'chart': 'tools/dev chart_tests --quick',
     'upgrade': 'tools/dev upgrade_tests',
+    'scale': 'tools/dev scale --quick',
     'tsan': 'tools/dev sanitize thread --quick',
     'fuzz': 'tools/dev fuzz --seconds 10',
 }

@@ -13,7 +13,7 @@ def _restart(server, random, take_down):
     return member
 
 
-def _make_leader(server, successor):
+def make_leader(server, successor):
     request = {'targetID': successor.call('maintenance/status', {})['header']['member_id']}
     # Only the leader accepts the request.
     server.wait_until(lambda: any(m.post('maintenance/transfer-leadership', request)[0] == 200 for m in server.members), interval=0.5)
@@ -31,7 +31,7 @@ def lose_data(server, random):
     def wipe(member):
         member.kill()
         shutil.rmtree(member.dir)
-    _make_leader(server, server.members[0])  # The member that is judged should send the snapshot.
+    make_leader(server, server.members[0])  # The member that is judged should send the snapshot.
     return _restart(server, random, wipe)
 
 
@@ -45,7 +45,7 @@ def freeze(server, random):
 
 def move_leader(server, random):
     successor = next(member for member in random.sample(server.members, len(server.members)) if not member.is_leader())
-    _make_leader(server, successor)
+    make_leader(server, successor)
     return successor
 
 

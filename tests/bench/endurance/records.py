@@ -17,7 +17,7 @@ class Records:
             file.write(json.dumps({'kind': kind, 'minute': (time.monotonic() - self._began) / 60, **fields}).encode() + b'\n')
 
     def read(self):
-        """Returns a list of records for each kind: start, sample, fault and end. Ignores a partly written last line."""
+        """Returns a list of records for each kind. Ignores a partly written last line."""
         run = collections.defaultdict(list)
         for record in map(json.loads, self.path.read_text().split('\n')[:-1]):
             run[record['kind']].append(record)

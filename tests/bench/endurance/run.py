@@ -45,15 +45,15 @@ class Control:
         return {'p50_us': statistics.median(delays), 'max_us': max(delays)} if delays else None
 
 
-def sample_member(member):
-    """Returns what the member uses, or None if it is down."""
+def sample_member(member, names=METRICS):
+    """Returns what the member uses, and the metrics in `names`. Returns None if it is down."""
     metrics = dict(line.rsplit(' ', 1) for line in Server.get(member, '/metrics').splitlines())
     pid = member.process.pid
     try:
         return {'pid': pid, 'cpu_seconds': cpu_seconds_of(pid), 'descriptors': len(os.listdir(f'/proc/{pid}/fd')),
                 'memory': 1024 * (proc_number(pid, 'status', 'RssAnon:') + proc_number(pid, 'status', 'VmSwap:')),
                 'threads': proc_number(pid, 'status', 'Threads:'), 'disk': space_bytes_of(member.dir), 'wal': space_bytes_of(member.wal),
-                **{name: float(metrics[metric]) for name, metric in METRICS.items() if metric in metrics}}
+                **{name: float(metrics[metric]) for name, metric in names.items() if metric in metrics}}
     except OSError:
         return None
 
@@ -69,7 +69,7 @@ def final_states(server):
 def _drive(server, target, options, records):
     nodes, seconds = round(options.rate / WRITES_PER_NODE_SECOND), 60 * options.minutes
     load = server.start_kubeload(ports=server.members[0].port, nodes=nodes, pods=nodes // 2, seed=options.seed, seconds=seconds,
-                                 endure=SAMPLE_S)
+                                 endure=SAMPLE_S, event_ttl=15)
     load.stdin.close()
     assert load.stdout.readline() == 'ready\n', 'kubeload could not write the initial objects'
     records.add('start', minutes=options.minutes, rate=options.rate, seed=options.seed, nodes=nodes,

@@ -19,6 +19,14 @@ using namespace std::chrono_literals;
 
 constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --nodes=500 --pods=1000  the size of the cluster
+  --api-servers=2          the number of API servers
+  --churn=0                the pods that are replaced each second; 0 selects one for 500 nodes
+  --events=0               the Events that exist at the start
+  --event-ttl=3660         the seconds after which an Event expires
+  --events-per-write=1     the Events that one transaction creates
+  --rate-scale=1           multiplies the rate of the writes for nodes and pods
+  --value-scale=1          cuts values off after this share of their bytes, but keeps 150 bytes
+  --list-period=0          if not 0, each API server lists each watched resource at this interval
   --pod-bytes=0            the size of every pod; 0 selects sizes from 4 to 30 KB
   --encrypted=0            1 makes the values incompressible
   --compressed=0           1 makes the values resemble the base64 of compressed data
@@ -31,9 +39,9 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --seconds=10             then measures the load at its real rate for this long, and compacts
                            the history after a third of that time
   --updaters=0             if not 0, measures this many clients that update pods back to back
-  --endure=0               if not 0, prints a JSON object at this interval in seconds, compacts at
-                           every sixth one, repeats requests that fail because of a fault, lets
-                           Events expire after 15 seconds, and verifies all objects at the end
+  --endure=0               if not 0, prints a JSON object at this interval in seconds, repeats requests
+                           that fail because of a fault, and verifies all objects at the end
+  --compact-every=6        with --endure, compacts after this many intervals
   --dump=                  sends nothing, and writes the preload and the history to this file, as
                            records of key size and value size (32 bits, little-endian), key, value
 The command prints "ready" before the measurement and a JSON object after it. Each time, it then
@@ -43,7 +51,7 @@ waits for a line or the end of its standard input. It exits with status 3 if any
 constexpr int kPreloadInFlight = 128;
 // The longest wait for a response or an event after the last request has been sent.
 constexpr auto kPatience = 30s;
-constexpr int kReportsPerCompaction = 6;
+constexpr auto kPatiencePerPod = 200us;  // A list of all pods may be running.
 
 struct Options {
   MixOptions mix;
@@ -55,6 +63,8 @@ struct Options {
   double seconds = 10;
   int64_t updaters = 0;
   double endure = 0;
+  int compact_every = 6;
+  double list_period = 0;
   std::string dump;
 };
 
@@ -62,6 +72,15 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
   Options o;
   const FlagTable flags = {{"nodes", &o.mix.nodes},
                            {"pods", &o.mix.pods},
+                           {"api-servers", &o.mix.api_servers},
+                           {"churn", &o.mix.churn},
+                           {"events", &o.mix.events},
+                           {"event-ttl", &o.mix.event_ttl},
+                           {"events-per-write", &o.mix.events_per_write},
+                           {"rate-scale", &o.mix.rate_scale},
+                           {"value-scale", &o.mix.value_scale},
+                           {"list-period", &o.list_period},
+                           {"compact-every", &o.compact_every},
                            {"pod-bytes", &o.mix.pod_bytes},
                            {"encrypted", &o.mix.encrypted},
                            {"compressed", &o.mix.compressed},
@@ -78,6 +97,7 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
                            {"endure", &o.endure},
                            {"dump", &o.dump}};
   const bool valid = ParseFlags(argc, argv, flags) && o.mix.nodes > 0 && o.mix.pods > 0 &&
+                     o.mix.api_servers > 0 && o.mix.rate_scale > 0 && o.compact_every > 0 &&
                      !o.ports.empty() && o.updaters <= o.mix.pods &&
                      (o.updates == 0 || o.history + o.seconds == 0);
   return valid ? std::optional(o) : std::nullopt;
@@ -136,7 +156,7 @@ std::string LatencyFields(std::string_view name, const LatencyHistogram& latenci
 class Run {
  public:
   explicit Run(const Options& options)
-      : o_(options), mix_(o_.mix), store_(o_.ports, o_.tls, o_.endure > 0) {}
+      : o_(options), mix_(o_.mix), store_(o_.ports, o_.tls, o_.mix, o_.endure > 0) {}
 
   // Returns the exit status.
   int Execute() {
@@ -161,18 +181,18 @@ class Run {
  private:
   std::string Report(const Results& results, uint64_t lost) const {
     return fmt::format(R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, )"
-                       R"("retries": {}, "compactions": {}}})",
+                       R"("retries": {}, "compactions": {}, "listed": {}}})",
                        std::chrono::duration<double>(Clock::now() - begin_).count(), lost,
                        results.failed, results.wrong, LatencyFields("write", results.writes),
                        LatencyFields("read", results.reads), LatencyFields("event", results.events),
-                       results.retries, results.compactions);
+                       results.retries, results.compactions, results.listed);
   }
 
   // Prints the results since the previous report. Sometimes also compacts to the revision that the
   // store had at the previous compaction.
   void ReportInterval() {
     std::cout << Report(store_.TakeResults(), 0) << '\n' << std::flush;
-    if (++reports_ % kReportsPerCompaction == 0 && store_.revision() > next_compaction_) {
+    if (++reports_ % o_.compact_every == 0 && store_.revision() > next_compaction_) {
       store_.Compact(std::exchange(next_compaction_, store_.revision()));
     }
   }
@@ -180,7 +200,7 @@ class Run {
   // Polls until at most `in_flight` requests are unfinished. If that is 0, also waits for all
   // events. Returns false if it takes too long or if anything has failed.
   bool Await(int64_t in_flight) {
-    const Clock::time_point deadline = Clock::now() + kPatience;
+    const Clock::time_point deadline = Clock::now() + kPatience + kPatiencePerPod * o_.mix.pods;
     while (store_.in_flight() > in_flight || (in_flight == 0 && store_.undelivered() > 0)) {
       if (Clock::now() > deadline || store_.has_failed()) {
         return false;
@@ -197,8 +217,10 @@ class Run {
       }
     };
     const auto write = [&](Request request) {
+      // Events that overtake the grant of their lease are attached to the previous lease.
+      const int in_flight = request.companions.empty() ? kPreloadInFlight : o_.mix.api_servers;
       store_.Send(std::move(request), Clock::now());
-      await(kPreloadInFlight);
+      await(in_flight);
     };
     // Connections overtake each other, but the updates must have the last revisions.
     ForEachEarlierWrite(o_, mix_, write, [&] { await(0); });
@@ -220,6 +242,7 @@ class Run {
         store_.Poll(due - now);
       }
       store_.Send(mix_.Next(), due);
+      ListIfDue(at);
       if (compacts && at >= o_.seconds / 3) {
         store_.Compact(first_revision);
         compacts = false;
@@ -244,6 +267,15 @@ class Run {
     }
   }
 
+  // Spreads the lists of all API servers and resources evenly over the period.
+  void ListIfDue(double at) {
+    constexpr int kWatched = kEvents;
+    if (o_.list_period > 0 && at >= o_.list_period * lists_ / (kWatched * o_.mix.api_servers)) {
+      store_.List(lists_ / kWatched % o_.mix.api_servers, static_cast<Resource>(lists_ % kWatched));
+      ++lists_;
+    }
+  }
+
   void ClosedLoop() {
     const Clock::time_point end = begin_ + Seconds(o_.seconds);
     for (int64_t sent = 0; Clock::now() < end && Await(o_.updaters - 1); ++sent) {
@@ -257,6 +289,7 @@ class Run {
   StoreClient store_;
   Clock::time_point begin_;
   int reports_ = 0;
+  int lists_ = 0;
   int64_t next_compaction_ = 1;
 };
 

@@ -12,6 +12,10 @@ constexpr int64_t kMaxAge = 30 * 86400;
 // second at 5,000 nodes, which is 10 replacements.
 constexpr double kReplacementsPerNodeSecond = 10.0 / 5000;
 constexpr double kStaleShare = 0.01;
+constexpr int64_t kMasterLeaseTtl = 15;
+constexpr int64_t kInitialEventsPerWrite = 100;
+// A shortened value keeps this many bytes, which hold its name and its random UID.
+constexpr double kShortValueBytesMin = 150;
 
 }  // namespace
 
@@ -47,6 +51,14 @@ std::optional<Request> Mix::NextInitial() {
   while (ready_.empty() && !initial_.empty()) {
     initial_.front()();
     initial_.pop_front();
+  }
+  if (ready_.empty() && initial_events_left_ > 0) {
+    // The longest TTLs come first, so that no Event expires during the preload.
+    EmitAnyEvent();
+    FillEventWrite(std::min(kInitialEventsPerWrite, initial_events_left_));
+    ready_.back().ttl =
+        kMasterLeaseTtl + options_.event_ttl * initial_events_left_ / options_.events;
+    initial_events_left_ -= kInitialEventsPerWrite;
   }
   return ready_.empty() ? std::nullopt : std::optional(TakeReady());
 }
@@ -95,8 +107,8 @@ void Mix::AddNode() {
     WriteNode(node);
     WriteNodeLease(node);
   });
-  Every(10, [this, &node] { WriteNodeLease(node); });
-  Every(300, [this, &node] { WriteNode(node); });
+  Every(10 / options_.rate_scale, [this, &node] { WriteNodeLease(node); });
+  Every(300 / options_.rate_scale, [this, &node] { WriteNode(node); });
 }
 
 void Mix::AddWorkload(int64_t replicas) {
@@ -134,7 +146,7 @@ void Mix::AddControlPlane() {
   };
   renew("kube-controller-manager", 2);
   renew("kube-scheduler", 2);
-  for (int i = 0; i < kApiServers; ++i) {
+  for (int i = 0; i < options_.api_servers; ++i) {
     renew("apiserver-" + random_.Suffix(26), 10);
     const Identity address = MakeIdentity(random_.Address(), "");
     Every(10, [this, address] {
@@ -177,7 +189,8 @@ void Mix::Repeat(double delay, double period, const Job& job) {
 // Replaces a random ready pod, and schedules the next replacement. The intervals vary by half of
 // their mean, so that even a short run sees nearly the nominal number of replacements.
 void Mix::ReplacePods() {
-  const double rate = kReplacementsPerNodeSecond * static_cast<double>(options_.nodes);
+  const double usual = kReplacementsPerNodeSecond * static_cast<double>(options_.nodes);
+  const double rate = options_.rate_scale * (options_.churn > 0 ? options_.churn : usual);
   After((0.5 + random_.Fraction()) / rate, [this] { ReplacePods(); });
   const size_t first = random_.Index(pod_slots_.size());
   for (size_t i = 0; i < pod_slots_.size(); ++i) {
@@ -238,6 +251,25 @@ void Mix::Advance(Pod& pod, PodStage stage) {
 }
 
 void Mix::Report(const Pod& pod, std::string_view reason, const std::string& message) {
+  EmitEvent(pod, reason, message);
+  FillEventWrite(options_.events_per_write);
+}
+
+void Mix::EmitAnyEvent() {
+  const Pod& pod = **pod_slots_[random_.Index(pod_slots_.size())];
+  EmitEvent(pod, "Started", "Started container " + pod.workload->pod.containers[0].name);
+}
+
+void Mix::FillEventWrite(int64_t count) {
+  Request& write = ready_.back();
+  while (std::ssize(write.companions) + 1 < count) {
+    EmitAnyEvent();
+    write.companions.push_back(std::move(ready_.back()));
+    ready_.pop_back();
+  }
+}
+
+void Mix::EmitEvent(const Pod& pod, std::string_view reason, const std::string& message) {
   const Identity id{pod.id.name + ".18d" + random_.Hex(13), pod.id.space, random_.Uid(), seconds()};
   Emit(Request::kWrite, kEvents, id, EncodeEvent(id, pod, reason, message));
 }
@@ -271,6 +303,9 @@ void Mix::WritePod(const Pod& pod) {
 }
 
 void Mix::Emit(Request::Type type, Resource resource, const Identity& id, std::string value) {
+  const double kept =
+      std::max(kShortValueBytesMin, options_.value_scale * static_cast<double>(value.size()));
+  value.resize(std::min(value.size(), static_cast<size_t>(kept)));
   if (options_.encrypted && type == Request::kWrite) {
     constexpr size_t kNonceAndTag = 28;
     value = "k8s:enc:aesgcm:v1:key1:" + noise_.Bytes(value.size() + kNonceAndTag);
@@ -279,13 +314,17 @@ void Mix::Emit(Request::Type type, Resource resource, const Identity& id, std::s
     const StringMap data = {{"release", noise_.Base64(value.size())}};
     value = Stored("v1", "Secret", Proto().Message(1, Meta(id)).Map(2, data));
   }
-  ready_.push_back({.type = type,
-                    .resource = resource,
-                    .key = Prefix(resource) + id.space + (id.space.empty() ? "" : "/") + id.name,
-                    .value = std::move(value),
-                    .at = now_,
-                    .api_server = static_cast<int>(random_.Index(kApiServers)),
-                    .stale = random_.Chance(kStaleShare)});
+  ready_.push_back(
+      {.type = type,
+       .resource = resource,
+       .key = Prefix(resource) + id.space + (id.space.empty() ? "" : "/") + id.name,
+       .value = std::move(value),
+       .at = now_,
+       .api_server = static_cast<int>(random_.Index(static_cast<size_t>(options_.api_servers))),
+       .stale = random_.Chance(kStaleShare),
+       .ttl = resource == kEvents         ? options_.event_ttl
+              : resource == kMasterLeases ? kMasterLeaseTtl
+                                          : 0});
 }
 
 }  // namespace mainstay::bench

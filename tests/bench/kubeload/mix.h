@@ -14,8 +14,6 @@
 
 namespace mainstay::bench {
 
-constexpr int kApiServers = 2;
-
 // The kinds of keys that the mix writes. API servers watch all of them except the last two.
 enum Resource {
   kLeases,
@@ -43,7 +41,9 @@ struct Request {
   std::string value{};
   double at = 0;  // When the request is due, in seconds since the start.
   int api_server = 0;
-  bool stale = false;  // If true, the first attempt compares an outdated revision.
+  bool stale = false;                 // If true, the first attempt compares an outdated revision.
+  int64_t ttl = 0;                    // The TTL in seconds of the key's lease, or 0 if it has none.
+  std::vector<Request> companions{};  // Further Events that the same transaction creates.
 };
 
 struct MixOptions {
@@ -53,6 +53,13 @@ struct MixOptions {
   bool encrypted = false;   // Makes values incompressible, as encryption at rest does.
   bool compressed = false;  // Makes values resemble the base64 of compressed data.
   uint64_t seed = 1;
+  int api_servers = 2;
+  double churn = 0;  // The pods that are replaced each second. 0 selects Kubernetes' own objective.
+  int64_t events = 0;  // The Events that exist at the start. They expire evenly within `event_ttl`.
+  int64_t event_ttl = 3660;
+  int64_t events_per_write = 1;
+  double rate_scale = 1;   // Multiplies the rate of the writes for nodes and pods.
+  double value_scale = 1;  // Values are cut off after this share of their bytes.
 };
 
 class Mix {
@@ -91,6 +98,11 @@ class Mix {
   void StopPod(const std::shared_ptr<Pod>& pod);
   void Advance(Pod& pod, PodStage stage);
   void Report(const Pod& pod, std::string_view reason, const std::string& message);
+  void EmitEvent(const Pod& pod, std::string_view reason, const std::string& message);
+  // Emits an Event of a random pod.
+  void EmitAnyEvent();
+  // Adds companions to the Event that was emitted last, until it stands for `count` Events.
+  void FillEventWrite(int64_t count);
   void UpdateOwners(const Workload& workload, double endpoints_chance, double controllers_chance);
   void WriteNode(const Node& node);
   void WriteNodeLease(const Node& node);
@@ -102,6 +114,7 @@ class Mix {
   Random random_;
   Random noise_;  // Separate from random_, so that encryption does not change the requests.
   double now_ = 0;
+  int64_t initial_events_left_ = options_.events;
   std::vector<Proto> images_;
   std::deque<Node> nodes_;
   std::deque<Workload> workloads_;

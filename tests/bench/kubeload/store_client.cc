@@ -13,7 +13,7 @@ constexpr int kWatchesPerApiServer = 56;
 // An API server attaches up to 1,000 Events to one lease, for up to a minute.
 constexpr int kEventsPerLease = 1000;
 constexpr double kLeaseReuseSeconds = 60;
-constexpr double kShortLeaseReuseSeconds = 5;
+constexpr int64_t kListPageKeys = 10'000;
 constexpr auto kRetryPause = std::chrono::milliseconds(100);
 
 constexpr std::string_view kCompact = "/etcdserverpb.KV/Compact";
@@ -25,11 +25,7 @@ bool IsTransient(int status) {
          status == kUnavailable;
 }
 
-// Returns the transaction by which an API server creates, updates or deletes an object.
-Proto GuardedWrite(const Request& request,
-                   int64_t expected_revision,
-                   int64_t lease,
-                   bool repeated) {
+Proto ChangeOperation(const Request& request, int64_t lease) {
   Proto change;
   change.Text(field::put::kKey, request.key);
   if (request.type == Request::kWrite) {
@@ -39,7 +35,18 @@ Proto GuardedWrite(const Request& request,
     change.Int(field::put::kLease, lease);
   }
   const uint32_t kind = request.type == Request::kWrite ? field::op::kPut : field::op::kDeleteRange;
-  Proto txn = GuardedTxn(request.key, expected_revision, Proto().Message(kind, change));
+  return Proto().Message(kind, change);
+}
+
+// Returns the transaction by which an API server creates, updates or deletes an object.
+Proto GuardedWrite(const Request& request,
+                   int64_t expected_revision,
+                   int64_t lease,
+                   bool repeated) {
+  Proto txn = GuardedTxn(request.key, expected_revision, ChangeOperation(request, lease));
+  for (const Request& companion : request.companions) {
+    txn.Message(field::txn::kSuccess, ChangeOperation(companion, lease));
+  }
   if (expected_revision != 0 || repeated) {
     txn.Message(field::txn::kFailure, GetOperation(request.key));
   }
@@ -48,19 +55,24 @@ Proto GuardedWrite(const Request& request,
 
 }  // namespace
 
-StoreClient::StoreClient(const std::vector<int>& ports, const TlsFiles& tls, bool endures)
+StoreClient::StoreClient(const std::vector<int>& ports,
+                         const TlsFiles& tls,
+                         const MixOptions& mix,
+                         bool endures)
     : members_(static_cast<int>(ports.size())),
+      api_servers_(mix.api_servers),
       endures_(endures),
       client_(ports[0], tls, 0),
-      turns_(size_t{kApiServers} * kClientsPerApiServer) {
+      turns_(static_cast<size_t>(api_servers_) * kClientsPerApiServer) {
   for (size_t i = 0; i < turns_.size(); ++i) {
     for (const int port : ports) {
       client_.Connect(port);
     }
     Poll({});
   }
-  for (int server = 0; server < kApiServers; ++server) {
-    Grant(server, kEvents, [this, server](int64_t id) { event_leases_[server].id = id; });
+  for (int server = 0; server < api_servers_; ++server) {
+    Grant(server, kEvents, mix.event_ttl,
+          [this, server](int64_t id) { event_leases_[server].id = id; });
   }
   while (in_flight() > 0) {
     Poll(std::chrono::seconds(1));
@@ -109,10 +121,12 @@ void StoreClient::Invoke(int api_server,
   };
 }
 
-void StoreClient::Grant(int api_server, Resource resource, std::function<void(int64_t)> then) {
-  const int64_t seconds_to_live = resource == kEvents && !endures_ ? 3660 : 15;
+void StoreClient::Grant(int api_server,
+                        Resource resource,
+                        int64_t ttl,
+                        std::function<void(int64_t)> then) {
   Invoke(
-      api_server, resource, kLeaseGrant, Proto().Int(1, seconds_to_live),
+      api_server, resource, kLeaseGrant, Proto().Int(1, ttl),
       [then](std::string_view response) { then(Find(response, field::lease_response::kId).i64()); },
       [then] { then(0); });
 }
@@ -140,10 +154,11 @@ void StoreClient::Begin(Key& key) {
   bool needs_grant = request.resource == kMasterLeases;
   if (request.resource == kEvents) {
     write.lease = shared.id;
-    const double reuse = endures_ ? kShortLeaseReuseSeconds : kLeaseReuseSeconds;
-    if (++shared.uses > kEventsPerLease || request.at - shared.granted_at > reuse ||
-        write.repeated) {
-      shared = {.id = shared.id, .uses = 1, .granted_at = request.at};
+    const double reuse = std::min(kLeaseReuseSeconds, static_cast<double>(request.ttl) / 3);
+    const int64_t events = 1 + std::ssize(request.companions);
+    shared.uses += events;
+    if (shared.uses > kEventsPerLease || request.at - shared.granted_at > reuse || write.repeated) {
+      shared = {.id = shared.id, .uses = events, .granted_at = request.at};
       needs_grant = true;
     }
   }
@@ -151,13 +166,14 @@ void StoreClient::Begin(Key& key) {
     Commit(key);
     return;
   }
-  Grant(request.api_server, request.resource, [this, &key, &write, &shared](int64_t id) {
-    write.lease = id;
-    if (write.request.resource == kEvents) {
-      shared.id = id;
-    }
-    Commit(key);
-  });
+  Grant(request.api_server, request.resource, request.ttl,
+        [this, &key, &write, &shared](int64_t id) {
+          write.lease = id;
+          if (write.request.resource == kEvents) {
+            shared.id = id;
+          }
+          Commit(key);
+        });
 }
 
 void StoreClient::Commit(Key& key) {
@@ -211,9 +227,12 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
 }
 
 void StoreClient::Finish(Key& key) {
+  const Request request = std::move(key.writes.front().request);
   key.writes.pop_front();
   if (!key.writes.empty()) {
     Begin(key);
+  } else if (request.resource == kEvents || key.revision == 0) {
+    keys_.erase(request.key);
   }
 }
 
@@ -234,23 +253,50 @@ void StoreClient::Compact(int64_t revision) {
   });
 }
 
-void StoreClient::Verify() {
-  for (int resource = 0; IsWatched(static_cast<Resource>(resource)); ++resource) {
-    const std::string prefix = Prefix(static_cast<Resource>(resource));
-    Invoke(0, resource, kRange, PrefixRange(prefix), [this, prefix](std::string_view response) {
-      std::map<std::string_view, int64_t> stored, acknowledged;
-      for (WireReader reader(response); reader.Next();) {
-        if (reader.field() == field::range_response::kKvs) {
-          stored[Find(reader.bytes(), field::key_value::kKey).bytes()] =
-              ModRevision(reader.bytes());
-        }
+void StoreClient::List(int api_server,
+                       Resource resource,
+                       std::function<void(std::string_view)> visit,
+                       std::function<void()> done) {
+  ListPage({api_server, resource, std::move(visit), std::move(done)}, Prefix(resource), 0);
+}
+
+void StoreClient::ListPage(const Listing& listing, const std::string& from, int64_t revision) {
+  Proto page;
+  page.Text(field::range::kKey, from)
+      .Text(field::range::kRangeEnd, RangeEndOfPrefix(Prefix(listing.resource)));
+  page.Int(field::range::kLimit, kListPageKeys).Int(field::range::kRevision, revision);
+  Invoke(listing.api_server, listing.resource, kRange, page, [=, this](std::string_view response) {
+    std::string_view last;
+    for (WireReader reader(response); reader.Next();) {
+      if (reader.field() == field::range_response::kKvs) {
+        ++results_.listed;
+        last = reader.bytes();
+        listing.visit(last);
       }
+    }
+    if (Find(response, field::range_response::kMore).varint() == 0) {
+      return listing.done();
+    }
+    ListPage(listing, std::string(Find(last, field::key_value::kKey).bytes()) + '\0',
+             revision != 0 ? revision : HeaderRevision(response));
+  });
+}
+
+void StoreClient::Verify() {
+  for (auto resource = kLeases; IsWatched(resource);
+       resource = static_cast<Resource>(resource + 1)) {
+    const auto stored = std::make_shared<std::map<std::string, int64_t>>();
+    const auto add = [stored](std::string_view key_value) {
+      stored->emplace(Find(key_value, field::key_value::kKey).bytes(), ModRevision(key_value));
+    };
+    List(0, resource, add, [this, stored, prefix = Prefix(resource)] {
+      std::map<std::string, int64_t> acknowledged;
       for (const auto& [name, key] : keys_) {
-        if (key.revision != 0 && name.starts_with(prefix)) {
+        if (name.starts_with(prefix)) {
           acknowledged[name] = key.revision;
         }
       }
-      if (stored != acknowledged) {
+      if (*stored != acknowledged) {
         Fail(results_.wrong, "the keys in " + prefix + " differ from the acknowledged writes");
       }
     });
@@ -258,14 +304,14 @@ void StoreClient::Verify() {
 }
 
 void StoreClient::Watch() {
-  for (int server = 0; server < kApiServers; ++server) {
+  for (int server = 0; server < api_servers_; ++server) {
     for (int resource = 0; resource < kClientsPerApiServer; ++resource) {
       if (resource >= kResourceCount || IsWatched(static_cast<Resource>(resource))) {
         OpenWatch(server, resource);
       }
     }
   }
-  while (watches_ < kApiServers * kWatchesPerApiServer) {
+  while (watches_ < api_servers_ * kWatchesPerApiServer) {
     Poll(std::chrono::seconds(1));
   }
 }
@@ -325,7 +371,7 @@ void StoreClient::Match(int64_t revision, Change change, std::optional<Clock::ti
   } else {
     delivery.arrivals.push_back(Clock::now());
   }
-  if (delivery.due && delivery.arrivals.size() == kApiServers) {
+  if (delivery.due && std::ssize(delivery.arrivals) == api_servers_) {
     for (const Clock::time_point arrival : delivery.arrivals) {
       results_.events.Record(Microseconds(arrival - *delivery.due));
     }

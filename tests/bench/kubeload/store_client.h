@@ -24,13 +24,17 @@ struct Results {
   uint64_t wrong = 0;    // The number of wrong compare results and wrong events.
   uint64_t retries = 0;  // The number of requests that were repeated after an error.
   uint64_t compactions = 0;
+  uint64_t listed = 0;  // The number of keys that lists have returned.
 };
 
 class StoreClient {
  public:
   // Connects to the members that listen on the loopback `ports`. If `endures` is true, the client
-  // repeats requests that fail because of a fault, and Events expire after seconds, not an hour.
-  StoreClient(const std::vector<int>& ports, const TlsFiles& tls, bool endures);
+  // repeats requests that fail because of a fault.
+  StoreClient(const std::vector<int>& ports,
+              const TlsFiles& tls,
+              const MixOptions& mix,
+              bool endures);
 
   // Opens all watches at the current revision, and waits until they exist. No request may be in
   // flight.
@@ -39,6 +43,13 @@ class StoreClient {
   void Send(Request request, Clock::time_point due);
   // Records `revision` in compact_rev_key, and then compacts to it.
   void Compact(int64_t revision);
+  // Lists `resource` in pages at one revision, as an API server does to check its cache. Passes each
+  // encoded key-value to `visit`, and then calls `done`.
+  void List(
+      int api_server,
+      Resource resource,
+      std::function<void(std::string_view)> visit = [](std::string_view) {},
+      std::function<void()> done = [] {});
   // Lists the watched resources, and counts a result as wrong unless it has exactly the keys and
   // revisions of the acknowledged writes. No request may be in flight.
   void Verify();
@@ -76,8 +87,14 @@ class StoreClient {
   };
   struct SharedLease {
     int64_t id = 0;
-    int uses = 0;
+    int64_t uses = 0;
     double granted_at = 0;
+  };
+  struct Listing {
+    int api_server;
+    Resource resource;
+    std::function<void(std::string_view)> visit;
+    std::function<void()> done;
   };
   using OnResponse = std::function<void(std::string_view)>;
 
@@ -92,7 +109,8 @@ class StoreClient {
               OnResponse on_response,
               std::function<void()> on_failure = nullptr,
               std::function<void()> retry = nullptr);
-  void Grant(int api_server, Resource resource, std::function<void(int64_t)> then);
+  void Grant(int api_server, Resource resource, int64_t ttl, std::function<void(int64_t)> then);
+  void ListPage(const Listing& listing, const std::string& from, int64_t revision);
   void Begin(Key& key);
   void Commit(Key& key);
   void OnCommit(Key& key, std::string_view response);
@@ -105,10 +123,11 @@ class StoreClient {
   void Fail(uint64_t& counter, const std::string& reason);
 
   const int members_;
+  const int api_servers_;
   const bool endures_;
   Client client_;
   std::vector<int> turns_;  // For each etcd client, the member that got its last request.
-  SharedLease event_leases_[kApiServers];
+  std::map<int, SharedLease> event_leases_;  // By API server.
   std::unordered_map<std::string, Key> keys_;
   std::unordered_map<int64_t, Delivery> deliveries_;
   std::deque<std::pair<Clock::time_point, std::function<void()>>> retries_;

@@ -55,6 +55,9 @@ class InstallTest : public DiskClusterTest {
 
 TEST_F(InstallTest, AFollowerThatReturnsWithinTenMinutesNeedsNoSnapshot) {
   options_.snapshot_catchup_entries = kDefaultCatchUpEntries;
+  for (const auto& node : nodes_) {
+    node->disk.SetCapacity(1 << 30);  // The leader must know that it has spare space.
+  }
   StartAll();
   Put(*Leader(), "large", std::string(500'000, 'x'));
   const size_t lagging = Follower();

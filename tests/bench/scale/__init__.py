@@ -1,0 +1,1 @@
+"""The scale run, which docs/internals/scale-run.md describes."""

@@ -1,0 +1,44 @@
+"""The clusters that a run can replay, and what follows from its scale factors."""
+import dataclasses
+
+# By the number of nodes: the pods, the pods that are replaced each second, and the API servers.
+PROFILES = {10_000: (300_000, 150, 3), 30_000: (600_000, 300, 5), 100_000: (900_000, 500, 5)}
+EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
+EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
+TTL_SHARE = 0.84  # An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to end.
+
+
+@dataclasses.dataclass
+class Plan:
+    """A profile with the factors for the number of objects, the size of values, the rate of requests and the clock."""
+    nodes: int
+    size: float
+    values: float
+    rate: float
+    clock: float
+    minutes: float = 0
+
+    def __post_init__(self):
+        self.full_minutes = EVENT_TTL_S / self.clock / TTL_SHARE / 60
+        self.minutes = self.minutes or self.full_minutes
+        pods, churn, self.api_servers = PROFILES[self.nodes]
+        self.pods, self.churn = round(self.size * pods), self.size * churn
+        self.events = round(self.churn * EVENTS_PER_POD * EVENT_TTL_S)
+        self.keys = round(self.events + self.pods + 2 * self.size * self.nodes)
+        self.writes_per_second = self.rate * (self.churn * WRITES_PER_POD + self.size * self.nodes * WRITES_PER_NODE_SECOND)
+
+    def __str__(self):
+        return (f'Profile of {self.nodes:,} nodes with the factors: objects {self.size:g}, values {self.values:g}, '
+                f'rate {self.rate:g}, clock {self.clock:g}')
+
+    def disk_bytes(self):
+        """Returns the space for three members with their history, garbage and WAL, if nothing compresses."""
+        history = 2 * COMPACTION_S / self.clock * self.writes_per_second * 6000
+        return 3 * (1e9 + 2 * (350 * self.keys + self.values * (20_000 * self.pods + 500 * self.events + history)))
+
+    def kubeload_flags(self):
+        # Fewer writes and a shorter TTL must sustain the same number of Events, so one write creates several.
+        return {'nodes': round(self.size * self.nodes), 'pods': self.pods, 'churn': self.churn, 'api_servers': self.api_servers,
+                'events': self.events, 'event_ttl': round(EVENT_TTL_S / self.clock), 'events_per_write': round(self.clock / self.rate),
+                'rate_scale': self.rate, 'value_scale': self.values, 'list_period': LIST_S / self.clock, 'seconds': 60 * self.minutes,
+                'endure': SAMPLE_S, 'compact_every': max(1, round(COMPACTION_S / self.clock / SAMPLE_S))}

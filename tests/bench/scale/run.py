@@ -1,0 +1,169 @@
+"""Fills a cluster, takes it through the incidents under load, and records what happens. All clients use the first member."""
+import collections
+import concurrent.futures
+import contextlib
+import dataclasses
+import http.client
+import json
+import multiprocessing
+import pathlib
+import select
+import shutil
+import time
+
+from tests import harness
+from tests.bench.endurance.faults import make_leader
+from tests.bench.endurance.run import sample_member
+from tests.bench.scorecard.candidate import ONE, revision_of
+from tests.bench.servers import Server, say
+
+METRICS = {'keys': 'etcd_debugging_mvcc_keys_total', 'in_use': 'etcd_mvcc_db_total_size_in_use_in_bytes',
+           'size': 'etcd_mvcc_db_total_size_in_bytes', 'expiry_backlog': 'mainstay_lease_expiry_backlog',
+           'compacted': 'etcd_debugging_mvcc_compact_revision',
+           'compactions': 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count'}
+RENEWAL_PAUSE_S, RENEWAL_TIMEOUT_S = 0.05, 10
+OUTAGE_S, CATCH_UP_S = 180, 900
+
+
+def renew(member, records):
+    """Updates a leader-election Lease until the process is killed. It is a process, so that the sampling cannot delay it."""
+    key, revision = harness.encode('/registry/election/kube-controller-manager'), 0
+    connection = http.client.HTTPSConnection('127.0.0.1', member.port, context=member.tls, timeout=RENEWAL_TIMEOUT_S)
+    while True:
+        began, error = time.monotonic(), None
+        try:
+            # A write that has failed may have been applied, so a later revision is no conflict.
+            response = json.loads(harness.post_on(connection, 'kv/txn', {
+                'compare': [{'key': key, 'target': 'MOD', 'result': 'GREATER', 'mod_revision': revision - 1}],
+                'success': [{'request_put': {'key': key, 'value': harness.encode(f'{began:500}')}}]}))
+            assert response.get('succeeded'), response
+            revision = int(response['header']['revision'])
+        except (AssertionError, OSError, http.client.HTTPException) as failure:
+            error = repr(failure)
+            connection.close()
+        records.add('renewal', seconds=time.monotonic() - began, error=error)
+        time.sleep(RENEWAL_PAUSE_S)
+
+
+def thread_seconds(pid):
+    """Returns the processor time of a process by the names of its threads."""
+    seconds = collections.Counter()
+    for task in pathlib.Path(f'/proc/{pid}/task').iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The thread has ended.
+            seconds[(task / 'comm').read_text().strip()] += int((task / 'schedstat').read_text().split()[0]) / 1e9
+    return seconds
+
+
+class Incidents:
+    """What happens to the cluster. Each incident adds a record when it ends."""
+
+    def __init__(self, server, plan, records):
+        self.server, self.plan, self.records, self.steady = server, plan, records, server.members[0]
+        self.canceled = multiprocessing.Event()
+
+    def run(self):
+        began = time.monotonic()
+        for share, incident in (0.1, self.kill_leader), (0.25, self.stop_follower), (0.45, self.replace_member), (0.7, self.back_up):
+            if self.canceled.wait(began + share * 60 * self.plan.minutes - time.monotonic()):
+                return
+            incident()
+
+    @contextlib.contextmanager
+    def timed(self, name):
+        began, facts = time.monotonic(), {}
+        yield facts
+        self.records.add('incident', name=name, seconds=time.monotonic() - began, **facts)
+        say(f'{name}: {time.monotonic() - began:.1f} s')
+
+    def wait_until(self, condition, member):
+        def poll():
+            assert member.is_running() and not self.canceled.is_set(), f'the load or {member.name} has ended:\n{member.log_tail()}'
+            return condition()
+        return harness.wait_until(poll, member.log_tail, timeout=CATCH_UP_S, interval=0.2)
+
+    def insist(self, path, request):
+        """Repeats a change of the membership, which the cluster refuses shortly after another one."""
+        return self.wait_until(lambda: (reply := self.steady.post(path, request))[0] == 200 and json.loads(reply[1]), self.steady)
+
+    def catch_up(self, member, name, *flags):
+        with self.timed(name) as facts:
+            member.launch(*flags)
+            self.wait_until(lambda: harness.READY in member.log(), member)
+            self.wait_until(lambda: revision_of(self.steady) - revision_of(member) < self.plan.writes_per_second, member)
+            facts['snapshot'] = '\netcd_network_snapshot_receive_success{' in Server.get(member, '/metrics')
+
+    def follower(self):
+        return next(member for member in self.server.members[1:] if not member.is_leader())
+
+    def kill_leader(self):
+        leader = self.server.members[1]
+        make_leader(self.server, leader)
+        old = self.steady.call('maintenance/status', {})['leader']
+        with self.timed('election'):
+            leader.kill()
+            self.wait_until(lambda: self.steady.call('maintenance/status', {}).get('leader', old) != old, self.steady)
+        self.catch_up(leader, 'restart')
+
+    def stop_follower(self):
+        follower = self.follower()
+        with self.timed('outage'):
+            follower.stop()
+            self.canceled.wait(min(OUTAGE_S, 60 * self.plan.minutes / 10))
+        self.catch_up(follower, 'catch-up')
+
+    def replace_member(self):
+        member = self.follower()
+        old = member.call('maintenance/status', {})['header']['member_id']
+        member.kill()
+        self.insist('cluster/member/remove', {'ID': old})
+        shutil.rmtree(member.dir)
+        new = self.insist('cluster/member/add', {'peerURLs': [member.peer_url], 'isLearner': True})['member']['ID']
+        self.catch_up(member, 'join', '--initial-cluster-state=existing')
+        self.insist('cluster/member/promote', {'ID': new})
+
+    def back_up(self):
+        with self.timed('backup'):
+            self.server.load(work='snapshot', seconds=0, port=self.steady.port, **ONE)
+
+
+def _drive(server, plan, records):
+    steady = server.members[0]
+    make_leader(server, server.members[1])
+    load = server.start_kubeload(ports=steady.port, **plan.kubeload_flags())
+    load.stdin.close()
+    while not select.select([load.stdout], [], [], 15)[0]:
+        say(f'filling: {steady.metric(METRICS["keys"]):,.0f} of about {plan.keys:,} keys')
+    assert load.stdout.readline() == 'ready\n', 'kubeload could not write the initial objects'
+    records.add('start', plan=dataclasses.asdict(plan), version=harness.check_output(server.binary, '--version'))
+    incidents = Incidents(server, plan, records)
+    elector = multiprocessing.get_context('fork').Process(target=renew, args=(steady, records))
+    elector.start()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        job = pool.submit(incidents.run)
+        try:
+            for number, report in enumerate(map(json.loads, load.stdout)):
+                members = [sample_member(member, METRICS) or {} for member in server.members]
+                records.add('sample', load=report, members=members, threads=thread_seconds(steady.process.pid))
+                if number % 6 == 0:
+                    say(f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: {members[0].get("keys", 0):,.0f} keys, '
+                        f'write p99 {report["write_p99_us"] / 1000:,.0f} ms')
+                if job.done():
+                    job.result()  # Raises the job's exception, if it had one.
+            assert elector.is_alive(), 'the leader-election client has ended'
+        finally:
+            incidents.canceled.set()
+            elector.kill()
+    job.result()
+    records.add('end', load_status=load.wait())
+
+
+def replay(bench, binary, plan, records):
+    """Makes one run, and leaves the logs beside the records. Raises if a member exits or does not catch up."""
+    with Server(bench, binary, members=3, tls=True) as server:
+        server.cluster.flags = [f'--quota-backend-bytes={round(plan.disk_bytes())}']
+        try:
+            server.start()
+            _drive(server, plan, records)
+        finally:
+            for log in server.dir.glob('*.log'):
+                shutil.copy(log, records.path.parent)

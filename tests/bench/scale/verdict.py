@@ -1,0 +1,112 @@
+"""Derives the figures of a run from its records, and compares them with the targets."""
+import itertools
+import statistics
+
+from tests.bench.endurance.verdict import FEWEST_MINUTES, grows
+
+from .plan import COMPACTION_S, Plan
+
+LONGEST_WAIT_S, P99_FACTOR, P99_FLOOR_S = 1, 5, 0.05
+
+
+def span(record):
+    """Returns the minutes at which a renewal or an incident began and ended."""
+    return record['minute'] - record['seconds'] / 60, record['minute']
+
+
+def _samples(run):
+    """Leaves out the last sample, which follows the load, and those for which the first member did not respond."""
+    return [sample for sample in run['sample'][:-1] if 'keys' in sample['members'][0]]
+
+
+def compactions(run):
+    """Returns the spans in which the first member compacted, rounded outward to samples."""
+    spans, began = [], None
+    for before, after in itertools.pairwise(_samples(run)):
+        if began is None and after['members'][0]['compacted'] > before['members'][0]['compacted']:
+            began = before['minute']
+        if began is not None and after['members'][0]['compactions'] > before['members'][0]['compactions']:
+            spans.append((began, after['minute']))
+            began = None
+    return spans + ([] if began is None else [(began, run['sample'][-1]['minute'])])
+
+
+def series(run):
+    """Returns pairs of a minute and a value for each figure that must level off."""
+    spans = compactions(run)
+    figures = {
+        'Keys, millions': lambda used, _: used['keys'] / 1e6,
+        'Memory, GB': lambda used, _: used['memory'] / 1e9,
+        'Data directory, GB': lambda used, _: used['disk'] / 1e9,
+        'Garbage, GB': lambda used, _: (used['size'] - used['in_use']) / 1e9,
+        'Age of the running compaction, s': lambda _, sample: sum(
+            60 * (sample['minute'] - began) for began, ended in spans if began < sample['minute'] <= ended)}
+    if any('expiry_backlog' in sample['members'][0] for sample in run['sample']):  # etcd has no such metric.
+        figures['Expired leases that wait'] = lambda _, sample: max(used.get('expiry_backlog', 0) for used in sample['members'])
+    return {title: [(sample['minute'], read(sample['members'][0], sample)) for sample in _samples(run)] for title, read in figures.items()}
+
+
+def renewals_by_phase(run):
+    """Returns the renewals that overlap each phase. Those that overlap the election count only there."""
+    phases = {incident['name']: [span(incident)] for incident in run['incident']} | {'compaction': compactions(run)}
+    # In a steady state, as many Events are created as expire.
+    phases['mass expiry'] = [(before['minute'], after['minute']) for before, after in itertools.pairwise(_samples(run))
+                             if after['members'][0]['keys'] < 0.997 * before['members'][0]['keys']]
+    found = {}
+    for renewal in run['renewal']:
+        first, last = span(renewal)
+        names = [name for name, spans in phases.items() if any(began <= last and first <= ended for began, ended in spans)]
+        for name in ['election'] if 'election' in names else names or ['ordinary load']:
+            found.setdefault(name, []).append(renewal)
+    return found
+
+
+def _p99(renewals):
+    return sorted(renewal['seconds'] for renewal in renewals)[len(renewals) * 99 // 100]
+
+
+def _rate(run):
+    return sum(sample['load']['writes'] for sample in run['sample'][:-1]) / run['sample'][-2]['load']['seconds']
+
+
+def failures(run):
+    """Returns the reasons why the run has failed. A short run is not judged by its latency or its growth."""
+    if not run['end']:
+        return ['the run has not finished']
+    plan, phases = Plan(**run['start'][0]['plan']), renewals_by_phase(run)
+    incidents = {incident['name']: incident for incident in run['incident']}
+    renewals = [renewal for name, some in phases.items() if name != 'election' for renewal in some]
+    found = {'kubeload met an error, a lost write or a wrong event': run['end'][0]['load_status'] != 0,
+             'the run ended before the leases had expired': plan.minutes < plan.full_minutes,
+             'the load did not reach its rate': _rate(run) < 0.95 * plan.writes_per_second,
+             'an incident is missing': 'backup' not in incidents,
+             'the stopped follower needed a snapshot': incidents.get('catch-up', {}).get('snapshot'),
+             'a leader-election write failed': any(renewal['error'] for renewal in renewals),
+             'a compaction outlasted its interval': any(60 * (b - a) > COMPACTION_S / plan.clock for a, b in compactions(run))}
+    if plan.minutes >= FEWEST_MINUTES:
+        found['a leader-election write waited too long'] = any(renewal['seconds'] > LONGEST_WAIT_S for renewal in renewals)
+        limit = max(P99_FACTOR * _p99(phases['ordinary load']), P99_FLOOR_S)
+        found |= {f'the p99 is too high during: {name}': _p99(phases[name]) > limit
+                  for name in ('mass expiry', 'compaction', 'join', 'backup') if name in phases}
+        for title, points in series(run).items():
+            values = [value for _, value in points]
+            found[f'"{title}" grows'] = grows(values, share=0, least=0.05 * max(values))
+    return [reason for reason, applies in found.items() if applies]
+
+
+def report(run):
+    """Returns the scale factors, a Markdown table of the phases, the use of resources, and a last line with the verdict."""
+    figures = {title: [value for _, value in points] for title, points in series(run).items()}
+    took = {incident['name']: f'{incident["seconds"]:.1f}' for incident in run['incident']}
+    first, last = run['sample'][0], run['sample'][-2]
+    shares = {name: (seconds - first['threads'].get(name, 0)) / 60 / (last['minute'] - first['minute'])
+              for name, seconds in sorted(last['threads'].items())}
+    reasons = failures(run)
+    return '\n'.join([
+        str(Plan(**run['start'][0]['plan'])), f'{last["minute"]:.0f} minutes at {_rate(run):,.0f} writes a second', '',
+        '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |', '|---' * 6 + '|',
+        *(f'| {name} | {took.get(name, "")} | {len(some):,} | {sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
+          f'{1000 * max(each["seconds"] for each in some):,.0f} |' for name, some in renewals_by_phase(run).items()), '',
+        *(f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}' for title, values in figures.items()),
+        'Busy threads: ' + ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01),
+        'FAILED: ' + '; '.join(reasons) if reasons else 'The run has passed.'])
