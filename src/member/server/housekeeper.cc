@@ -17,7 +17,9 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr size_t kCheckpointsMax = 1000;
+// All hints are due together, so they go out in small entries that do not hold up the applier.
+constexpr size_t kCheckpointsMax = 1000, kHintsMax = 50;
+constexpr std::chrono::nanoseconds kCheckpointPause = milliseconds(50);
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 
@@ -184,7 +186,12 @@ bool Housekeeper::RunOnce() {
     }
     RevokeExpiredLeases(now);
     expiry_backlog_.Set(static_cast<double>(lessor_.expired_count()));
+    any = true;
+  }
+  if (now >= next_checkpoint_) {
     CheckpointLeases(now);
+    next_checkpoint_ =
+        Outstanding(PeriodicTask::kCheckpoint) ? now + kCheckpointPause : next_lease_round_;
     any = true;
   }
   if (now >= compactor_.next_tick()) {
@@ -206,7 +213,7 @@ MonoTime Housekeeper::NextWake() const {
   if (c_.shared.fatal.raised()) {
     return kNever;
   }
-  return std::min({next_lease_round_, next_maintenance_, compactor_.next_tick(),
+  return std::min({next_lease_round_, next_checkpoint_, next_maintenance_, compactor_.next_tick(),
                    leader_calls_.NextWake(), publish_.repeat_at});
 }
 
@@ -297,7 +304,8 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     return;
   }
   const uint64_t applied = c_.shared.applied_index.load();
-  const std::vector<lease::Checkpoint> due = lessor_.DueCheckpoints(now, kCheckpointsMax);
+  const std::vector<lease::Checkpoint> due =
+      lessor_.DueCheckpoints(now, c_.options.lease_checkpoint ? kCheckpointsMax : kHintsMax);
   if (due.empty()) {
     return;
   }

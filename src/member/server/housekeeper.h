@@ -117,6 +117,7 @@ class Housekeeper : public Task {
   AutoCompactor compactor_;
   VersionMonitor versions_;
   MonoTime next_lease_round_{0};
+  MonoTime next_checkpoint_{0};
   lease::RevocationWindow revocations_;
   MonoTime next_maintenance_{0};
   Counter& leases_expired_;
