@@ -22,7 +22,7 @@ def axis(values, logarithmic):
     if logarithmic:
         low, high = math.floor(math.log10(min(values))), math.floor(math.log10(max(values))) + 1
         return [10 ** power for power in range(low, high + 1)], lambda value: PLOT_HEIGHT * (high - math.log10(value)) / (high - low)
-    most = max(1, *values)
+    most = max(values) or 1
     top = next(top for factor in (2, 3, 4, 6, 8, 10) if (top := factor * 10 ** math.floor(math.log10(most))) >= most)
     return [0, top / 2, top], lambda value: PLOT_HEIGHT * (1 - value / top)
 
