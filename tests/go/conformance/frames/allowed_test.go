@@ -19,6 +19,8 @@ var allowed = []struct {
 		"HEADERS\n:status: 200\ncontent-type: application/grpc\ngrpc-status: 4\ngrpc-message: context deadline exceeded\n" +
 			"END_STREAM\nRST_STREAM NO_ERROR\n",
 		"At a deadline, a race in etcd decides between a reset and a status. Mainstay always sends the status."},
+	{"grpc/late .*/reset watch", `(message\nmessage\n)(HEADERS\ngrpc-status: 1\n.*\nEND_STREAM\n(RST_STREAM NO_ERROR\n)?)?`, "$1",
+		"A race in etcd sometimes sends a status after the client's reset. Mainstay never does."},
 	{"grpc/late HEADERS/refused", `the connection ends\n`, "",
 		"The client may have sent these headers before it saw the server's reset, so they are dropped."},
 	{"grpc/reset of a future stream", `^$`, "the connection ends\n",
