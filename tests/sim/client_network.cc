@@ -162,6 +162,10 @@ void ClientNetwork::Range(int node, std::string request, Span timeout, Done done
         [this](uint64_t call, member::Server& server) {
           mvcc::RangeRequest range;
           MS_CHECK(mvcc::DecodeRange(calls_.at(call).request, &range));
+          if (range.serializable && !server.store_ok()) {
+            // The API refuses such a call. For a linearizable read, the member itself must refuse.
+            return Refuse(call, Error::kStoreFault);
+          }
           if (range.serializable || server.ReadBarrierInline()) {
             return ServeRange(call);
           }
