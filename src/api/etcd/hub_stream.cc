@@ -1,6 +1,7 @@
 #include "api/etcd/hub_stream.h"
 
 #include <algorithm>
+#include <deque>
 #include <utility>
 #include <vector>
 
@@ -11,7 +12,7 @@
 namespace mainstay::api {
 
 // Receives watch responses on one of watch::Hub's threads and forwards them, in order, to the
-// call's event loop. One wake-up of the event loop delivers all queued responses.
+// call's event loop. One event can cause a response for each of a stream's watchers, so the stream takes turns with the loop's other work.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
   Sink(Call& call, Caller caller, HubListener& listener, HubStream& stream)
@@ -38,6 +39,8 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   void Close() { stream_ = nullptr; }
 
  private:
+  static constexpr ptrdiff_t kItemsPerTurn = 128;
+
   struct Item {
     BufferChain body = {};
     std::optional<uint64_t> bytes_left = {};  // Set if `body` is only a part of a message.
@@ -63,10 +66,22 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   }
 
   void Drain() {
+    if (awaits_turn_) {
+      return;
+    }
     std::vector<Item> items;
     {
       MutexLock lock(mu_);
-      items.swap(items_);
+      const auto end = items_.begin() + std::min(std::ssize(items_), kItemsPerTurn);
+      items.assign(std::make_move_iterator(items_.begin()), std::make_move_iterator(end));
+      items_.erase(items_.begin(), end);
+      awaits_turn_ = !items_.empty();
+    }
+    if (awaits_turn_) {
+      loop_.Post([sink = shared_from_this()] {
+        sink->awaits_turn_ = false;
+        sink->Drain();
+      });
     }
     Clock& clock = loop_.services().clock();
     const MonoTime began = clock.Now();
@@ -122,9 +137,10 @@ class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from
   HubListener& listener_;
   HubStream* stream_;
   std::optional<watch::StreamId> id_;
+  bool awaits_turn_ = false;
 
   Mutex mu_;
-  std::vector<Item> items_ ABSL_GUARDED_BY(mu_);
+  std::deque<Item> items_ ABSL_GUARDED_BY(mu_);
 };
 
 HubStream::HubStream(Call& call, Caller caller, HubListener& listener)
