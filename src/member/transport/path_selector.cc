@@ -66,11 +66,12 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 }
 
 bool PathSelector::SeesQueue() const {
+  // Heavy loss slows a stream down too. The stream has then been silent, while some pings are still quick.
+  if (Troubled() && !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin) {
+    return false;
+  }
   const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
-  // A stream also falls behind after heavy loss. It has then been silent, while some pings are still quick.
-  const bool lost =
-      Troubled() && !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin;
-  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin && !lost) ||
+  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin) ||
          std::ranges::any_of(incoming_, [this](const auto& path) {
            return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
                   Since(path.second.full_at) <= 1;

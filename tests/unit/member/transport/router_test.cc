@@ -253,6 +253,16 @@ TEST_F(RouterTest, AQueueOnAnyLinkDelaysDetours) {
   EXPECT_TRUE(Reaches(kA, kB));
 }
 
+TEST_F(RouterTest, ABacklogAfterLossIsNoCongestion) {
+  drops_ = AppendsToB;
+  Pass(kSwitch);
+  for (int tick = 0; tick < kElection; ++tick) {
+    At(kB).wire.router->OnData(kA, Channel::kAppends, 10'000);
+    Pass(1);
+  }
+  EXPECT_FALSE(PathToB().congested);
+}
+
 TEST_F(RouterTest, AStarvedMemberTellsTheOthersToWait) {
   At(kA).paused = true;
   Pass(3);
