@@ -39,17 +39,6 @@ class LiveWalk {
       : cursor_(version.root), at_(at) {
     cursor_.Seek(from);
   }
-  // Returns true if `range` has another key that exists at the revision being read. Does not scan
-  // past the end of the range.
-  bool HasNextIn(KeyRange range) {
-    for (; cursor_.Valid() && (range.open_ended() || cursor_.record()->key() < range.end);
-         cursor_.Next()) {
-      if (cursor_.record()->LiveUpTo(at_) != nullptr) {
-        return true;
-      }
-    }
-    return false;
-  }
   // Returns the next key that exists at the revision being read, together with its version.
   // REQUIRES: there is such a key.
   Item Next() {
@@ -391,21 +380,16 @@ Status RangeCursor::Measure(KeyRange range,
   const int64_t limit = request.limit > 0 ? request.limit : INT64_MAX;
   LiveWalk walk(*s.version, range.key, s.read_point);
   s.walk = walk;
-  // Count the keys in the range. At the newest revision, CountLive() gets the count without a scan,
-  // so visit only the keys within the limit. At an older revision, scan the whole range.
-  const bool counted = s.version->CountsApply(request.revision);
-  count_ = counted ? CountLive(*s.version, range) : 0;
-  int64_t seen = 0;
-  while (counted ? seen < std::min(count_, limit) : walk.HasNextIn(range)) {
-    const Item item = walk.Next();
-    encoded_bytes_ += ++seen <= limit ? s.EncodedBytes(item) : 0;
-    if (seen % int64_t{kKeysPerCheck} == 0) {
-      MS_RETURN_IF_ERROR(CheckRead(*s.version, control));
-    }
-  }
-  count_ = std::max(count_, seen);
+  const WorkControl checked([&](size_t) { return CheckRead(*s.version, control); });
+  MS_ASSIGN_OR_RETURN(count_, CountAt(*s.version, range, request.revision, checked));
   more_ = count_ > limit;
   s.unwalked = static_cast<size_t>(std::min(count_, limit));
+  for (size_t seen = 1; seen <= s.unwalked; ++seen) {
+    encoded_bytes_ += s.EncodedBytes(walk.Next());
+    if (seen % kKeysPerCheck == 0) {
+      MS_RETURN_IF_ERROR(checked.Check());
+    }
+  }
   return absl::OkStatus();
 }
 

@@ -93,6 +93,28 @@ Status AddItem(const RangeRequest& request,
 
 }  // namespace
 
+StatusOr<int64_t> CountAt(const PublishedState& version,
+                          KeyRange range,
+                          int64_t revision,
+                          const WorkControl& control) {
+  int64_t count = CountLive(version, range);
+  if (version.CountsApply(revision)) {
+    return count;
+  }
+  const Revision at = version.ReadPoint(revision);
+  size_t visited = 0;
+  TreeCursor cursor(version.root);
+  for (cursor.Seek(range.key);
+       cursor.Valid() && (range.open_ended() || cursor.record()->key() < range.end);
+       cursor.NextChangedFrom(at.main)) {
+    count += (cursor.record()->LiveUpTo(at) != nullptr ? 1 : 0) - (cursor.record()->live() ? 1 : 0);
+    if (++visited % kKeysPerCheck == 0) {
+      MS_RETURN_IF_ERROR(control.Check());
+    }
+  }
+  return count;
+}
+
 StatusOr<Selection> Select(const PublishedState& version,
                            const RangeRequest& request,
                            const RecordReader& read,
@@ -114,17 +136,10 @@ StatusOr<Selection> Select(const PublishedState& version,
       }
     }
   } else {
-    // Count the keys in the range. At the newest revision, CountLive() gets the count without a
-    // scan. At an older revision, the loop below has to visit the whole range.
-    bool counted = false;
-    if (newest && (range.open_ended() || range.key < range.end)) {
-      out.count = CountLive(version, range);
-      counted = true;
-    }
+    MS_ASSIGN_OR_RETURN(out.count, CountAt(version, range, request.revision, control));
     size_t visited = 0;
     TreeCursor cursor(version.root);
-    for (cursor.Seek(range.key); cursor.Valid() && !(counted && out.items.size() >= scan_max);
-         cursor.Next()) {
+    for (cursor.Seek(range.key); cursor.Valid() && out.items.size() < scan_max; cursor.Next()) {
       if (++visited % kKeysPerCheck == 0) {
         MS_RETURN_IF_ERROR(control.Check());
       }
@@ -135,12 +150,7 @@ StatusOr<Selection> Select(const PublishedState& version,
       if (!range.open_ended() && record->key() >= range.end) {
         break;
       }
-      const VersionInfo* v = record->LiveUpTo(at);
-      if (v == nullptr) {
-        continue;
-      }
-      out.count += counted ? 0 : 1;
-      if (out.items.size() < scan_max) {
+      if (const VersionInfo* v = record->LiveUpTo(at)) {
         MS_RETURN_IF_ERROR(AddItem(request, {record, v}, control, &out.items));
       }
     }

@@ -35,7 +35,7 @@ void Store::Impl::Replace(const Position& position, const KeyRecord* record) {
   if (record == nullptr) {
     --totals.keys;
     totals.key_bytes -= std::ssize(position.record->key());
-    return tree.Remove(position.record->key(), &garbage);
+    return tree.Remove(position, &garbage);
   }
   if (position.record == nullptr) {
     ++totals.keys;

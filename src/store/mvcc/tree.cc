@@ -41,6 +41,7 @@ constexpr int kPrefetch = 6;
 
 struct Node {
   uint64_t birth;
+  int64_t newest;  // No key under this node was changed after this revision.
   uint16_t count;  // Number of KeyRecords in a leaf, or of children in an inner node.
   bool leaf;
 };
@@ -76,6 +77,7 @@ T* NewNode(uint64_t birth) {
   MS_CHECK(memory != nullptr);
   T* node = new (memory) T;
   node->birth = birth;
+  node->newest = 0;
   node->count = 0;
   node->leaf = std::is_same_v<T, Leaf>;
   return node;
@@ -189,10 +191,14 @@ void UpdateLargest(Inner& inner, int at, uint32_t before, uint32_t after) {
     largest = LargestIn(inner.children[at], before);
   }
 }
+void NoteChange(Node& node, int64_t revision) {
+  node.newest = std::max(node.newest, revision);
+}
 // Computes the usage and the largest key of one child from that child's slots.
 void Summarize(Inner& inner, int at) {
   inner.usages[at] = UsageOf(inner.children[at]);
   inner.largest[at] = LargestIn(inner.children[at]);
+  NoteChange(inner, inner.children[at]->newest);
 }
 
 template <class T>
@@ -209,6 +215,7 @@ void InsertRecord(Leaf& leaf, int at, const KeyRecord* record) {
   InsertAt(leaf.records, leaf.count, at, record);
   InsertAt(leaf.tags, leaf.count, at, static_cast<char>(TagOf(record->key())));
   ++leaf.count;
+  NoteChange(leaf, record->newest.mod);
 }
 void EraseRecord(Leaf& leaf, int at) {
   EraseAt(leaf.records, leaf.count, at);
@@ -296,6 +303,7 @@ void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* 
   for (;; ++depth) {
     Node* node = Own(*link, garbage);
     *link = node;
+    NoteChange(*node, record->newest.mod);
     const uint8_t at = old.path[depth];
     if (node->leaf) {
       static_cast<Leaf*>(node)->records[at] = record;
@@ -353,6 +361,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     int place = at;
     if (leaf->count == kFanout) {
       Leaf* right = AddNode<Leaf>();
+      right->newest = leaf->newest;
       // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
       // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
       // leaves.
@@ -374,6 +383,7 @@ Node* TreeEditor::InsertIn(const Node* node,
     return leaf;
   }
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
+  NoteChange(*inner, record->newest.mod);
   const int at = *path;
   MS_DCHECK(at == ChildOf(*inner, record->key()));
   Split below;
@@ -388,6 +398,7 @@ Node* TreeEditor::InsertIn(const Node* node,
   int place = at;
   if (inner->count == kFanout) {
     Inner* right = AddNode<Inner>();
+    right->newest = inner->newest;
     const int keep = at == kFanout - 1 ? kFanout - 1 : kFanout / 2;
     right->count = static_cast<uint16_t>(kFanout - keep);
     std::memcpy(right->children, inner->children + keep, right->count * sizeof(inner->children[0]));
@@ -411,11 +422,10 @@ Node* TreeEditor::InsertIn(const Node* node,
   return inner;
 }
 
-void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
-  MS_CHECK(root_ != nullptr);
+void TreeEditor::Remove(const Position& at, Garbage* garbage) {
+  MS_CHECK(at.edits == edits_ && at.record != nullptr);
   ++edits_;
-  Usage removed;
-  root_ = RemoveIn(root_, key, &removed, garbage);
+  root_ = RemoveIn(root_, at.path.data(), at.record->usage(), garbage);
   while (root_ != nullptr && !root_->leaf && root_->count == 1) {
     const Node* child = AsInner(root_).children[0];
     Discard(root_, sizeof(Inner), garbage);
@@ -424,14 +434,12 @@ void TreeEditor::Remove(std::string_view key, Garbage* garbage) {
 }
 
 Node* TreeEditor::RemoveIn(const Node* node,
-                           std::string_view key,
-                           Usage* removed,
+                           const uint8_t* path,
+                           const Usage& removed,
                            Garbage* garbage) {
+  const int at = *path;
   if (node->leaf) {
     Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
-    const int at = LowerBound(*leaf, key);
-    MS_CHECK(at < leaf->count && leaf->records[at]->key() == key);
-    *removed = leaf->records[at]->usage();
     garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
     EraseRecord(*leaf, at);
     if (leaf->count == 0) {
@@ -441,12 +449,11 @@ Node* TreeEditor::RemoveIn(const Node* node,
     return leaf;
   }
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
-  const int at = ChildOf(*inner, key);
-  Node* child = RemoveIn(inner->children[at], key, removed, garbage);
-  inner->usages[at] = inner->usages[at] - *removed;
+  Node* child = RemoveIn(inner->children[at], path + 1, removed, garbage);
+  inner->usages[at] = inner->usages[at] - removed;
   if (child != nullptr) {
     inner->children[at] = child;
-    UpdateLargest(*inner, at, static_cast<uint32_t>(removed->live_bytes), 0);
+    UpdateLargest(*inner, at, static_cast<uint32_t>(removed.live_bytes), 0);
     return inner;
   }
   if (inner->count == 1) {
@@ -479,8 +486,7 @@ void LeafRun::Add(const KeyRecord* record) {
   }
   Child& last = leaves_.back();
   auto* leaf = static_cast<Leaf*>(const_cast<Node*>(last.node));
-  leaf->tags[leaf->count] = static_cast<char>(TagOf(record->key()));
-  leaf->records[leaf->count++] = record;
+  InsertRecord(*leaf, leaf->count, record);
   last.usage += record->usage();
   last.largest = std::max(last.largest, LiveBytes(record));
 }
@@ -519,6 +525,7 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
         inner->children[c] = child.node;
         inner->usages[c] = child.usage;
         inner->largest[c] = child.largest;
+        NoteChange(*inner, child.node->newest);
         if (c > 0) {
           inner->separators[c - 1] = AddSeparator(child.first);
         }
@@ -705,6 +712,16 @@ bool TreeCursor::SkipDeleted() {
     }
   }
   return Valid();
+}
+
+void TreeCursor::NextChangedFrom(int64_t revision) {
+  for (int level = 0; level < depth_; ++level) {
+    if (path_[level].node->newest < revision) {
+      depth_ = level + 1;
+      return Climb();
+    }
+  }
+  Next();
 }
 
 void TreeCursor::Next() {

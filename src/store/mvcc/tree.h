@@ -97,8 +97,8 @@ class TreeEditor {
   // `record` may still point to them.
   // REQUIRES: `at` is the result of Find() for the record's key.
   void Set(const Position& at, const KeyRecord* record, Garbage* garbage);
-  // Removes `key` from the tree. REQUIRES: the key is in the tree.
-  void Remove(std::string_view key, Garbage* garbage);
+  // Removes a key from the tree. REQUIRES: `at` is the result of a Find() that has found the key.
+  void Remove(const Position& at, Garbage* garbage);
   // Builds the tree from the leaves of `runs`, which are in key order. REQUIRES: the tree is empty.
   void BulkLoad(std::span<const LeafRun> runs);
 
@@ -121,7 +121,7 @@ class TreeEditor {
                  const KeyRecord* record,
                  Split* split,
                  Garbage* garbage);
-  Node* RemoveIn(const Node* node, std::string_view key, Usage* removed, Garbage* garbage);
+  Node* RemoveIn(const Node* node, const uint8_t* path, const Usage& removed, Garbage* garbage);
 
   const Node* root_;
   uint64_t birth_ = 1;
@@ -158,6 +158,8 @@ class TreeCursor {
   // Advances to the nearest key that is not deleted, which may be the current one. Takes O(log n)
   // time, however many deleted keys it passes. Returns Valid().
   bool SkipDeleted();
+  // Like Next(), but may also skip keys that were last changed before `revision`.
+  void NextChangedFrom(int64_t revision);
 
  private:
   void Descend(const Node* node);

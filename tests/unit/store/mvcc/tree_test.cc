@@ -62,6 +62,20 @@ void CompareLargest(const Kept& kept, const std::string& prefix, size_t count) {
   EXPECT_EQ(found, expected) << prefix;
 }
 
+// Returns how many keys a search for changes has visited.
+size_t CompareChanges(const Kept& kept, int64_t from) {
+  size_t visited = 0;
+  ptrdiff_t changed = 0;
+  TreeCursor cursor(kept.root);
+  for (cursor.Seek(""); cursor.Valid(); cursor.NextChangedFrom(from), ++visited) {
+    changed += cursor.record()->newest.mod >= from ? 1 : 0;
+  }
+  EXPECT_EQ(changed, std::ranges::count_if(
+                         kept.model, [from](const auto& key) { return key.second.mod >= from; }))
+      << from;
+  return visited;
+}
+
 TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
   TreeEditor tree(nullptr);
   Garbage garbage;
@@ -94,7 +108,7 @@ TEST(TreeEditorTest, AgreesWithAMap) {
       hint = tree.Find(KeyOf(random.Below(kKeys)));  // This hint is for an unrelated key.
     }
     if (known != model.end() && random.Below(3) == 0) {
-      tree.Remove(key, &garbage);
+      tree.Remove(tree.Find(key), &garbage);
       model.erase(known);
     } else {
       const KeyVersion version{.mod = step,
@@ -102,6 +116,10 @@ TEST(TreeEditorTest, AgreesWithAMap) {
                                .tombstone = random.Below(4) == 0};
       tree.Set(tree.Find(key, hint), KeyRecord::Make(key, version), &garbage);
       model[key] = version;
+    }
+    if (step % 200 == 0) {
+      const size_t visited = CompareChanges({tree.root(), model}, step - 5);
+      EXPECT_LT(visited, 600u);
     }
     if (random.Below(100) == 0) {
       tree.NextVersion();
@@ -126,7 +144,8 @@ TEST(TreeEditorTest, ABulkLoadedTreeFindsItsLargestValues) {
   SeededRandom random(12);
   Kept kept{};
   for (uint64_t i = 0; i < kKeys; ++i) {
-    kept.model[KeyOf(i)] = {.bytes = static_cast<uint32_t>(random.Below(100'000))};
+    kept.model[KeyOf(i)] = {.mod = static_cast<int64_t>(random.Below(1000)),
+                            .bytes = static_cast<uint32_t>(random.Below(100'000))};
   }
   LeafRun run;
   for (const auto& [key, version] : kept.model) {
@@ -135,6 +154,7 @@ TEST(TreeEditorTest, ABulkLoadedTreeFindsItsLargestValues) {
   TreeEditor tree(nullptr);
   tree.BulkLoad({&run, 1});
   kept.root = tree.root();
+  CompareChanges(kept, 999);
   CompareLargest(kept, "", 200);
   DestroyTree(tree.root());
 }
