@@ -18,14 +18,6 @@
 namespace mainstay::member {
 namespace {
 
-// The pause after each compaction step, as a multiple of the step's duration. With a factor of 3,
-// compaction uses at most a quarter of the apply thread's time.
-constexpr int kCompactionRest = 3;
-constexpr std::chrono::nanoseconds kCompactionRestMin = std::chrono::milliseconds(1);
-// A compaction that has run for this long is behind. It then gets half of the apply thread's time, even if
-// entries are waiting. After a long batch of entries, it makes up for at most kCompactionCreditMax.
-constexpr std::chrono::seconds kCompactionBehindAfter{30};
-constexpr std::chrono::milliseconds kCompactionCreditMax{10};
 // The delay before retrying a compaction step that made no progress. A step makes no progress while
 // a reader still needs the revisions that the step would remove.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
@@ -56,13 +48,7 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
     batch_entries_ = kBatchEntriesMax;  // The batch ends with this entry.
   };
   TrackCompaction(c_.clock.Now());
-  c_.shared.applied_index.store(last_.index.value());
-  c_.shared.applied_term.store(last_.term.value());
-  c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
-  p_.space.Measure(p_.state.store, p_.state.lessor.size(), p_.state.users.stored_bytes());
-  c_.shared.revision.store(p_.state.store.revision());
-  metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
-  metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
+  PublishProgress();
   OnClusterChanged();
   term_starts_[last_.index.value()] = last_.term;
   conf_history_[last_.index.value()] = pinned_conf_;
@@ -275,6 +261,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (effects.compaction) {
     compactions_begun_.push_back(*std::move(effects.compaction));
     metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
+    compaction_pace_.OnRequest(start, compacting_);
     TrackCompaction(start);
   }
   metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
@@ -475,12 +462,7 @@ bool Applier::CompactStep(MonoTime now) {
   const MonoTime end = c_.clock.Now();
   if (done_something) {
     metrics_.compaction_pause_ms.Observe(Seconds(end - now) * 1000);
-    next_compaction_step_ =
-        end - compaction_began_ > kCompactionBehindAfter
-            ? std::clamp<MonoTime>(next_compaction_step_, now - kCompactionCreditMax, now) +
-                  2 * (end - now)
-            : end + std::max<std::chrono::nanoseconds>((end - now) * kCompactionRest,
-                                                       kCompactionRestMin);
+    next_compaction_step_ = compaction_pace_.NextStep(next_compaction_step_, now, end);
   } else {
     next_compaction_step_ = end + kCompactionRetry;
   }

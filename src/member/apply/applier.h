@@ -38,6 +38,7 @@
 #include "member/apply/state_hash.h"
 #include "member/apply/state_machine.h"
 #include "member/context/context.h"
+#include "member/control/compaction_pace.h"
 #include "member/datadir/pinned_state.h"
 #include "member/datadir/store_registry.h"
 #include "member/replication/raft_driver.h"
@@ -203,6 +204,7 @@ class Applier : public Task {
   std::vector<PendingReply> physical_waiting_;
   raft::ConfState conf_state_;
   bool conf_state_changed_ = false;
+  CompactionPace compaction_pace_;
   MonoTime next_compaction_step_{0};
   MonoTime compaction_began_{0};
   int64_t compaction_memory_max_ = 0;  // Entries wait for the compaction while the index is larger.

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "member/control/compaction_pace.h"
 #include "tests/unit/member/control/rig.h"
 
 namespace mainstay::member {
@@ -86,6 +87,27 @@ TEST(PlanCompaction, FreesWhatTheWritesNeedAndNoMore) {
     const CompactionPlan plan = PlanCompaction(row.input, find).value();
     EXPECT_EQ(plan.revision, row.revision) << row.what;
     EXPECT_EQ(plan.frees_too_little, row.frees_too_little) << row.what;
+  }
+}
+
+TEST(CompactionPaceTest, ACompactionThatIsBehindGetsHalfOfTheTime) {
+  const struct {
+    const char* name;
+    Span interval;
+    bool running;
+    Span age, late, pause;
+  } cases[] = {{"in time", 1h, false, 29s, 5ms, 6ms},
+               {"long", 1h, false, 31s, 0ms, 2ms},
+               {"long for its interval", 60s, false, 7s, 0ms, 2ms},
+               {"overlapping", 1h, true, 0s, 0ms, 2ms},
+               {"held up by entries", 1h, true, 1s, 5ms, -3ms},
+               {"held up for long", 1h, true, 1s, 1s, -8ms}};
+  for (const auto& c : cases) {
+    CompactionPace pace;
+    pace.OnRequest(0s, /*running=*/false);
+    pace.OnRequest(c.interval, c.running);
+    const Span began = c.interval + c.age, ended = began + 2ms;
+    EXPECT_EQ(pace.NextStep(began - c.late, began, ended) - ended, c.pause) << c.name;
   }
 }
 
