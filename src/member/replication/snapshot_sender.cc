@@ -26,67 +26,33 @@ constexpr uint64_t kHeldLogBytesMax = uint64_t{4} << 30;
 constexpr std::chrono::nanoseconds kSnapshotRetryMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kSnapshotRetryMax = std::chrono::minutes(1);
 
-// Records the progress of a snapshot that is being sent. The destructor marks the transfer as
-// ended. The snapshot's byte streams own this object, so the destructor runs whether the transfer
-// succeeded or was abandoned.
-class SnapshotInFlight {
- public:
-  SnapshotInFlight(Clock& clock, std::shared_ptr<FollowerProgress> need)
-      : clock_(clock), need_(std::move(need)) {
-    RecordProgress();
-  }
-  SnapshotInFlight(const SnapshotInFlight&) = delete;
-  SnapshotInFlight& operator=(const SnapshotInFlight&) = delete;
-  ~SnapshotInFlight() {
-    RecordProgress();
-    need_->in_flight.store(false);
-  }
-  void RecordProgress() { need_->progress_at.store(clock_.Now()); }
-
- private:
-  Clock& clock_;
-  const std::shared_ptr<FollowerProgress> need_;
-};
-
 }  // namespace
 
 void SnapshotSender::Enqueue(SnapshotJob order) {
-  std::vector<SnapshotJob> refused;
   {
     MutexLock lock(mu_);
-    const auto retry = retries_.find(order.peer);
-    const bool in_flight = std::any_of(holds_.begin(), holds_.end(), [&](const LogHold& hold) {
+    const bool in_flight = std::ranges::any_of(holds_, [&](const LogHold& hold) {
       return hold.peer == order.peer && hold.need->in_flight.load();
     });
-    if ((retry != retries_.end() && retry->second.Paused(c_.clock.Now())) ||
-        (order.store_only && in_flight)) {
-      refused.push_back(order);
-    } else if (std::find(orders_.begin(), orders_.end(), order) == orders_.end()) {
-      orders_.push_back(order);
-      if (orders_.size() == 1) {
-        StartNext(&refused);
+    if (std::ranges::count(orders_, order) > 0 || (order.store_only && in_flight)) {
+      return;
+    }
+    const auto retry = retries_.find(order.peer);
+    if (retry == retries_.end() || !retry->second.Paused(c_.clock.Now())) {
+      if (c_.maintenance_pool.TrySubmit([this, order] { Make(order); })) {
+        return orders_.push_back(order);
       }
+      MS_LOG(kWarn, "postponing a snapshot for a follower because the worker pool is full");
+      BackOff(order.peer);
     }
   }
-  Refuse(refused);
+  Refuse(order);
 }
 
-void SnapshotSender::StartNext(std::vector<SnapshotJob>* refused) {
-  while (!orders_.empty() &&
-         !c_.maintenance_pool.TrySubmit([this, order = orders_.front()] { Make(order); })) {
-    MS_LOG(kWarn, "postponing a snapshot for a follower because the worker pool is full");
-    BackOff(orders_.front().peer);
-    refused->push_back(orders_.front());
-    orders_.pop_front();
-  }
-}
-
-void SnapshotSender::Refuse(const std::vector<SnapshotJob>& orders) {
-  for (const SnapshotJob& order : orders) {
-    if (!order.store_only) {
-      // Report the snapshot as failed, so that the Raft core requests it again later.
-      driver_.Notify({PeerEvent::Kind::kSnapshotFailed, order.peer});
-    }
+// Reports the snapshot as failed, so that the Raft core requests it again later.
+void SnapshotSender::Refuse(SnapshotJob order) {
+  if (!order.store_only) {
+    driver_.Notify({PeerEvent::Kind::kSnapshotFailed, order.peer});
   }
 }
 
@@ -106,23 +72,17 @@ void SnapshotSender::BackOff(MemberId peer) {
 
 void SnapshotSender::Make(SnapshotJob order) {
   StatusOr<OutgoingSnapshot> made = Open(order);
-  std::vector<SnapshotJob> refused;
   {
     MutexLock lock(mu_);
-    if (!made.ok()) {
-      BackOff(order.peer);
-    }
-    orders_.pop_front();
-    StartNext(&refused);
+    std::erase(orders_, order);
   }
   if (made.ok()) {
-    driver_.snapshots().Send(*std::move(made));
-  } else {
-    MS_LOG(kWarn, "failed to create a snapshot for a follower; will retry")
-        .Error(Message(made.status()));
-    refused.push_back(order);
+    return driver_.snapshots().Send(*std::move(made));
   }
-  Refuse(refused);
+  MS_LOG(kWarn, "failed to create a snapshot for a follower; will retry")
+      .Error(Message(made.status()));
+  Sent(order.peer, /*ok=*/false);
+  Refuse(order);
 }
 
 StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
@@ -138,15 +98,22 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
     return FailedPrecondition("the applied configuration does not include the follower yet");
   }
   out.need->log_from.store(out.meta.index.value());
-  const auto in_flight = std::make_shared<SnapshotInFlight>(c_.clock, out.need);
+  out.need->progress_at.store(start);
+  // The snapshot's byte streams own this pointer, so its deleter runs however the transfer ends.
+  const std::shared_ptr<FollowerProgress> in_flight(
+      out.need.get(), [need = out.need, &clock = c_.clock](FollowerProgress*) {
+        need->progress_at.store(clock.Now());
+        need->in_flight.store(false);
+      });
   {
     MutexLock lock(mu_);
     DropOldHolds();
     holds_.push_back({order.peer, out.need, c_.shared.wal_bytes.load()});
   }
   MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
-  const auto on_read = [in_flight, cancellations = cancellations_, cancellations_before] {
-    in_flight->RecordProgress();
+  const auto on_read = [in_flight, &clock = c_.clock, cancellations = cancellations_,
+                        cancellations_before] {
+    in_flight->progress_at.store(clock.Now());
     return cancellations->load() == cancellations_before
                ? absl::OkStatus()
                : Unavailable("the snapshot was canceled because its source store has diverged");

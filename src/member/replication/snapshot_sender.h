@@ -10,7 +10,7 @@
 //             I3 After a failure, the follower is retried with exponential backoff.
 // Threads     Request() runs on the raft thread and HoldFrom() on the timer thread. The other
 //             methods are thread-safe.
-// Limits      One snapshot is prepared at a time. Constants in snapshot_sender.cc bound how
+// Limits      Requests for a peer are merged while its snapshot is being prepared. Constants in snapshot_sender.cc bound how
 //             long WAL entries are kept for a follower. A follower that exceeds those bounds needs
 //             a new snapshot.
 // Sources     etcd keeps its Raft log for 30 s after a snapshot was sent.
@@ -19,7 +19,6 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -71,10 +70,9 @@ class SnapshotSender {
     uint64_t log_bytes = 0;
   };
   void Enqueue(SnapshotJob order);
-  void StartNext(std::vector<SnapshotJob>* refused) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void Make(SnapshotJob order);
   StatusOr<OutgoingSnapshot> Open(SnapshotJob order);
-  void Refuse(const std::vector<SnapshotJob>& orders) ABSL_LOCKS_EXCLUDED(mu_);
+  void Refuse(SnapshotJob order);
   void BackOff(MemberId peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void DropOldHolds() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
@@ -88,9 +86,8 @@ class SnapshotSender {
   const std::shared_ptr<std::atomic<uint64_t>> cancellations_ =
       std::make_shared<std::atomic<uint64_t>>(0);
   Mutex mu_;
-  // The queue of snapshots to prepare, without duplicates. The job at the front is the one that is
-  // running.
-  std::deque<SnapshotJob> orders_ ABSL_GUARDED_BY(mu_);
+  // The snapshots that are being prepared.
+  std::vector<SnapshotJob> orders_ ABSL_GUARDED_BY(mu_);
   std::vector<LogHold> holds_ ABSL_GUARDED_BY(mu_);
   // Backoff for the peers whose last snapshot failed.
   std::map<MemberId, Backoff> retries_ ABSL_GUARDED_BY(mu_);

@@ -8,16 +8,9 @@
 namespace mainstay::member {
 
 void WaitTable::Add(Waiter waiter) {
-  const Due due{waiter.deadline, waiter.id};
-  MS_CHECK(by_id_.try_emplace(due.id, std::move(waiter)).second);
-  if (due.deadline == kNever) {
-    return;
-  }
-  if (in_order_.empty() || in_order_.back().deadline <= due.deadline) {
-    in_order_.push_back(due);
-  } else {
-    out_of_order_.push(due);
-  }
+  const uint64_t id = waiter.id;
+  deadlines_.emplace_hint(deadlines_.end(), waiter.deadline, id);
+  MS_CHECK(by_id_.try_emplace(id, std::move(waiter)).second);
 }
 
 std::optional<Waiter> WaitTable::Take(uint64_t id) {
@@ -27,41 +20,13 @@ std::optional<Waiter> WaitTable::Take(uint64_t id) {
   }
   Waiter waiter = std::move(it->second);
   by_id_.erase(it);
-  DropSettledHeads();
+  deadlines_.erase({waiter.deadline, id});
   return waiter;
-}
-
-bool WaitTable::IsCurrent(const Due& due) const {
-  const auto it = by_id_.find(due.id);
-  return it != by_id_.end() && it->second.deadline == due.deadline;
-}
-
-void WaitTable::DropSettledHeads() {
-  while (!in_order_.empty() && !IsCurrent(in_order_.front())) {
-    in_order_.pop_front();
-  }
-  while (!out_of_order_.empty() && !IsCurrent(out_of_order_.top())) {
-    out_of_order_.pop();
-  }
-}
-
-MonoTime WaitTable::next_deadline() {
-  const MonoTime a = in_order_.empty() ? kNever : in_order_.front().deadline;
-  const MonoTime b = out_of_order_.empty() ? kNever : out_of_order_.top().deadline;
-  return std::min(a, b);
 }
 
 void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
   while (next_deadline() <= now) {
-    const bool from_order = !in_order_.empty() && in_order_.front().deadline == next_deadline();
-    const uint64_t id = from_order ? in_order_.front().id : out_of_order_.top().id;
-    // Take() removes the waiter and also pops its deadline from the front of the queue. The next
-    // iteration therefore sees the next deadline.
-    if (std::optional<Waiter> waiter = Take(id)) {
-      out->push_back(*std::move(waiter));
-    } else {
-      DropSettledHeads();
-    }
+    out->push_back(*Take(deadlines_.begin()->second));
   }
 }
 

@@ -7,12 +7,12 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
 #include <memory>
 #include <optional>
-#include <queue>
+#include <utility>
 #include <vector>
 
+#include "absl/container/btree_set.h"
 #include "absl/container/flat_hash_map.h"
 
 #include "base/env/clock.h"
@@ -57,28 +57,13 @@ class WaitTable {
   // Moves the waiters that were proposed before `time` to `out`, in the order of their IDs. This scans
   // the whole table.
   void TakeProposedBefore(MonoTime time, std::vector<Waiter>* out);
-  // Returns a time before which no waiter expires. This is normally the earliest deadline in the
-  // table, but may be earlier. Returns kNever if no waiter has a deadline.
-  MonoTime next_deadline();
+  // Returns the earliest deadline, or kNever if no waiter has one.
+  MonoTime next_deadline() const { return deadlines_.empty() ? kNever : deadlines_.begin()->first; }
   size_t size() const { return by_id_.size(); }
 
  private:
-  struct Due {
-    MonoTime deadline;
-    uint64_t id;
-    bool operator>(const Due& other) const { return deadline > other.deadline; }
-  };
-  // Pops stale deadlines from the front of both deadline queues (`in_order_` and `out_of_order_`).
-  // A deadline is stale if the table no longer has a waiter with the same ID and deadline.
-  void DropSettledHeads();
-  bool IsCurrent(const Due& due) const;
-
   absl::flat_hash_map<uint64_t, Waiter> by_id_;
-  // The waiters' deadlines. Nearly every deadline is "now + request timeout" and is therefore later
-  // than all previous ones. Such a deadline is appended to `in_order_`, which is cheap. Any other
-  // deadline goes into the heap `out_of_order_`.
-  std::deque<Due> in_order_;
-  std::priority_queue<Due, std::vector<Due>, std::greater<>> out_of_order_;
+  absl::btree_set<std::pair<MonoTime, uint64_t>> deadlines_;  // The deadline and ID of each waiter.
 };
 
 }  // namespace mainstay::member
