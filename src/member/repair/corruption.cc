@@ -108,7 +108,7 @@ Pending<PeerHashResponse> CorruptionMonitor::HashOwnStore() {
   host_.HashKv(0, Responder::Calling([done = own.callback()](const Reply& reply) {
                  PeerHashResponse response{.error = reply.error, .revision = reply.revision};
                  if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
-                   response.hash = {hash->hash, hash->compact_revision, hash->hash_revision};
+                   response.hash = *hash;
                  }
                  done(response);
                }));

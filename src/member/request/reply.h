@@ -15,6 +15,7 @@
 #include "base/env/clock.h"
 #include "member/request/responder.h"
 #include "store/mvcc/request.h"
+#include "store/mvcc/store.h"
 
 namespace mainstay::membership {
 struct View;
@@ -54,11 +55,7 @@ struct AlarmResult {
 struct HashResult {
   uint32_t hash = 0;
 };
-struct HashKvResult {
-  uint32_t hash = 0;
-  int64_t compact_revision = 0;
-  int64_t hash_revision = 0;
-};
+using HashKvResult = mvcc::ReadView::KvHash;
 // The result of an applied Authenticate request. The client's token is built from these values.
 struct LoginResult {
   Index index;  // Index of the Raft entry that held the request.

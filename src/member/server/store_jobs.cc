@@ -1,6 +1,7 @@
 #include "member/server/store_jobs.h"
 
 #include <algorithm>
+#include <bit>
 #include <string>
 #include <utility>
 
@@ -234,6 +235,14 @@ void StoreJobs::Hash(Responder responder) {
 // later requests the missing hash, HashKv() computes a new one with a different compact revision.
 // The peer never compares hashes whose compact revisions differ.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
+  // A hash reads every key, so a large store takes one only after about as many revisions. All members
+  // choose the same compactions.
+  const auto period = static_cast<int64_t>(
+      std::bit_floor(static_cast<uint64_t>(begun.after.UsageOfPrefix("").keys)));
+  if (!c_.options.compact_hash_check && period > kEntriesToHashMax &&
+      begun.revision / period == begun.previous / period) {
+    return;
+  }
   if (entries_to_hash_.load() >= kEntriesToHashMax) {
     MS_LOG(kInfo, "skipped the hash for a compaction because an earlier hash is still running")
         .Num("compact-revision", begun.revision);
@@ -277,9 +286,8 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
 void StoreJobs::HashKv(int64_t revision, Responder responder) {
   Run(std::move(responder), [this, revision](Canceled& canceled) {
     if (const auto stored = compaction_hashes_.Find(revision)) {
-      Reply reply = CurrentReply(c_.shared);
+      Reply reply = CurrentReply(c_.shared, *stored);
       reply.revision = store_.View().revision();
-      reply.body = HashKvResult{stored->hash, stored->compact_revision, stored->hash_revision};
       return reply;
     }
     const MonoTime start = c_.clock.Now();
@@ -293,7 +301,7 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     }
     Reply reply{.error = hash->error(), .revision = newest};
     if (hash->ok()) {
-      reply.body = HashKvResult{(*hash)->hash, (*hash)->compact_revision, (*hash)->hash_revision};
+      reply.body = **hash;
     }
     return reply;
   });
