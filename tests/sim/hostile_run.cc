@@ -132,7 +132,7 @@ Status HostileRun::CheckRestore(Node& source) {
     return DataLoss("the idle member has compacted its store");
   }
   const int64_t size = space_.model().Size(view.revision(), view.compact_revision()) +
-                       std::ssize(source.server().Leases()) * SpaceModel::kBytesPerLease;
+                       std::ssize(source.server().lessor().Leases()) * SpaceModel::kBytesPerLease;
   const size_t alarms = node.server().GetStatus().alarms.size();
   if (alarms == 0 ? size >= space_.LimitMax(node)
                   : size < space_.LimitMin(node) && !space_.MayStoreAlarms()) {

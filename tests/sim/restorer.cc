@@ -35,7 +35,7 @@ class OperatorClock : public Clock {
 };
 
 std::vector<LeaseId> SortedLeases(const member::Server& server) {
-  std::vector<LeaseId> out = server.Leases();
+  std::vector<LeaseId> out = server.lessor().Leases();
   std::sort(out.begin(), out.end());
   return out;
 }

@@ -98,7 +98,7 @@ void AddLeases(const LeaseHolder& from, LeaseHolder& to) {
 std::map<const ClientName*, LeaseHolder> SumByConnection(const member::Server& server,
                                                          const LeaseClients& clients) {
   std::map<const ClientName*, LeaseHolder> sums;
-  for (const LeaseId id : server.Leases()) {
+  for (const LeaseId id : server.lessor().Leases()) {
     if (const std::optional<int64_t> ttl_seconds = server.lessor().GrantedTtl(id)) {
       const std::vector<std::string> first = server.store().KeysOfLease(id, {}, /*bytes_max=*/1);
       LeaseHolder one;
@@ -162,7 +162,7 @@ LockQueues FindLockKeys(const member::Server& server,
                         size_t limit,
                         int64_t* total) {
   LockQueues queues;
-  for (const LeaseId id : server.Leases()) {
+  for (const LeaseId id : server.lessor().Leases()) {
     const std::string suffix = fmt::format("/{:x}", id.value());
     const int64_t ttl_seconds = server.lessor().GrantedTtl(id).value_or(0);
     for (const std::string& key :

@@ -143,7 +143,7 @@ struct LeaseListing {
   }
 
   void ListLeases() {
-    const std::vector<LeaseId> ids = server.Leases();
+    const std::vector<LeaseId> ids = server.lessor().Leases();
     for (auto id = ids.begin(); id != ids.end();) {
       etcdserverpb::LeaseLeasesResponse part;
       std::vector<member::Operation> operations;

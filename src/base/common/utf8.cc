@@ -21,6 +21,12 @@ bool ValidUtf8(std::string_view text) {
   return utf8::is_valid(text.begin(), text.end());
 }
 
+std::string ReplaceInvalidUtf8(std::string_view text) {
+  std::string out;
+  utf8::unchecked::replace_invalid(text.begin(), text.end(), std::back_inserter(out));
+  return out;
+}
+
 void AppendUtf8(std::string* out, uint32_t point) {
   utf8::unchecked::append(point, std::back_inserter(*out));
 }

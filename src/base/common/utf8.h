@@ -12,6 +12,8 @@ namespace mainstay {
 // valid UTF-8. REQUIRES: `text` is not empty.
 size_t Utf8Length(std::string_view text);
 bool ValidUtf8(std::string_view text);
+// Returns `text` with U+FFFD in place of each invalid sequence.
+std::string ReplaceInvalidUtf8(std::string_view text);
 // Appends the UTF-8 encoding of the Unicode code point `point`.
 void AppendUtf8(std::string* out, uint32_t point);
 

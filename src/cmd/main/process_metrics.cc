@@ -94,6 +94,58 @@ double StartTime() {
   return 0;
 }
 
+// Registers etcd metrics that always stay at zero in Mainstay, such as those of bbolt and the v2
+// store. They are exported because existing dashboards expect them.
+void AddAlwaysZeroMetrics(MetricRegistry& registry) {
+  const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
+  // The next two histograms stay empty. etcd times control and progress responses separately, but
+  // Mainstay records all watch responses in the watch_stream histogram (api/rpc/services.cc).
+  registry.AddHistogram(
+      "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
+      "The total duration in seconds of running through the send loop control stream response.",
+      disk);
+  registry.AddHistogram(
+      "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
+      "The total duration in seconds of running through the progress loop control stream response.",
+      disk);
+  registry.AddCounter("etcd_debugging_store_expires_total", "Total number of expired keys.");
+  registry.AddCounter("etcd_debugging_store_watch_requests_total",
+                      "Total number of incoming watch requests (new or reestablished).");
+  registry.AddGauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
+  registry.AddGauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
+  registry.AddGauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");
+  registry.AddGauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
+  registry.AddCounter("etcd_grpc_proxy_events_coalescing_total",
+                      "Total number of events coalescing");
+  registry.AddGauge("etcd_grpc_proxy_watchers_coalescing_total",
+                    "Total number of current watchers coalescing");
+  registry.AddGauge("etcd_server_snapshot_apply_in_progress_total",
+                    "1 if the server is applying the incoming snapshot. 0 if none.");
+  registry.AddCounter(
+      "etcd_server_heartbeat_send_failures_total",
+      "The total number of leader heartbeat send failures (likely overloaded from slow disk).");
+  registry.AddHistogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
+                        "The latency distributions of commit.rebalance called by bboltdb backend.",
+                        disk);
+  registry.AddHistogram("etcd_debugging_disk_backend_commit_spill_duration_seconds",
+                        "The latency distributions of commit.spill called by bboltdb backend.",
+                        disk);
+  registry.AddHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds",
+                        "The latency distributions of commit.write called by bboltdb backend.",
+                        disk);
+  registry.AddHistogram("etcd_debugging_snap_save_marshalling_duration_seconds",
+                        "The marshalling cost distributions of save called by snapshot.", disk);
+  registry.AddHistogram("etcd_debugging_snap_save_total_duration_seconds",
+                        "The total latency distributions of save called by snapshot.", disk);
+  registry.AddHistogram("etcd_snap_fsync_duration_seconds",
+                        "The latency distributions of fsync called by snap.", disk);
+  registry.AddHistogram("etcd_snap_db_fsync_duration_seconds",
+                        "The latency distributions of fsyncing .snap.db file", disk);
+  registry.AddHistogram("etcd_snap_db_save_total_duration_seconds",
+                        "The total latency distributions of v3 snapshot save",
+                        ExponentialBuckets(0.1, 2, 10));
+}
+
 }  // namespace
 
 void AddProcessMetrics(MetricRegistry& metrics) {
@@ -163,6 +215,7 @@ void AddBuildMetrics(MetricRegistry& metrics, const Config& config) {
   }
   gate("AllAlpha", "ALPHA");
   gate("AllBeta", "BETA");
+  AddAlwaysZeroMetrics(metrics);
 }
 
 Histogram& AddBackendCommitMetric(MetricRegistry& metrics) {

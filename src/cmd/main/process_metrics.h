@@ -9,7 +9,7 @@ namespace mainstay::cmd::main {
 // Registers the process_* and os_fd_* metrics, which are read from the kernel at each scrape.
 void AddProcessMetrics(MetricRegistry& metrics);
 // Registers the constant metrics for the versions and the feature gates, such as
-// etcd_server_version and mainstay_build_info.
+// etcd_server_version and mainstay_build_info. Also registers those of etcd that always stay 0.
 void AddBuildMetrics(MetricRegistry& metrics, const Config& config);
 
 // Adds etcd's histogram of backend commits, and returns it. It must receive only the store's syncs.

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "base/common/check.h"
-#include "member/state/tracked_pool.h"
+#include "base/env/tracked_pool.h"
 #include "store/wal/wal.h"
 
 namespace mainstay::member {

@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/env/tracked_pool.h"
 #include "member/apply/applier.h"
 #include "member/context/context.h"
 #include "member/context/peer_routes.h"
@@ -44,7 +45,6 @@
 #include "member/server/space_monitor.h"
 #include "member/server/store_jobs.h"
 #include "member/state/logins.h"
-#include "member/state/tracked_pool.h"
 #include "store/watch/store_history.h"
 
 namespace mainstay::member {

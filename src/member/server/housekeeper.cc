@@ -27,18 +27,7 @@ constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 // its removal is committed. etcd uses the same delay.
 constexpr std::chrono::nanoseconds kShutdownDelayAfterRemoval = seconds(1);
 
-// Replaces invalid UTF-8 with U+FFFD. A flag may hold any bytes, but a protobuf string must be
-// valid UTF-8.
-std::string ReplaceInvalidUtf8(std::string_view text) {
-  std::string out;
-  while (!text.empty()) {
-    const size_t length = Utf8Length(text);
-    out += length > 0 ? text.substr(0, length) : "\uFFFD";
-    text.remove_prefix(std::max<size_t>(length, 1));
-  }
-  return out;
-}
-
+// A flag may hold any bytes, but a protobuf string must be valid UTF-8.
 Buffer AttributesRequest(MemberId self, const Options& options) {
   membershippb::ClusterMemberAttrSetRequest request;
   request.set_member_id(self.value());

@@ -31,7 +31,6 @@ MemberMetrics::MemberMetrics(const Components& member)
   registry_
       .AddGauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
       .Set(static_cast<double>(member.options.quota_bytes()));
-  AddAlwaysZeroMetrics();
   AddCallbackGauge("etcd_mvcc_db_total_size_in_bytes",
                    "Total size of the underlying database physically allocated in bytes.",
                    [&member] { return member.DbSize(); });
@@ -63,58 +62,6 @@ MemberMetrics::MemberMetrics(const Components& member)
       [&store] { return store.reader_costs().compaction_wait_bytes; });
   AddCallbackGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
                    [&member] { return member.authorizer.revision(); });
-}
-
-// Registers etcd metrics that always stay at zero in Mainstay, such as those of bbolt and the v2
-// store. They are exported because existing dashboards expect them.
-void MemberMetrics::AddAlwaysZeroMetrics() {
-  const std::vector<double> disk = ExponentialBuckets(0.001, 2, 14);
-  // The next two histograms stay empty. etcd times control and progress responses separately, but
-  // Mainstay records all watch responses in the watch_stream histogram (api/rpc/services.cc).
-  registry_.AddHistogram(
-      "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
-      "The total duration in seconds of running through the send loop control stream response.",
-      disk);
-  registry_.AddHistogram(
-      "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
-      "The total duration in seconds of running through the progress loop control stream response.",
-      disk);
-  registry_.AddCounter("etcd_debugging_store_expires_total", "Total number of expired keys.");
-  registry_.AddCounter("etcd_debugging_store_watch_requests_total",
-                       "Total number of incoming watch requests (new or reestablished).");
-  registry_.AddGauge("etcd_debugging_store_watchers", "Count of currently active watchers.");
-  registry_.AddGauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits");
-  registry_.AddGauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached");
-  registry_.AddGauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses");
-  registry_.AddCounter("etcd_grpc_proxy_events_coalescing_total",
-                       "Total number of events coalescing");
-  registry_.AddGauge("etcd_grpc_proxy_watchers_coalescing_total",
-                     "Total number of current watchers coalescing");
-  registry_.AddGauge("etcd_server_snapshot_apply_in_progress_total",
-                     "1 if the server is applying the incoming snapshot. 0 if none.");
-  registry_.AddCounter(
-      "etcd_server_heartbeat_send_failures_total",
-      "The total number of leader heartbeat send failures (likely overloaded from slow disk).");
-  registry_.AddHistogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
-                         "The latency distributions of commit.rebalance called by bboltdb backend.",
-                         disk);
-  registry_.AddHistogram("etcd_debugging_disk_backend_commit_spill_duration_seconds",
-                         "The latency distributions of commit.spill called by bboltdb backend.",
-                         disk);
-  registry_.AddHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds",
-                         "The latency distributions of commit.write called by bboltdb backend.",
-                         disk);
-  registry_.AddHistogram("etcd_debugging_snap_save_marshalling_duration_seconds",
-                         "The marshalling cost distributions of save called by snapshot.", disk);
-  registry_.AddHistogram("etcd_debugging_snap_save_total_duration_seconds",
-                         "The total latency distributions of save called by snapshot.", disk);
-  registry_.AddHistogram("etcd_snap_fsync_duration_seconds",
-                         "The latency distributions of fsync called by snap.", disk);
-  registry_.AddHistogram("etcd_snap_db_fsync_duration_seconds",
-                         "The latency distributions of fsyncing .snap.db file", disk);
-  registry_.AddHistogram("etcd_snap_db_save_total_duration_seconds",
-                         "The total latency distributions of v3 snapshot save",
-                         ExponentialBuckets(0.1, 2, 10));
 }
 
 // Unregisters the callback gauges, because the registry may be scraped after the member is

@@ -24,7 +24,6 @@ class MemberMetrics {
   void UpdateFailureTolerance(const Context& c);
 
  private:
-  void AddAlwaysZeroMetrics();
   template <class Read>
   void AddCallbackGauge(const char* name, const char* help, Read read);
   MetricRegistry& registry_;

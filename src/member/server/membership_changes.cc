@@ -263,17 +263,15 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
     }
     std::vector<MemberId> others = RemainingVoters(*c_.cluster.view(), change);
     std::erase_if(others, [this](MemberId id) { return ActiveSince(id) == kNever; });
-    Probes probes(std::in_place);
-    if (!others.empty()) {
-      FanOut(c_.peers, others, CallOf(transport::kDowngradeEnabledRoute),
-             std::clamp<std::chrono::nanoseconds>(c_.options.election_timeout, kProbeTimeMin,
-                                                  kProbeTimeMax),
-             [&](MemberResponses responses) {
-               probes = std::move(responses);
-               step.Complete({});
-             });
-      co_await step;
-    }
+    Probes probes;
+    FanOut(c_.peers, others, CallOf(transport::kDowngradeEnabledRoute),
+           std::clamp<std::chrono::nanoseconds>(c_.options.election_timeout, kProbeTimeMin,
+                                                kProbeTimeMax),
+           [&](MemberResponses responses) {
+             probes = std::move(responses);
+             step.Complete({});
+           });
+    co_await step;
     verdict = Evaluate(change, probes);
     // If this member's own read barrier failed, respond with the barrier's error. But keep a
     // kUnhealthy error from Evaluate(), because its message names the members that are down.

@@ -300,10 +300,6 @@ void Server::LeaseTimeToLive(LeaseId id, Responder responder) {
   parts_->leases.TimeToLive(id, LeaseRouter::From::kClient, std::move(responder));
 }
 
-std::vector<LeaseId> Server::Leases() const {
-  return parts_->boot.lessor->Leases();
-}
-
 const lease::Lessor& Server::lessor() const {
   return *parts_->boot.lessor;
 }

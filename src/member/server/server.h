@@ -115,8 +115,8 @@ struct HealthInfo {
   bool store_faulty = false;
   // The member lost Raft log entries and does not vote until it has fetched them again.
   bool log_incomplete = false;
-  bool snapshot_lacks_space =
-      false;  // The member is behind, and the snapshot does not fit its disk.
+  // The member is behind, and the snapshot does not fit its disk.
+  bool snapshot_lacks_space = false;
   // False if clients should use another member. That is the case if this member has had a fatal
   // error, its disk is full, its store is faulty, or a stall has lasted for Options::lasting_stall().
   bool serving = true;
@@ -272,10 +272,7 @@ class Server {
   // Queries the leader for a lease's remaining time. Responds with a LeaseTimeToLiveResult, whose TTL
   // is in seconds, or -1 if the lease does not exist. Fails with the errors of ReadBarrier().
   void LeaseTimeToLive(LeaseId id, Responder responder);
-  // Returns the IDs of all leases from local state, so the result is not linearizable. On the
-  // leader they are sorted by remaining time.
-  std::vector<LeaseId> Leases() const;
-  // Returns this member's copy of the leases, for commands that inspect them.
+  // Returns this member's copy of the leases. Reading it is not linearizable.
   const lease::Lessor& lessor() const;
   // Returns this member's store, which knows the keys of each lease.
   const mvcc::Store& store() const;

@@ -19,12 +19,12 @@
 
 #include "absl/functional/any_invocable.h"
 
+#include "base/env/tracked_pool.h"
 #include "member/apply/compaction_hashes.h"
 #include "member/context/context.h"
 #include "member/datadir/store_registry.h"
 #include "member/request/reply.h"
 #include "member/server/waiting_responders.h"
-#include "member/state/tracked_pool.h"
 
 namespace mainstay::member {
 

@@ -301,13 +301,7 @@ void NetworkImpl::SendCall(MemberId to,
           });
     }
   }
-  const auto shared = std::make_shared<CallDone>(std::move(done));
-  const auto refuse = [shared] { (*shared)(Unavailable("the member is not running")); };
-  if (!params_.pool.TrySubmit(refuse)) {
-    // The thread pool's queue is full, so the error cannot be reported asynchronously. Call `done`
-    // with the error on this thread instead.
-    refuse();
-  }
+  done(Unavailable("the member is not running"));
 }
 
 }  // namespace

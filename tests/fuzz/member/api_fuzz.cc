@@ -41,7 +41,7 @@ std::string DurableState(const member::Server& server, int64_t revision) {
   for (const Buffer& kv : (*range)->kvs) {
     out += "key " + std::to_string(std::hash<std::string_view>()(kv.view())) + "\n";
   }
-  const std::vector<LeaseId> leases = server.Leases();
+  const std::vector<LeaseId> leases = server.lessor().Leases();
   for (const LeaseId lease : std::set(leases.begin(), leases.end())) {
     std::vector<std::string> keys = server.store().KeysOfLease(lease);
     std::ranges::sort(keys);

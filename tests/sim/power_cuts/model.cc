@@ -224,7 +224,7 @@ Status Model::CompareLeases(const State& state,
                             const Keys& keys,
                             const member::Server& member) const {
   std::set<int64_t> listed;
-  for (const LeaseId id : member.Leases()) {
+  for (const LeaseId id : member.lessor().Leases()) {
     listed.insert(id.value());
   }
   std::set<int64_t> stored;

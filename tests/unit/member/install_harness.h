@@ -432,7 +432,7 @@ class DiskClusterTest : public ::testing::Test {
       EXPECT_EQ(At(i).GetStatus().raft_index, At(0).GetStatus().raft_index);
       const auto leases = [&](Server& server) {
         std::map<LeaseId, std::vector<std::string>> out;
-        for (const LeaseId id : server.Leases()) {
+        for (const LeaseId id : server.lessor().Leases()) {
           out[id] = server.store().KeysOfLease(id);
         }
         return out;

@@ -85,7 +85,7 @@ TEST_F(ClusterConsistencyTest, NegativeLeasesAreTheSameOnAllMembersAfterARestart
   ASSERT_TRUE(PassUntil(seconds(10), [&] { return AllReady(); }));
   Pass(seconds(1));
   for (int member = 1; member <= 3; ++member) {
-    EXPECT_EQ(At(member).Leases().size(), 2u);
+    EXPECT_EQ(At(member).lessor().Leases().size(), 2u);
     for (const int64_t id : ids) {
       EXPECT_EQ(At(member).store().KeysOfLease(LeaseId(id)),
                 std::vector<std::string>{"of " + std::to_string(id)});

@@ -99,7 +99,7 @@ TEST_F(ClusterLeasesTest, StalledLeaderRevokesNothingWhenItWakes) {
   EXPECT_LE(left.ttl_s, 5);
   Pass(seconds(1));
   for (int i = 1; i <= 3; ++i) {
-    EXPECT_EQ(At(i).Leases().size(), static_cast<size_t>(kLeases));
+    EXPECT_EQ(At(i).lessor().Leases().size(), static_cast<size_t>(kLeases));
   }
 }
 
@@ -129,12 +129,13 @@ TEST_F(ClusterLeasesTest, RenewalsByADeposedLeaderAreHonored) {
     const int next = Leader();
     ASSERT_NE(next, 0);
     while (clock_.Now() < renewed + seconds(2) - kStep) {
-      ASSERT_EQ(At(next).Leases().size(), 1u) << "phase " << phase;
+      ASSERT_EQ(At(next).lessor().Leases().size(), 1u) << "phase " << phase;
       Pass(kStep);
     }
     network_.Heal();
-    ASSERT_TRUE(PassUntil(
-        seconds(10), [&] { return At(next).Leases().empty() && Leader() != 0 && AllReady(); }));
+    ASSERT_TRUE(PassUntil(seconds(10), [&] {
+      return At(next).lessor().Leases().empty() && Leader() != 0 && AllReady();
+    }));
   }
 }
 

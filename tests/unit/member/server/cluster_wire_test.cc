@@ -118,7 +118,7 @@ TEST_F(ClusterWireTest, MalformedCommittedEntriesHaveTheSameEffectAsInEtcd) {
   Stop(i);
   ASSERT_NO_FATAL_FAILURE(Open(i));
   EXPECT_EQ(Get(i, "k"), "v");
-  EXPECT_TRUE(At(i).Leases().empty());
+  EXPECT_TRUE(At(i).lessor().Leases().empty());
   EXPECT_EQ(At(i).GetStatus().alarms, (std::vector<AlarmMember>{{MemberId(0), AlarmType{300}}}));
 }
 

@@ -335,10 +335,10 @@ TEST_F(MemberRequestsTest, NegativeLeaseIdsSurviveARestart) {
   const auto& ttl = std::get<LeaseTimeToLiveResult>(left.body);
   EXPECT_EQ(ttl.granted_ttl_s, 100);
   EXPECT_EQ(server_->store().KeysOfLease(LeaseId(-1)), std::vector<std::string>{"k"});
-  EXPECT_EQ(server_->Leases().size(), 3u);
+  EXPECT_EQ(server_->lessor().Leases().size(), 3u);
   Pass(seconds(104));
   EXPECT_EQ(Get("k"), "<none>") << "it expires with its key";
-  EXPECT_TRUE(server_->Leases().empty());
+  EXPECT_TRUE(server_->lessor().Leases().empty());
 }
 
 TEST_F(MemberRequestsTest, LeaseLivesAsLongAsItIsKeptAlive) {

@@ -12,7 +12,7 @@
 #include "base/common/mutex.h"
 #include "base/env/executor.h"
 
-namespace mainstay::member {
+namespace mainstay {
 
 class TrackedPool : public WorkPool {
  public:
@@ -55,4 +55,4 @@ class TrackedPool : public WorkPool {
   const std::shared_ptr<State> state_;
 };
 
-}  // namespace mainstay::member
+}  // namespace mainstay
