@@ -7,7 +7,6 @@ namespace {
 
 class PlacesTest : public testing::Test {
  protected:
-  using enum ConfChangeType;
   using enum MessageType;
   using enum Standing;
   static constexpr DirectoryId kNew = 99;
@@ -204,13 +203,13 @@ TEST_F(PlacesTest, OneOfTwoVotersCountsAnyDirectoryUntilAMembershipChange) {
   EXPECT_TRUE(WinsPreVoteWith(kEmptied));
   member_->Lead();
   Acknowledge(2, kSecond);
-  ProposeChange(kAddNode, 3);
+  ProposeChange(ConfChangeType::kAddNode, 3);
   EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
 }
 
 TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnotherEntry) {
   Start(Placed()).Lead();
-  ProposeChange(kRemoveNode, 3);
+  ProposeChange(ConfChangeType::kRemoveNode, 3);
   Acknowledge(2, kSecond);
   ASSERT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
   EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
@@ -219,7 +218,8 @@ TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnothe
 }
 
 TEST_F(PlacesTest, TheVotersDoNotChangeIfTheHoldersWouldBeNoMajority) {
-  for (const auto& [type, id] : {std::pair(kRemoveNode, 3u), std::pair(kAddNode, 4u)}) {
+  for (const auto& [type, id] :
+       {std::pair(ConfChangeType::kRemoveNode, 3u), std::pair(ConfChangeType::kAddNode, 4u)}) {
     Start(Placed()).Lead();
     Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
     ProposeChange(type, id);
@@ -230,16 +230,16 @@ TEST_F(PlacesTest, TheVotersDoNotChangeIfTheHoldersWouldBeNoMajority) {
 
 TEST_F(PlacesTest, ANewDirectoryCanCommitThePendingRemovalOfOneOfTwoVoters) {
   Start(Placed({1, 2})).Lead();
-  ProposeChange(kRemoveNode, 2);
+  ProposeChange(ConfChangeType::kRemoveNode, 2);
   EXPECT_TRUE(Acknowledge(2, kEmptied));
   EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 1u);
 }
 
 TEST_F(PlacesTest, TwoVotersChangeMembersOnlyIfBothHoldTheirPlaces) {
   Start(Placed({1, 2})).Lead();
-  ProposeChange(kAddNode, 3);
+  ProposeChange(ConfChangeType::kAddNode, 3);
   Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
-  ProposeChange(kAddNode, 3);
+  ProposeChange(ConfChangeType::kAddNode, 3);
   EXPECT_TRUE(Acknowledge(2, kEmptied));
   EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
 }
