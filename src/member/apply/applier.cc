@@ -85,7 +85,7 @@ bool Applier::RunOnce() {
         HasMore() && p_.state.store.View().index_size().memory_bytes > compaction_memory_max_;
     const MonoTime now = c_.clock.Now();
     if ((lacks_memory || now >= next_compaction_step_) && CompactStep(now) &&
-        (lacks_memory || now > next_compaction_step_)) {
+        (lacks_memory || (now > next_compaction_step_ && HasMore()))) {
       return true;
     }
   }
