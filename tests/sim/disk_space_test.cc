@@ -223,6 +223,8 @@ TEST_F(DiskSpaceTest, AMemberThatOthersFillStaysUpAndCatchesUp) {
 
 TEST_F(DiskSpaceTest, AFollowerWithoutRoomForTwoStoresCatchesUpOrSaysWhyNot) {
   Start({kLarge, kLarge, kLarge});
+  // Only etcd sends a database, which needs twice the space.
+  cluster_->network.SetQuality({.database_percent = 0});
   const int leader = cluster_->Leader();
   const int follower = (leader + 1) % 3;
   int keys = 0;

@@ -15,8 +15,6 @@ namespace {
 
 // The longest delay of a local notification, such as a refused or closed connection.
 constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
-// The percentage of snapshots that are sent in etcd's database format.
-constexpr double kDatabasePercent = 25;
 // The percentage of snapshot chunks in which a lossy network flips a bit. Only snapshots in
 // Mainstay's own format are damaged, not those in etcd's database format.
 constexpr double kDamagedPercent = 2;
@@ -523,7 +521,7 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   }
   transfer->to = peer->node;
   transfer->to_incarnation = peer->incarnation;
-  const bool entry_stream = !network_.world_.Chance(kDatabasePercent);
+  const bool entry_stream = !network_.world_.Chance(network_.quality_.database_percent);
   transfer->format =
       entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
   sources_[transfer->number] = std::move(entry_stream ? source.entry_stream : source.database);

@@ -34,6 +34,7 @@ struct NetworkQuality {
   double duplicated_percent = 0;
   double late_percent = 0;
   Span late_max = std::chrono::milliseconds(500);
+  double database_percent = 25;  // The share of snapshots that are sent in etcd's database format.
 };
 
 class Network {
