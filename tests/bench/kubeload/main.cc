@@ -161,6 +161,7 @@ class Run {
   // Returns the exit status.
   int Execute() {
     Preload();
+    next_compaction_ = std::max(next_compaction_, store_.revision());
     if (o_.updaters == 0) {
       store_.Watch();
     }

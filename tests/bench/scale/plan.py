@@ -5,6 +5,7 @@ import dataclasses
 PROFILES = {10_000: (300_000, 150, 3), 30_000: (600_000, 300, 5), 100_000: (900_000, 500, 5)}
 EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
 EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
+MEAN_WRITE_BYTES = 4200
 TTL_SHARE = 0.84  # An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to end.
 
 
@@ -26,6 +27,8 @@ class Plan:
         self.events = round(self.churn * EVENTS_PER_POD * EVENT_TTL_S)
         self.keys = round(self.events + self.pods + 2 * self.size * self.nodes)
         self.writes_per_second = self.rate * (self.churn * WRITES_PER_POD + self.size * self.nodes * WRITES_PER_NODE_SECOND)
+        # Without any factor, the applier makes this many changes a second, and compaction removes as many versions.
+        self.real_changes_per_second = churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
 
     def __str__(self):
         return (f'Profile of {self.nodes:,} nodes with the factors: objects {self.size:g}, values {self.values:g}, '

@@ -15,7 +15,10 @@ from tests import harness
 from tests.bench.endurance.faults import make_leader
 from tests.bench.endurance.run import sample_member
 from tests.bench.scorecard.candidate import ONE, revision_of
+from tests.bench.scorecard.reads import time_lists
 from tests.bench.servers import Server, say
+
+from .plan import MEAN_WRITE_BYTES
 
 METRICS = {'keys': 'etcd_debugging_mvcc_keys_total', 'in_use': 'etcd_mvcc_db_total_size_in_use_in_bytes',
            'size': 'etcd_mvcc_db_total_size_in_bytes', 'expiry_backlog': 'mainstay_lease_expiry_backlog',
@@ -126,14 +129,34 @@ class Incidents:
             self.server.load(work='snapshot', seconds=0, port=self.steady.port, **ONE)
 
 
+def measure_alone(server, records):
+    """Measures a list of all pods, a compaction and the applier, each without other requests."""
+    steady, removed = server.members[0], 'etcd_debugging_mvcc_db_compaction_keys_total'
+    make_leader(server, steady)
+    server.leader = steady
+    listed = time_lists(server, 0, work='paged-list', limit=10_000)
+    began, before = time.monotonic(), steady.metric(removed)
+    status, body = steady.post('kv/compaction', {'revision': revision_of(steady), 'physical': True}, timeout=CATCH_UP_S)
+    assert status == 200, body
+    capacity = {'Compaction': (steady.metric(removed) - before) / (time.monotonic() - began)}
+    before = thread_seconds(server.pid)['apply']
+    updates = server.load(work='txn', keys=100_000, value_bytes=MEAN_WRITE_BYTES, noise=1, seconds=5)['requests']
+    if used := thread_seconds(server.pid)['apply'] - before:  # etcd has no such thread.
+        capacity['The applier'] = updates / used
+    records.add('alone', list=listed, capacity=capacity)
+
+
 def _drive(server, plan, records):
     steady = server.members[0]
     make_leader(server, server.members[1])
     load = server.start_kubeload(ports=steady.port, **plan.kubeload_flags())
-    load.stdin.close()
     while not select.select([load.stdout], [], [], 15)[0]:
         say(f'filling: {steady.metric(METRICS["keys"]):,.0f} of about {plan.keys:,} keys')
+        # A real store has been compacted while it grew. The last revision is left to kubeload.
+        if (revision := revision_of(steady) - 1) > max(0, steady.metric(METRICS['compacted'])):
+            steady.call('kv/compaction', {'revision': revision})
     assert load.stdout.readline() == 'ready\n', 'kubeload could not write the initial objects'
+    load.stdin.close()
     records.add('start', plan=dataclasses.asdict(plan), version=harness.check_output(server.binary, '--version'))
     incidents = Incidents(server, plan, records)
     elector = multiprocessing.get_context('fork').Process(target=renew, args=(steady, records))
@@ -154,7 +177,9 @@ def _drive(server, plan, records):
             incidents.canceled.set()
             elector.kill()
     job.result()
-    records.add('end', load_status=load.wait())
+    status = load.wait()
+    measure_alone(server, records)
+    records.add('end', load_status=status)
 
 
 def replay(bench, binary, plan, records):

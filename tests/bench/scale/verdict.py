@@ -94,6 +94,16 @@ def failures(run):
     return [reason for reason, applies in found.items() if applies]
 
 
+def _costs(run):
+    """Yields a line for each figure that was measured without other requests."""
+    plan, used = Plan(**run['start'][0]['plan']), run['sample'][0]['members'][-1]
+    yield f'All memory of a follower at the start: {used["memory"] / used["keys"]:.0f} bytes for each key'
+    for alone in run['alone']:
+        yield f'A list of all pods: {alone["list"]["Time, ms"]:,.0f} ms, and {alone["list"]["CPU time, ms"]:,.0f} ms of CPU time'
+        for name, rate in alone['capacity'].items():
+            yield f'{name}: {rate:,.0f} versions a second; the profile without factors needs {plan.real_changes_per_second:,.0f}'
+
+
 def report(run):
     """Returns the scale factors, a Markdown table of the phases, the use of resources, and a last line with the verdict."""
     figures = {title: [value for _, value in points] for title, points in series(run).items()}
@@ -109,4 +119,5 @@ def report(run):
           f'{1000 * max(each["seconds"] for each in some):,.0f} |' for name, some in renewals_by_phase(run).items()), '',
         *(f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}' for title, values in figures.items()),
         'Busy threads: ' + ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01),
+        *_costs(run),
         'FAILED: ' + '; '.join(reasons) if reasons else 'The run has passed.'])
