@@ -12,7 +12,8 @@
 namespace mainstay::api {
 
 // Receives watch responses on one of watch::Hub's threads and forwards them, in order, to the
-// call's event loop. One event can cause a response for each of a stream's watchers, so the stream takes turns with the loop's other work.
+// call's event loop. One event can cause a response for each of a stream's watchers, so the stream
+// takes turns with the loop's other work.
 class HubStream::Sink : public watch::StreamSink, public std::enable_shared_from_this<Sink> {
  public:
   Sink(Call& call, Caller caller, HubListener& listener, HubStream& stream)

@@ -25,7 +25,8 @@ class CompactionPace {
   }
 
  private:
-  // A compaction is behind after this part of the time between the last two requests, or after kBehindAfterMax.
+  // A compaction is behind after this part of the time between the last two requests, or after
+  // kBehindAfterMax.
   static constexpr int kIntervalPart = 10;
   static constexpr Span kBehindAfterMax = std::chrono::seconds(30);
   // After a long batch of entries, a compaction that is behind makes up for at most this time.

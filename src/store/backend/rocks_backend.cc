@@ -601,7 +601,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
       write_out_requested_ = false;
     }
   }
-  // Runs garbage collection, and slows it down while other threads need the core. It is behind, and runs at full speed, once writes have enlarged the value log by an eighth in spite of it.
+  // Runs garbage collection, and slows it down while other threads need the core. It is behind, and
+  // runs at full speed, once writes have enlarged the value log by an eighth in spite of it.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
     YieldWhenPreempted pace;
     const uint64_t bytes_before = value_log_->bytes();

@@ -227,8 +227,9 @@ struct Store::Impl {
 Usage UsageOfRange(const Node* root, KeyRange range);
 // Returns the number of live keys in the range at the newest revision. Defined in view.cc.
 int64_t CountLive(const PublishedState& version, KeyRange range);
-// Returns the number of keys in `range` that a read at `revision` sees, or the error of `control`. The time depends on how many
-// of those keys have changed since, so that the later pages of a list need no scan.
+// Returns the number of keys in `range` that a read at `revision` sees, or the error of `control`.
+// The time depends on how many of those keys have changed since, so that the later pages of a list
+// need no scan.
 StatusOr<int64_t> CountAt(const PublishedState& version,
                           KeyRange range,
                           int64_t revision,
