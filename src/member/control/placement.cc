@@ -117,7 +117,8 @@ MemberId ForFullDisk(const Readings& r) {
   MemberId roomiest;
   int64_t limit = r.store_bytes + kSuccessorUnitsMin * r.disk_unit;
   for (const PeerReading& peer : r.peers) {
-    if (peer.voter && peer.latest.recent && peer.latest.report->space.current_disk_limit > limit) {
+    if (peer.voter && !peer.needs_snapshot && peer.latest.recent &&
+        peer.latest.report->space.current_disk_limit > limit) {
       roomiest = peer.id;
       limit = peer.latest.report->space.current_disk_limit;
     }

@@ -67,6 +67,9 @@ void RelayToTwo(Readings& r) {
 void TwoUndialable(Readings& r) {
   r.peers[0].path.dialed = false;
 }
+void ThreeNeedsSnapshot(Readings& r) {
+  r.peers[1].needs_snapshot = true;
+}
 void TwoNeedsSnapshot(Readings& r) {
   r.peers[0].needs_snapshot = true;
   r.commit_still = 100ms;
@@ -136,6 +139,7 @@ TEST(PlaceLeader, HandsOverOnlyToAMemberThatIsClearlyBetter) {
       {"equally slow disks", {SlowDisks}},
       {"a full disk", {FillDisk}, 100ms, kFullDisk},
       {"a full disk, and space that was reported long ago", {FillDisk, StaleReport}},
+      {"a full disk, and space where the store is missing", {FillDisk, ThreeNeedsSnapshot}},
       {"entries that do not arrive", {LoseEntries}, 500ms, kCannotCommit, true},
       {"entries that are still arriving", {LoseEntries, Congested}},
       {"entries that slow followers have not stored", {LoseEntries, BothSlow}},
