@@ -188,6 +188,15 @@ class Runner {
   // Checks that all members of the idle cluster are running, have no alarms, and have the same
   // applied index, revision and hash.
   void Compare() {
+    // A leader proposes lease hints even without clients, so wait for a moment between two entries.
+    const auto applied = [](const std::unique_ptr<Node>& node) {
+      return node->running() ? node->server().GetStatus().raft_applied_index : 0;
+    };
+    for (int i = 0; i < 1000 && std::ranges::adjacent_find(cluster_.nodes, std::not_equal_to(),
+                                                           applied) != cluster_.nodes.end();
+         ++i) {
+      cluster_.world.RunFor(std::chrono::milliseconds(1));
+    }
     for (const std::unique_ptr<Node>& node : cluster_.nodes) {
       if (!node->running()) {
         return cluster_.world.Violation(
