@@ -310,7 +310,7 @@ Status WriteBackup(const Environment& env,
   return status.ok() ? archive.WriteManifest(*manifest) : status;
 }
 
-Status RemoveLeftovers(Archive& archive, const Label& attempted) {
+Status RemoveLeftovers(Archive& archive, const Label& attempted, const WorkControl& holds_lease) {
   std::vector<Label> orphans;
   MS_ASSIGN_OR_RETURN(const std::vector<Label> backups, archive.ListBackups(&orphans));
   for (const Label& orphan : orphans) {
@@ -324,6 +324,7 @@ Status RemoveLeftovers(Archive& archive, const Label& attempted) {
           .Str("name", orphan.Text());
       continue;
     }
+    MS_RETURN_IF_ERROR(holds_lease.Check());
     const Status status = archive.RemoveOrphan(orphan);
     if (IsProtected(archive, status)) {
       break;  // The remaining orphans are younger.

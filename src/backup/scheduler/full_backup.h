@@ -30,9 +30,10 @@ Status WriteBackup(const Environment& env,
 // Deletes the snapshots and unfinished uploads that interrupted backups left on the backup target.
 // `attempted` is the label of this member's last failed backup. If the target's policy forbids
 // removing unfinished uploads, logs that once per process and succeeds. Immutable objects are left
-// for a later call, without an error.
+// for a later call, without an error. `holds_lease` is checked between listing and deleting a snapshot,
+// because a new holder of the backup lease may have written it.
 // REQUIRES: This member is the one that writes backups (it holds the backup lease). Otherwise the
 // call could abort another member's running upload.
-Status RemoveLeftovers(Archive& archive, const Label& attempted);
+Status RemoveLeftovers(Archive& archive, const Label& attempted, const WorkControl& holds_lease);
 
 }  // namespace mainstay::backup

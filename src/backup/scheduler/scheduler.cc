@@ -545,7 +545,7 @@ class RunningScheduler : public Scheduler {
       if (backup_failures_ == kFailuresBeforeOffer) {
         offer_lease_until_ = Now() + p_.settings.every;
       }
-      RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
+      CleanUpLeftovers(archive);
     } else if (!stopping()) {
       metrics_.backup_failures.Add();
       MS_LOG(kWarn,
@@ -577,9 +577,17 @@ class RunningScheduler : public Scheduler {
                : absl::CancelledError("this member no longer holds the backup lease");
   }
 
+  void CleanUpLeftovers(Archive& archive) {
+    const WorkControl holds_lease([&](size_t) -> Status {
+      MS_ASSIGN_OR_RETURN(const BackupLeaseRecord lease, ReadBackupLease(archive));
+      return lease.member == p_.self ? absl::OkStatus() : absl::CancelledError();
+    });
+    RunCleanup([&] { return RemoveLeftovers(archive, attempted_, holds_lease); });
+  }
+
   // Writes and verifies one full backup, and then deletes the expired backups and WAL segments.
   Status BackUp(Archive& archive, const LineageRecord& lineage, bool requested) {
-    RunCleanup([&] { return RemoveLeftovers(archive, attempted_); });
+    CleanUpLeftovers(archive);
     const MonoTime began = Now();
     deadline_ = began + p_.settings.timeout;
     MS_RETURN_IF_ERROR(p_.member->CatchUp(backup_control_));

@@ -319,7 +319,9 @@ TEST_P(ImmutableTargetTest, TheSnapshotOfAFailedBackupIsDeletedOnlyWhenItHasExpi
   const Label failed{1, 1, now_, 1};
   const std::string name = archive_.SnapshotName(failed);
   ASSERT_EQ(target_->Put(name, "x"), Status());
-  EXPECT_EQ(RemoveLeftovers(archive_, failed), Status());
+  EXPECT_EQ(RemoveLeftovers(archive_, failed, {}), Status());
+  EXPECT_TRUE(absl::IsCancelled(
+      RemoveLeftovers(archive_, failed, WorkControl::While([] { return false; }))));
   lock_period_ = 1min;
   AddHourAndPrune();
   EXPECT_EQ(target_->Get(name, 0, 1).status(), Status());
