@@ -346,6 +346,36 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
   root_ = root;
 }
 
+Node* TreeEditor::InsertInLeaf(Node* owned, const KeyRecord* record, Split* split) {
+  Leaf* leaf = static_cast<Leaf*>(owned);
+  const int at = LowerBound(*leaf, record->key());
+  MS_CHECK(at == leaf->count || leaf->records[at]->key() != record->key());
+  Leaf* target = leaf;
+  int place = at;
+  if (leaf->count == kFanout) {
+    Leaf* right = AddNode<Leaf>();
+    right->newest = leaf->newest;
+    // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
+    // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
+    // leaves.
+    const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
+    right->count = static_cast<uint16_t>(kFanout - keep);
+    std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
+    std::memcpy(right->tags, leaf->tags + keep, right->count);
+    leaf->count = static_cast<uint16_t>(keep);
+    if (at > keep || (at == keep && at == kFanout)) {
+      target = right;
+      place = at - keep;
+    }
+    split->right = right;
+  }
+  InsertRecord(*target, place, record);
+  if (split->right != nullptr) {
+    split->separator = AddSeparator(AsLeaf(split->right).records[0]->key());
+  }
+  return leaf;
+}
+
 // Inserts `record` below `node`, and returns the updated node. `path` gives the child index at each
 // inner node from here down. If the node splits, `*split` receives the new right half.
 Node* TreeEditor::InsertIn(const Node* node,
@@ -354,33 +384,7 @@ Node* TreeEditor::InsertIn(const Node* node,
                            Split* split,
                            Garbage* garbage) {
   if (node->leaf) {
-    Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
-    const int at = LowerBound(*leaf, record->key());
-    MS_CHECK(at == leaf->count || leaf->records[at]->key() != record->key());
-    Leaf* target = leaf;
-    int place = at;
-    if (leaf->count == kFanout) {
-      Leaf* right = AddNode<Leaf>();
-      right->newest = leaf->newest;
-      // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
-      // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
-      // leaves.
-      const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
-      right->count = static_cast<uint16_t>(kFanout - keep);
-      std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
-      std::memcpy(right->tags, leaf->tags + keep, right->count);
-      leaf->count = static_cast<uint16_t>(keep);
-      if (at > keep || (at == keep && at == kFanout)) {
-        target = right;
-        place = at - keep;
-      }
-      split->right = right;
-    }
-    InsertRecord(*target, place, record);
-    if (split->right != nullptr) {
-      split->separator = AddSeparator(AsLeaf(split->right).records[0]->key());
-    }
-    return leaf;
+    return InsertInLeaf(Own(node, garbage), record, split);
   }
   Inner* inner = static_cast<Inner*>(Own(node, garbage));
   NoteChange(*inner, record->newest.mod);

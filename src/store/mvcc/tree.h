@@ -116,6 +116,7 @@ class TreeEditor {
   const char* AddSeparator(std::string_view key);
   void Discard(const void* block, size_t bytes, Garbage* garbage);
   void Replace(const Position& old, const KeyRecord* record, Garbage* garbage);
+  Node* InsertInLeaf(Node* owned, const KeyRecord* record, Split* split);
   Node* InsertIn(const Node* node,
                  const uint8_t* path,
                  const KeyRecord* record,
