@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <ctime>
 #include <thread>
+#include <utility>
 
 namespace mainstay {
 namespace {
@@ -33,6 +34,7 @@ constexpr std::chrono::milliseconds kYieldMax{20};
 // The number of the newest step of any YieldWhenPreempted, now and at the last NoteUrgentWork().
 std::atomic<uint64_t> g_newest_step{0};
 std::atomic<uint64_t> g_newest_step_at_urgent_work{0};
+thread_local bool g_behind = false;
 
 // Returns the number of times that the calling thread has been preempted.
 long Preemptions() {
@@ -68,11 +70,16 @@ void NoteUrgentWork() {
   }
 }
 
+void NoteBacklog(uint64_t added_bytes, uint64_t job_bytes) {
+  g_behind = added_bytes > job_bytes / 8;
+}
+
 YieldWhenPreempted::YieldWhenPreempted()
     : used_before_(ProcessorTime()), preemptions_(Preemptions()), step_(++g_newest_step) {}
 
 bool YieldWhenPreempted::EndStep() {
-  const bool yields = g_newest_step_at_urgent_work.load(std::memory_order_relaxed) >= step_ &&
+  const bool yields = !std::exchange(g_behind, false) &&
+                      g_newest_step_at_urgent_work.load(std::memory_order_relaxed) >= step_ &&
                       Preemptions() != preemptions_;
   if (yields) {
     std::this_thread::sleep_for(

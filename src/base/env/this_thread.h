@@ -24,6 +24,10 @@ std::chrono::nanoseconds ProcessorTime();
 // way. Thread-safe, and cheap enough for every request.
 void NoteUrgentWork();
 
+// Reports that writes have added `added_bytes` to the `job_bytes` with which the calling thread's
+// job began. At more than an eighth, the job is behind, and its current step ends without a sleep.
+void NoteBacklog(uint64_t added_bytes, uint64_t job_bytes);
+
 // Slows down long-running work while it competes for a core with this process's urgent work. The
 // caller splits its work into steps of a few milliseconds and calls EndStep() after each.
 class YieldWhenPreempted {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/common/log.h"
+#include "base/env/this_thread.h"
 #include "member/replication/snapshot_file.h"
 #include "raft/conf_change.h"
 
@@ -114,6 +115,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
   const auto on_read = [in_flight, &clock = c_.clock, cancellations = cancellations_,
                         cancellations_before] {
     in_flight->progress_at.store(clock.Now());
+    NoteBacklog(in_flight->wal_bytes.load(), in_flight->snapshot_bytes.load());
     return cancellations->load() == cancellations_before
                ? absl::OkStatus()
                : Unavailable("the snapshot was canceled because its source store has diverged");
@@ -129,7 +131,8 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
 
 void SnapshotSender::DropOldHolds() {
   std::erase_if(holds_, [this](const LogHold& hold) {
-    const FollowerProgress& need = *hold.need;
+    FollowerProgress& need = *hold.need;
+    need.wal_bytes.store(c_.shared.wal_bytes.load() - hold.log_bytes);
     const auto patience = need.in_flight.load() ? kTransferStallMax : kCatchUpStallMax;
     const uint64_t snapshot_bytes = need.snapshot_bytes.load();  // 0 until the size is known.
     uint64_t bytes_max = std::max(kHeldLogBytesMax, snapshot_bytes);
@@ -137,7 +140,7 @@ void SnapshotSender::DropOldHolds() {
       bytes_max = std::min(bytes_max, kHeldLogBytesMin + 4 * snapshot_bytes);
     }
     return c_.clock.Now() - need.progress_at.load() >= patience ||
-           c_.shared.wal_bytes.load() - hold.log_bytes >= bytes_max;
+           need.wal_bytes.load() >= bytes_max;
   });
 }
 

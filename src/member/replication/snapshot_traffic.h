@@ -33,7 +33,8 @@ struct FollowerProgress {
   // The follower needs the Raft log from this index on.
   std::atomic<uint64_t> log_from{0};
   std::atomic<uint64_t> snapshot_bytes{0};
-  std::atomic<bool> in_flight{true};  // True while the snapshot is still being prepared or sent.
+  std::atomic<uint64_t> wal_bytes{0};  // How much the WAL has grown since the snapshot.
+  std::atomic<bool> in_flight{true};   // True while the snapshot is still being prepared or sent.
   // The last time at which the follower received snapshot data, or acknowledged entries that come
   // after the snapshot.
   std::atomic<MonoTime> progress_at{MonoTime{0}};

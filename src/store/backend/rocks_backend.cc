@@ -601,16 +601,14 @@ class Rocks : public Backend, public rocksdb::EventListener {
       write_out_requested_ = false;
     }
   }
-  // Runs garbage collection, and slows it down while other threads need the core. It is behind, and
-  // runs at full speed, once writes have enlarged the value log by an eighth in spite of it.
+  // Runs garbage collection, and slows it down while other threads need the core.
   Status CollectValueLogGarbage(const GarbageCollectionJob& job) {
     YieldWhenPreempted pace;
     const uint64_t bytes_before = value_log_->bytes();
     return value_log_jobs_->CollectGarbage(
         {job.lower, job.upper, job.decode, job.everything, WorkControl([&](size_t written) {
-           if (value_log_->bytes() <= bytes_before + bytes_before / 8) {
-             pace.EndStep();
-           }
+           NoteBacklog(std::max(value_log_->bytes(), bytes_before) - bytes_before, bytes_before);
+           pace.EndStep();
            return job.control.Check(written);
          })});
   }

@@ -128,6 +128,12 @@ TEST(ThisThreadTest, LongWorkGivesWayOnlyToUrgentWorkOfItsOwnProcess) {
     EXPECT_TRUE(other.EndStep());
     RunUntilPreempted();
     EXPECT_FALSE(pace.EndStep());
+    for (const uint64_t added : {101U, 100U}) {
+      NoteUrgentWork();
+      NoteBacklog(added, 800);
+      RunUntilPreempted();
+      EXPECT_EQ(pace.EndStep(), added == 100);
+    }
   }).join();
 }
 
