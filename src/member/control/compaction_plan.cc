@@ -89,10 +89,7 @@ StatusOr<CompactionPlan> PlanCompaction(const CompactionInput& input, FindCompac
     MS_ASSIGN_OR_RETURN(const Compaction found, find(needed, refills));
     plan.revision = found.bytes >= needed ? found.revision : refills;
   }
-  // Garbage goes before history.
-  const bool garbage_helps = input.rising_limit != kNoLimit &&
-                             PercentOf(input.rising_limit, kSimilarLimitPercent) <= fill.limit;
-  if (demand.free_bytes > 0 && fill.free() < demand.free_bytes && !garbage_helps &&
+  if (demand.free_bytes > 0 && fill.free() < demand.free_bytes &&
       fill.HistoryMatters(input.history_bytes)) {
     const int64_t wanted =
         std::min(PercentOf(fill.limit, kFreedPercent), (fill.free() + input.history_bytes) / 2);

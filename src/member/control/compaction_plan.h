@@ -73,8 +73,6 @@ struct CompactionInput {
   int64_t history_bytes = 0;
   int64_t revision_max = 0;      // From the CompactionPolicy.
   int64_t compact_revision = 0;  // The revision of the last compaction.
-  // The limit that a running garbage collection may raise, or kNoLimit.
-  int64_t rising_limit = kNoLimit;
 };
 // The compaction of `revision` frees `bytes`.
 struct Compaction {

@@ -34,12 +34,11 @@ constexpr int64_t kAwaitedWalToStoreRatio = 2;
 
 // What the store needs on the disk.
 struct Needs {
-  int64_t values = 0;          // The value log without its garbage.
-  int64_t rest = 0;            // RocksDB and the index checkpoint, without their garbage.
-  int64_t tombstones = 0;      // The space to delete and compact all keys.
-  int64_t copy = 0;            // The space to collect garbage.
-  int64_t garbage = 0;         // The most that a collection can free.
-  int64_t hidden_garbage = 0;  // The part of `garbage` that also counts in `values`.
+  int64_t values = 0;      // The value log without its garbage, before compression.
+  int64_t rest = 0;        // RocksDB and the index checkpoint, without their garbage.
+  int64_t tombstones = 0;  // The space to delete and compact all keys.
+  int64_t copy = 0;        // The space to collect garbage.
+  int64_t garbage = 0;     // The most that a collection can free.
 };
 
 // Returns the space that garbage collection needs for a value log of `bytes`.
@@ -51,10 +50,9 @@ int64_t CopyBytes(const DiskReadings& r, int64_t bytes) {
 Needs NeedsOf(DiskHistory& history, const DiskReadings& r) {
   const int64_t live = std::min(r.record_bytes, r.version_bytes - kLogicalOverheadBytes * r.keys);
   Needs needs;
-  // Assume that the garbage is compressed as well as the rest.
-  const double live_share = static_cast<double>(live + 1) / static_cast<double>(r.record_bytes + 1);
-  needs.values = std::min(r.version_bytes,
-                          static_cast<int64_t>(static_cast<double>(r.files.values) * live_share));
+  // Compression gives no credit. A snapshot, a restore and a garbage collection compress the values
+  // anew and in other blocks, and a client can choose values that then do not compress at all.
+  needs.values = r.version_bytes;
   // A compaction lists each key once more.
   needs.tombstones =
       TombstoneBytes(r.keys, r.key_bytes) + KeyCopyBytes(r.index_keys, r.index_key_bytes);
@@ -72,7 +70,6 @@ Needs NeedsOf(DiskHistory& history, const DiskReadings& r) {
   // The garbage may not be compressed at all. Only a collection can tell.
   const int64_t dead_values = std::min(r.files.values, r.record_bytes - live);
   needs.garbage = dead_values + excess - history.residue;
-  needs.hidden_garbage = std::max<int64_t>(dead_values - (r.files.values - needs.values), 0);
   return needs;
 }
 
@@ -143,8 +140,9 @@ int64_t SetLimits(DiskPlan& plan, DiskHistory& history, const DiskReadings& r, c
   plan.disk_limit = wal_spare < 0 ? 0 : std::max<int64_t>(r.store_bytes + growth, 0);
   plan.current_disk_limit =
       !r.one_disk && r.wal_capacity <= kept ? 0 : r.store_bytes + GrowthMax(r, needs, r.capacity);
-  plan.put_cost_max = std::min(wal_spare, capacity - kBallastUnits * r.unit - needs.values -
-                                              needs.rest - needs.tombstones - needs.copy - kept);
+  const int64_t stored = std::min(needs.values, r.files.values);
+  plan.put_cost_max = std::min(wal_spare, capacity - kBallastUnits * r.unit - stored - needs.rest -
+                                              needs.tombstones - needs.copy - kept);
   plan.exhausted = std::min(GrowthMax(r, needs, capacity), wal_spare) <= 0 || r.apply_wanted > 0;
   return growth;
 }
@@ -155,8 +153,6 @@ void PlanCollection(DiskPlan& plan, const DiskReadings& r, const Needs& needs, i
       std::min(growth, FreeBesideCopy(r, needs) - needs.tombstones - kWorkingUnits * r.unit -
                            std::max(r.wanted, r.apply_wanted));
   const bool due = needs.garbage >= std::max(left, (plan.critical ? 1 : kGarbageUnitsMin) * r.unit);
-  plan.limit_may_rise =
-      due && needs.hidden_garbage >= kGarbageUnitsMin * r.unit && !r.collection_failed;
   plan.starts_collection = due && !r.collecting;
 }
 

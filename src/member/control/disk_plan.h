@@ -57,7 +57,7 @@ struct DiskReadings {
   MonoTime time{0};
   // ---- See the fields of DiskState that have the same names.
   int64_t applied = 0, expanded = 0, wanted = 0, apply_wanted = 0;
-  bool collecting = false, collection_failed = false;
+  bool collecting = false;
 
   // ---- The disks
   int64_t free = 0, wal_free = 0;
@@ -95,7 +95,6 @@ struct DiskPlan {
   int64_t current_disk_limit = kUnlimitedDisk;  // The same, but it follows a loss of space at once.
   int64_t put_cost_max = kUnlimitedDisk;        // The highest cost of a put that fits at that time.
   bool exhausted = false;                       // True if the store has no space to grow.
-  bool limit_may_rise = false;  // True if the requested garbage collection may raise the limit.
 
   // ---- The WAL
   int64_t catch_up_bytes_max = kUnlimitedDisk;  // How much may be kept for inactive followers.

@@ -102,10 +102,10 @@ void StoreRepair::Tick(MonoTime now) {
 // Returns true if the store must make room for a snapshot. No committed data depends on such a store,
 // because a quorum of other members has committed entries that this member lacks. etcd cannot send a
 // store on request, so the operator decides in a mixed cluster.
-bool StoreRepair::BlocksSnapshot() const {
-  const DiskState& disk = c_.shared.disk;
+bool StoreRepair::BlocksSnapshot() {
+  DiskState& disk = c_.shared.disk;
   const int64_t bytes_min = kBlockingStoreUnitsMin * c_.options.disk_unit();
-  const int64_t free = disk.plan.Get().budget - disk.applied.load() - disk.expanded.load();
+  const int64_t free = disk.free_before_snapshot.exchange(0);
   return c_.shared.commit_index.load() < disk.oversized_snapshot.load() &&
          c_.shared.leadership.has_leader() && c_.EtcdMembers().empty() && free > bytes_min &&
          std::cmp_greater(stores_.backend()->FilesBytes(), bytes_min);

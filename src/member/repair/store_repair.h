@@ -99,7 +99,7 @@ class StoreRepair {
   void NoticeReplacement();
   // Tracks read errors of the store and reacts if they persist. Returns true while reads fail.
   bool WatchReadErrors(MonoTime now);
-  bool BlocksSnapshot() const;
+  bool BlocksSnapshot();
   Round GiveUpUnreadableStore(Status error);
   Round Compare();
   void Judge(const MemberResponses& responses);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/common/log.h"
+#include "member/datadir/ballast.h"
 #include "member/datadir/data_dir.h"
 
 namespace mainstay::member {
@@ -124,6 +125,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
         .Unsigned("snapshot-term", sent.meta.term.value());
     store_.reset();  // The partial store of a superseded snapshot must not count as the new one.
     received_bytes_ = faulty_bytes_ = 0;
+    free_before_ = FreeBytesOf(prepare_.files, prepare_.member_dir);
     MS_RETURN_IF_ERROR(EnsureFreeSpace(arrival, 0));
     MS_RETURN_IF_ERROR(store_.emplace(prepare_, sent).Begin(arrival.form));
   }
@@ -176,6 +178,7 @@ Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes)
     const uint64_t index = arrival.message.snapshot->meta.index.value();
     if (std::exchange(last_without_space_, index) > c_.shared.applied_index.load()) {
       c_.shared.disk.oversized_snapshot.store(index);
+      c_.shared.disk.free_before_snapshot.store(free_before_);
     }
   }
   return space;

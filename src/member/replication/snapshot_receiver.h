@@ -95,8 +95,10 @@ class SnapshotReceiver {
   // began to arrive, or 0 if there is no such store. EnsureFreeSpace() uses it to decide how far to
   // truncate that store.
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  uint64_t last_without_space_ ABSL_GUARDED_BY(mu_) =
-      0;  // The last snapshot index that did not fit.
+  // The free disk space when the snapshot began to arrive.
+  int64_t free_before_ ABSL_GUARDED_BY(mu_) = 0;
+  // The index of the last snapshot that did not fit.
+  uint64_t last_without_space_ ABSL_GUARDED_BY(mu_) = 0;
   // The sequence number (Arrival::number) of the snapshot that `store_` is built from. Data with a
   // different number belongs to a new snapshot, which needs a new store.
   uint64_t begun_ ABSL_GUARDED_BY(mu_) = 0;

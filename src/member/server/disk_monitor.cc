@@ -97,7 +97,6 @@ Status DiskMonitor::ReadDisks() {
   const std::shared_ptr<backend::Backend> backend = stores_.backend();
   DiskReadings& r = readings_;
   r.collecting = disk_.collecting.load();
-  r.collection_failed = disk_.collection_failed.load();
   r.apply_wanted = disk_.apply_wanted.load();
   r.wanted = disk_.wanted.exchange(0);
   // Read these before the free space, so that no write is missing from both.

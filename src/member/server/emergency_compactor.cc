@@ -96,13 +96,11 @@ Round EmergencyCompactor::Run(SpaceDemand demand) {
 
 StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand) const {
   const mvcc::ReadView view = store_.View();
-  const DiskPlan disk = c_.shared.disk.plan.Get();
   const CompactionInput input{.demand = demand,
                               .fill = space_.fill(),
                               .history_bytes = view.UsageOfPrefix("").history_bytes,
                               .revision_max = space_.compaction_policy().revision_max,
-                              .compact_revision = view.compact_revision(),
-                              .rising_limit = disk.limit_may_rise ? disk.disk_limit : kNoLimit};
+                              .compact_revision = view.compact_revision()};
   if (store_.published_compacting()) {
     return 0;
   }

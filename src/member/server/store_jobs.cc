@@ -167,7 +167,6 @@ Status StoreJobs::CollectForSpace(Canceled& canceled) {
   if (absl::IsResourceExhausted(status)) {
     c_.shared.disk.needs_ballast.store(true);
   }
-  c_.shared.disk.collection_failed.store(!status.ok());
   c_.shared.disk.collecting.store(false);
   return status;
 }

@@ -47,11 +47,13 @@ struct DiskState {
 
   // The index of the last snapshot that did not fit, although the one before it had asked for space.
   std::atomic<uint64_t> oversized_snapshot{0};
+  // The free space at the start of that snapshot. StoreRepair resets it, so that it judges each
+  // failure once, and by the disk as it was then.
+  std::atomic<int64_t> free_before_snapshot{0};
 
   // ---- Requests from DiskMonitor
   // Set to request a collection of all garbage. StoreJobs clears it afterward.
   std::atomic<bool> collecting{false};
-  std::atomic<bool> collection_failed{false};  // True if the last such collection has failed.
 };
 
 }  // namespace mainstay::member

@@ -74,7 +74,6 @@ TEST(PlanCompaction, FreesWhatTheWritesNeedAndNoMore) {
       {"history within the retention", {{50}, {990, 1000}, 500, 30}, 30},
       {"too little old history", {{50}, {990, 1000}, 500, 5}, 0, true},
       {"a store full of live data", {{50}, {1100, 1000}, 100, 400}, 0},
-      {"garbage that may raise the limit", {{50}, {990, 1000}, 500, 400, 0, 1000}, 0},
       {"the reserve", {{0, 100, 50}, {1000, 1000}, 500, 400}, 100},
       {"the reserve, with enough older history", {{0, 300, 50}, {1000, 1000}, 500, 400}, 250},
       {"a reserve within the retention", {{0, 100, 50}, {1000, 1000}, 500, 40}, 0},

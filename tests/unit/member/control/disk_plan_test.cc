@@ -83,6 +83,15 @@ TEST(PlanDisk, KeepsSpaceToDeleteKeysHoweverWellTheyHaveCompressed) {
   EXPECT_TRUE(PlanDisk(history, {}, readings).exhausted);
 }
 
+TEST(PlanDisk, CompressionDoesNotRaiseTheLimit) {
+  DiskHistory history;
+  DiskReadings readings = DiskWith(100, 0, 200);
+  const DiskPlan plain = PlanDisk(history, {}, readings);
+  readings.files.values -= 90 * kMB;
+  readings.free += 90 * kMB;
+  EXPECT_EQ(PlanDisk(history, {}, readings).disk_limit, plain.disk_limit);
+}
+
 TEST(FillOf, TheScarcestResourceSetsTheLimit) {
   using enum Limiter;
   const struct {
