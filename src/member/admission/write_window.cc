@@ -16,7 +16,13 @@ constexpr int64_t kInitialWindowCost = 1 << 20;
 // The base latency follows a slower measurement only by this fraction, because a single slow sync
 // says little about the pipeline.
 constexpr int kBaseRiseDivisor = 4;
-constexpr int64_t kSmallProbeCostMax = 32 << 10;
+// The smallest window must count as small when it is full, or a backlog would end all measurements.
+constexpr int64_t kSmallProbeCostMax = WriteWindow::kCostMin + (32 << 10);
+// The latency of small writes is a mean of about this many probes. On a starved host, the minimum is
+// far below what the smallest window achieves, and the window would never grow.
+constexpr int kAveragedProbes = 8;
+// The mean counts as outdated if it exceeds the latency of any probe by more than this factor.
+constexpr int kJitterMax = 3;
 // The window protects a quiet client for this long after its last write.
 constexpr std::chrono::seconds kQuietClientMemory{5};
 // A connection is quiet if its writes are small and this far apart on average. A long gap counts as
@@ -25,10 +31,6 @@ constexpr std::chrono::milliseconds kQuietGapMin{8};
 constexpr std::chrono::nanoseconds kCountedGapMax = std::chrono::milliseconds(30);
 constexpr int kAveragedGaps = 8;
 constexpr size_t kQuietBytesMax = 16 << 10;
-
-void UpdateBase(std::optional<std::chrono::nanoseconds>& base, std::chrono::nanoseconds latency) {
-  base = base ? std::min(latency, *base + (latency - *base) / kBaseRiseDivisor) : latency;
-}
 
 }  // namespace
 
@@ -105,22 +107,21 @@ void WriteWindow::FinishOldest() {
 
 void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
   const std::chrono::nanoseconds latency = now - probe.started;
+  std::chrono::nanoseconds base = base_latency_.value_or(latency);
+  std::chrono::nanoseconds small = small_latency_.value_or(latency);
   if (!probe.crowded) {
-    UpdateBase(base_latency_, latency);
+    base += (latency - base) / kBaseRiseDivisor;
     calibrate_at_ = now + kCalibrationInterval;
   }
   if (probe.small) {
-    UpdateBase(small_latency_, latency);
+    small += (latency - small) / kAveragedProbes;
   }
-  // The base may have been measured while the CPU was busy, for example with the start of a flood.
-  base_latency_ = std::min(base_latency_.value_or(latency), latency);
-  std::chrono::nanoseconds base = *base_latency_;
-  const bool protects = now - kQuietClientMemory < last_quiet_client_;
-  if (small_latency_ && protects) {
-    base = std::min(base, *small_latency_);
-  }
-  const std::chrono::nanoseconds target =
-      2 * base + (protects ? kMarginForLatency : kMarginForThroughput);
+  // Both may have been measured while the CPU was busy, for example with the start of a flood.
+  base_latency_ = base = std::min(base, latency);
+  small_latency_ = small = std::min(small, kJitterMax * latency);
+  const std::chrono::nanoseconds target = now - kQuietClientMemory < last_quiet_client_
+                                              ? 2 * small + kMarginForLatency
+                                              : 2 * std::max(base, small) + kMarginForThroughput;
   if (latency < target ? probe.limited : probe.crowded) {
     // The next probe still sees the queue of the old limit, so each probe makes only half of the step.
     const double factor = std::sqrt(

@@ -5,8 +5,8 @@
 // The limit adapts like a delay-based congestion window. It grows while a write takes less than
 // twice the latency of an uncrowded pipeline plus a margin, and shrinks otherwise. A slow disk or a
 // distant peer thus does not reduce the throughput. The margin is 20 ms, which favors throughput.
-// While there is a quiet client to protect, the margin is 5 ms, and the reference is the latency of
-// a small write.
+// While there is a quiet client to protect, the margin is 5 ms, and the reference is the mean latency
+// of small writes in the smallest window.
 //
 // Invariants  I1 Writes finish in the order of their sequence numbers. Raft keeps the order of one
 //                member's proposals, so a write that a later one overtakes has been lost.
@@ -103,7 +103,7 @@ class WriteWindow {
   std::deque<Committed> committed_;
   std::optional<Probe> probe_;
   std::optional<std::chrono::nanoseconds> base_latency_;   // The latency of an uncrowded pipeline.
-  std::optional<std::chrono::nanoseconds> small_latency_;  // The same, for small writes only.
+  std::optional<std::chrono::nanoseconds> small_latency_;  // Its mean, for small writes only.
   MonoTime last_quiet_client_ = MonoTime::min();
   // From this time on, the window stays at kCostMin until `base_latency_` has been measured again.
   MonoTime calibrate_at_ = MonoTime::min();

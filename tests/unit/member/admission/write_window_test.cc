@@ -77,6 +77,22 @@ TEST(WriteWindowTest, ASlowFirstWriteDoesNotLengthenTheQueue) {
   EXPECT_LT(fill_and_apply(milliseconds(60)), limit);
 }
 
+TEST(WriteWindowTest, OpensAgainIfTheHostBecomesSlowDuringABacklog) {
+  WriteWindow window(WriteWindow::kCostMax);
+  MonoTime now{0};
+  window.OnCommitted(window.Start(100, /*express=*/false, now), Index(1));
+  window.OnApplied(Index(1), now += milliseconds(2));
+  // From now on, the latency varies widely and does not depend on the window.
+  for (int round = 0; round < 100; ++round) {
+    window.OnQuietClient(now);
+    while (window.HasSpace(now)) {
+      window.OnCommitted(window.Start(100, /*express=*/false, now), Index(1));
+    }
+    window.OnApplied(Index(1), now += milliseconds(20 + round % 4 * 20));
+  }
+  EXPECT_GT(window.limit(), 4 * WriteWindow::kCostMin);
+}
+
 TEST(QuietDetectorTest, ALowRateOfSmallWritesIsQuietEvenIfTheyOverlap) {
   const auto ever_quiet = [](size_t bytes, milliseconds gap, int burst) {
     QuietDetector detector;
