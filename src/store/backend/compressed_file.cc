@@ -36,9 +36,9 @@ constexpr size_t kCompressedBytesMin = 128;
 // piece needs more, because as a base block it may serve its own later versions much better.
 constexpr size_t kLargePieceFeaturesMin = 5;
 constexpr size_t kSharedBlockFeaturesMin = 2;
-// The zstd level for a block of many small pieces. Such a block gains most from what its pieces have
-// in common, so it does without Huffman coding, which would take most of the time.
-constexpr int kManyPiecesLevel = -1;
+// The zstd level for a delta block or a block of many small pieces. Such a block gains most from
+// repeated content, so it does without Huffman coding, which would take most of the time.
+constexpr int kRepetitiveLevel = -1;
 // A Reader keeps this many bytes of decompressed base blocks.
 constexpr size_t kCachedBaseBytesMax = 2 << 20;
 // Load() searches for block headers with reads of this size.
@@ -216,7 +216,7 @@ class CompressedFile::Writer {
   }
 
   // Adds `content` as one block. It should become a delta block if it shares `features_min`
-  // features with a base block. `many_pieces` selects kManyPiecesLevel.
+  // features with a base block. `many_pieces` selects kRepetitiveLevel.
   Status Add(std::string_view content,
              std::optional<size_t> features_min,
              bool many_pieces = false) {
@@ -239,7 +239,8 @@ class CompressedFile::Writer {
       base = kBaseBlock;
     }
     frame_.clear();
-    compress::Compressor& compressor = many_pieces ? many_pieces_compressor_ : compressor_;
+    compress::Compressor& compressor =
+        many_pieces || base != kBaseBlock ? repetitive_compressor_ : compressor_;
     if (!backoff_.Record(compressor.Compress(content, dictionary.value_or(""), frame_))) {
       AddRaw(content);
       return absl::OkStatus();
@@ -297,7 +298,7 @@ class CompressedFile::Writer {
   CompressedFile& file_;
   Reader reader_;
   compress::Compressor compressor_;
-  compress::Compressor many_pieces_compressor_{kManyPiecesLevel};
+  compress::Compressor repetitive_compressor_{kRepetitiveLevel};
   compress::Backoff backoff_;
   SimilarityIndex index_;
   std::string frame_;
