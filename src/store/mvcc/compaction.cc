@@ -2,6 +2,8 @@
 // then deletes the superseded versions in small steps. Only a write since the previous compaction
 // can have superseded a version, so CompactSome() scans only those writes. The cost thus depends on
 // the number of writes, and not on the size of the store.
+#include <algorithm>
+
 #include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "store/mvcc/store_impl.h"
@@ -53,7 +55,6 @@ bool Store::compacting() const {
 // `job_version`. No read needs those entries, and after a crash the scan finds the key again.
 std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
                                                 int64_t at,
-                                                backend::WriteBatch& batch,
                                                 std::string* removals) {
   const Position position = tree.Find(key);
   // Set `first` to the newest version that must be deleted. All older versions are deleted with it.
@@ -70,9 +71,9 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
     return kept;
   }
   const auto delete_entry = [&](const VersionInfo& v) {
-    batch.Delete(RevisionEntryKey(v.revision(), v.tombstone));
+    job_deletes.push_back(RevisionEntryKey(v.revision(), v.tombstone));
     if (v.mod < kept_records_end) {
-      batch.Delete(KeptRecordKey(v.revision()));
+      job_deletes.push_back(KeptRecordKey(v.revision()));
     }
     // A read of an old revision may have cached this version after the next write to its key.
     shared->cache.Erase(v.revision());
@@ -97,11 +98,12 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
 // Continues the running compaction's scan for one step. Returns true if the scan has reached its end.
 bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* removals) {
   const int64_t removed_before = entries_removed;
-  const size_t changes_before = batch.count();
+  const auto cost = [&, before = batch.count()] {
+    return kRemovalCost * (batch.count() - before + job_deletes.size());
+  };
   for (size_t looked_at = 0; job->Valid(); ++looked_at) {
     if (static_cast<size_t>(entries_removed - removed_before) >= options.compaction_batch ||
-        removals->size() >= kStepKeyBytesMax ||
-        looked_at + kRemovalCost * (batch.count() - changes_before) >= kStepCostMax) {
+        removals->size() >= kStepKeyBytesMax || looked_at + cost() >= kStepCostMax) {
       return false;
     }
     const StatusOr<RevisionEntry> entry = DecodeRevisionEntry(job->key(), job->value());
@@ -115,7 +117,7 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
     }
     // The journal keeps the block with revision `job_to`, and the next compaction scans that revision
     // again.
-    if (CompactKey(entry->user_key, job_to, batch, removals) == scanned && scanned.main < job_to) {
+    if (CompactKey(entry->user_key, job_to, removals) == scanned && scanned.main < job_to) {
       job_journal->Keep(scanned, batch);
     }
     if (job_version) {
@@ -124,7 +126,7 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
     job->Next();
   }
   while (job->status().ok() && job_journal->DropBlockBefore(job_to, batch)) {
-    if (kRemovalCost * (batch.count() - changes_before) >= kStepCostMax) {
+    if (cost() >= kStepCostMax) {
       return false;
     }
   }
@@ -200,6 +202,12 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   const size_t changes_before = batch.count();
   std::string removals;
   const bool at_end = s.ScanForCompaction(batch, &removals);
+  // RocksDB searches for the place of a change from that of the previous one, so order is faster.
+  std::ranges::sort(s.job_deletes);
+  for (const std::string& key : s.job_deletes) {
+    batch.Delete(key);
+  }
+  s.job_deletes.clear();
   if (!removals.empty()) {
     s.AddRemovalEntry(removals, batch);
   }

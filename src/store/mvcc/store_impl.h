@@ -144,7 +144,7 @@ struct Store::Impl {
   bool ReadersAllowRemoval();
   std::optional<Revision> CompactKey(std::string_view key,
                                      int64_t at,
-                                     backend::WriteBatch& batch,
+
                                      std::string* removals);
   bool ScanForCompaction(backend::WriteBatch& batch, std::string* removals);
   void AddRemovalEntry(std::string_view removals, backend::WriteBatch& batch);
@@ -197,6 +197,7 @@ struct Store::Impl {
   std::optional<JournalSweep> job_journal;  // Follows `job` through the write journal.
   // Set while the key at `job` takes several steps. It is the next version whose entry must go.
   std::optional<Revision> job_version;
+  std::vector<std::string> job_deletes;  // The backend keys that the current step deletes.
   // Only versions before this revision can have a kept record in the write journal.
   int64_t kept_records_end = -1;
   // The most recently published state, which Store::View() returns. Store::current_ keeps it alive.
