@@ -217,7 +217,15 @@ class Run {
         Die("the preload failed or timed out");
       }
     };
+    Clock::time_point events_begin = Clock::now();
+    int64_t events = 0;
     const auto write = [&](Request request) {
+      if (request.companions.empty()) {
+        events_begin = Clock::now();
+      } else if (events += std::ssize(request.companions) + 1; events < o_.mix.events) {
+        // A TTL must count from the end of the preload, or Events would expire faster than they come.
+        request.ttl += (Clock::now() - events_begin) / events * (o_.mix.events - events) / 1s;
+      }
       // Events that overtake the grant of their lease are attached to the previous lease.
       const int in_flight = request.companions.empty() ? kPreloadInFlight : o_.mix.api_servers;
       store_.Send(std::move(request), Clock::now());

@@ -24,8 +24,8 @@ TXN_OPERATIONS_MAX = 128
 def parse_options():
     parser = argparse.ArgumentParser(prog='tools/dev scale', description=__doc__)
     parser.add_argument('--nodes', type=int, choices=PROFILES, default=100_000, help='the profile (default: %(default)s)')
-    for name, default, what in (('size', 1, 'number of objects'), ('values', 0.1, 'size of the values'),
-                                ('rate', 0.1, 'rate of requests'), ('clock', 1.6, 'speed of expiry, compactions and lists')):
+    for name, default, what in (('size', 1, 'number of objects'), ('values', 0.02, 'size of the values'),
+                                ('rate', 0.1, 'rate of requests'), ('clock', 1, 'speed of expiry, compactions and lists')):
         parser.add_argument(f'--{name}', type=float, default=default, help=f'the factor for the {what} (default: %(default)s)')
     parser.add_argument('--minutes', type=float, default=0, help='the duration (default: until the leases have expired)')
     parser.add_argument('--quick', action='store_true', help='run 300,000 keys for four minutes, whatever the flags above say')
