@@ -14,8 +14,8 @@ PAGES = [ROOT / 'README.md', ROOT / 'docs/benchmarks.md']
 CHART = ROOT / 'docs/images/benchmarks.svg'
 # The rows of the README and of the chart.
 HEADLINES = [
-    ('Kubernetes, 5,000 nodes', 'CPU time per write, µs'),
-    ('Kubernetes, 5,000 nodes', 'Disk writes per write, KB'),
+    ('Kubernetes, 2,500 pods, 730 writes/s', 'CPU time per write, µs'),
+    ('Kubernetes, 2,500 pods, 730 writes/s', 'Disk writes per write, KB'),
     ('Repeated lists of 80 MB of pods', 'CPU time, ms'),
     ('First list of 1 GB after a restart', 'Time, ms'),
     ('1 GB of pods with history', 'Disk space with the WAL, MB'),

@@ -12,7 +12,8 @@ def kubernetes(candidate, load, nodes, **flags):
             before.update(device=bench.device_bytes(), processes=server.written_bytes())
         # The history is as long as the measurement, so the compaction removes as many versions as the measurement adds.
         seconds = max(0.2, candidate.seconds(6))
-        result = run_kubeload(server, when_ready, nodes=nodes, pods=candidate.count(nodes / 2), history=seconds, seconds=seconds, **flags)
+        result = run_kubeload(server, when_ready, nodes=nodes, pods=candidate.count(nodes / 2), history=seconds, seconds=seconds,
+                              list_period=2 * seconds, **flags)
         written = server.shut_down() - before['processes']
         if before['device'] is not None:
             written = bench.device_bytes() - before['device']
@@ -26,9 +27,9 @@ def kubernetes(candidate, load, nodes, **flags):
             'Disk space of the store, MB': server.space_bytes()[0] / MB}
 
 
-KUBERNETES = [functools.partial(kubernetes, load='500 nodes', nodes=500),
-              functools.partial(kubernetes, load='5,000 nodes', nodes=5000),
-              functools.partial(kubernetes, load='5,000 nodes, encrypted', nodes=5000, encrypted=1)]
+KUBERNETES = [functools.partial(kubernetes, load='250 pods, 73 writes/s', nodes=500),
+              functools.partial(kubernetes, load='2,500 pods, 730 writes/s', nodes=5000),
+              functools.partial(kubernetes, load='2,500 encrypted pods', nodes=5000, encrypted=1)]
 
 
 def throughput(candidate, server, **flags):
