@@ -6,7 +6,7 @@ PROFILES = {10_000: (300_000, 150, 3), 30_000: (600_000, 300, 5), 100_000: (900_
 EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
 EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
 MEAN_WRITE_BYTES = 4200
-TTL_SHARE = 0.84  # An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to end.
+TTL_SHARE = 0.92  # An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to end.
 
 
 @dataclasses.dataclass

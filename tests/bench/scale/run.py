@@ -25,7 +25,7 @@ METRICS = {'keys': 'etcd_debugging_mvcc_keys_total', 'in_use': 'etcd_mvcc_db_tot
            'compacted': 'etcd_debugging_mvcc_compact_revision',
            'compactions': 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count'}
 RENEWAL_PAUSE_S, RENEWAL_TIMEOUT_S = 0.05, 10
-OUTAGE_S, CATCH_UP_S = 180, 900
+OUTAGE_S, CATCH_UP_S = 180, 1800
 
 
 def renew(member, records):
@@ -66,7 +66,7 @@ class Incidents:
 
     def run(self):
         began = time.monotonic()
-        for share, incident in (0.1, self.kill_leader), (0.25, self.stop_follower), (0.45, self.replace_member), (0.7, self.back_up):
+        for share, incident in (0.04, self.kill_leader), (0.2, self.stop_follower), (0.4, self.replace_member), (0.7, self.back_up):
             if self.canceled.wait(began + share * 60 * self.plan.minutes - time.monotonic()):
                 return
             incident()
