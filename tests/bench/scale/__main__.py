@@ -64,8 +64,6 @@ def main():
             measure(options, binary, plan, records)
         if not records.path.exists() or len((run := records.read())['sample']) < FEWEST_SAMPLES:
             sys.exit(f'{name} did not carry the load for a minute; lower --size or --rate')
-        if Plan(**run['start'][0]['plan']) != plan:
-            sys.exit(f'{records.path} is from a run with other flags; choose another --out')
         runs[name] = run
         print(f'{name}\n{verdict.report(run)}\n', flush=True)
         (options.out / 'scale.svg').write_text(chart.draw(runs))

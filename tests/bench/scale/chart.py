@@ -36,13 +36,13 @@ def _panel(run, title, points, all_values, minutes):
 
 
 def draw(runs):
-    """Returns an SVG image of `runs`, which maps the names of servers to runs of one plan."""
-    plan = Plan(**next(iter(runs.values()))['start'][0]['plan'])
+    """Returns an SVG image of `runs`, which maps the names of servers to their runs."""
     figures, parts = {name: _figures(run) for name, run in runs.items()}, []
     for column, (name, run) in enumerate(runs.items()):
-        parts.append(text(LEFT + column * COLUMN, 66, name, 'bold'))
+        plan, left = Plan(**run['start'][0]['plan']), LEFT + column * COLUMN
+        parts += [text(left, 58, f'{name}, {plan.keys / 1e6:.3g} million keys', 'bold'), text(left, 76, plan.factors(), 'quiet')]
         for row, (title, points) in enumerate(figures[name].items()):
             all_values = [value for each in figures.values() for _, value in each.get(title, [])]
-            parts += [f'<g transform="translate({LEFT + column * COLUMN},{TOP + row * ROW})">',
+            parts += [f'<g transform="translate({left},{TOP + row * ROW})">',
                       *_panel(run, title, points, all_values, plan.minutes), '</g>']
-    return image(str(plan), 2 * COLUMN, TOP + ROW * max(map(len, figures.values())) - 24, parts)
+    return image(f'The scale run with the profile of {plan.nodes:,} nodes', 2 * COLUMN, TOP + ROW * max(map(len, figures.values())) - 24, parts)

@@ -30,9 +30,11 @@ class Plan:
         # Without any factor, the applier makes this many changes a second, and compaction removes as many versions.
         self.real_changes_per_second = churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
 
+    def factors(self):
+        return f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}'
+
     def __str__(self):
-        return (f'Profile of {self.nodes:,} nodes with the factors: objects {self.size:g}, values {self.values:g}, '
-                f'rate {self.rate:g}, clock {self.clock:g}')
+        return f'Profile of {self.nodes:,} nodes with {self.factors()}'
 
     def disk_bytes(self):
         """Returns the space for three members with their history, garbage and WAL, if nothing compresses."""
