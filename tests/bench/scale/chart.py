@@ -45,4 +45,4 @@ def draw(runs):
             all_values = [value for each in figures.values() for _, value in each.get(title, [])]
             parts += [f'<g transform="translate({left},{TOP + row * ROW})">',
                       *_panel(run, title, points, all_values, plan.minutes), '</g>']
-    return image(f'The scale run with the profile of {plan.nodes:,} nodes', 2 * COLUMN, TOP + ROW * max(map(len, figures.values())) - 24, parts)
+    return image(f'Scale run, profile of {plan.nodes:,} nodes', 2 * COLUMN, TOP + ROW * max(map(len, figures.values())) - 24, parts)
