@@ -40,6 +40,7 @@ nav:
       - kubernetes/helm-bitnami.md
   - Migration:
       - migration/index.md
+      - migration/shadow.md
       - migration/takeover.md
       - migration/rolling.md
       - migration/newer-etcd.md

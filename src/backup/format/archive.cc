@@ -169,6 +169,9 @@ void LineageRecord::Complete(const std::optional<LineageRecord>& earlier) {
   if (lineage.first_revision == 0) {
     lineage.first_revision = earlier->lineage.first_revision;
   }
+  if (!earlier->difference.empty()) {
+    difference = earlier->difference;
+  }
   if (earlier->parent_seen != WallTime(0)) {
     parent_seen = earlier->parent_seen;
     replaced = earlier->replaced;
@@ -191,6 +194,7 @@ std::string LineageToJson(const std::optional<LineageRecord>& record) {
       .Add("replaced_seen", TimeText(record->replaced_seen))
       .Add("origin", lineage.origin.substr(0, kLineageTextBytesMax))
       .Add("members", record->members.substr(0, kLineageTextBytesMax))
+      .AddIfSet("difference", record->difference.substr(0, kLineageTextBytesMax))
       .Finish();
 }
 
@@ -206,7 +210,8 @@ std::optional<LineageRecord> LineageFromJson(const Json& json) {
       .members = json["members"].String(),
       .parent_seen = ParseTimeText(json["parent_seen"].String()).value_or(WallTime(0)),
       .replaced = ToInteger<uint64_t>(json["replaced"].String(), 16).value_or(0),
-      .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0))};
+      .replaced_seen = ParseTimeText(json["replaced_seen"].String()).value_or(WallTime(0)),
+      .difference = json["difference"].String()};
   for (const LineageStart start :
        {LineageStart::kBootstrapped, LineageStart::kRestored, LineageStart::kForced}) {
     if (json["start"].String() == NameOf(start)) {

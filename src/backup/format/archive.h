@@ -119,6 +119,8 @@ struct LineageRecord {
   // first restore.
   uint64_t replaced = 0;
   WallTime replaced_seen{0};
+  // Where the data of a shadow that wrote these backups differed from etcd's, if it ever did.
+  std::string difference{};
 
   // Fills in this record's unset fields from `earlier`. Does nothing if `earlier` describes a
   // different cluster.

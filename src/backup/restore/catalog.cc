@@ -221,6 +221,9 @@ std::string HowItBegan(const std::optional<LineageRecord>& record) {
   if (lineage.first_revision != 0) {
     out += fmt::format(" at revision {}", lineage.first_revision);
   }
+  if (!record->difference.empty()) {
+    out += "; DIFFERED from etcd " + EscapedText(record->difference);
+  }
   return out + "; members " + GoQuote(record->members);
 }
 

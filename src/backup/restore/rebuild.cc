@@ -164,6 +164,13 @@ std::optional<WallTime> TimeOfRequest(const ArchivedSegment& segment, const raft
                   segment.label.time);
 }
 
+void WarnOfDifference(const std::optional<LineageRecord>& record) {
+  if (record && !record->difference.empty()) {
+    MS_LOG(kWarn, "these backups are from a shadow that differed from etcd, and may be wrong")
+        .Str("difference", record->difference);
+  }
+}
+
 // Holds the state of one attempt of Rebuild(), or of Inspect() if there is an inspector.
 class Rebuilder {
  public:
@@ -197,6 +204,7 @@ class Rebuilder {
     } else {
       MS_RETURN_IF_ERROR(status);
     }
+    WarnOfDifference(backup_lease.ok() ? backup_lease->lineage : out_.base.lineage);
     if (inspector_ != nullptr) {
       MS_RETURN_IF_ERROR(ShowProgress("loading it into the scratch directory"));
       MS_RETURN_IF_ERROR(OpenReplay());

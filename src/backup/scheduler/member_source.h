@@ -36,6 +36,7 @@ class MemberSource {
     bool disk_stalled = false;
     bool leads_others = false;  // The member is the leader, and the cluster has other members.
     bool corrupt_alarm = false;
+    std::string difference{};  // See LineageRecord.
   };
 
   virtual ~MemberSource() = default;

@@ -300,6 +300,7 @@ class RunningScheduler : public Scheduler {
   Status UpdateLease(const MemberSource::Condition& condition, WallTime as_of) {
     Session& s = *session_;
     const BackupLeaseRecord previous = s.backup_lease.record().value_or(BackupLeaseRecord{});
+    s.lineage.difference = condition.difference;
     s.lineage.Complete(previous.lineage);
     s.lineage.members = p_.member->member_names();
     if (MutexLock lock(mu_); timeline_ != 0) {

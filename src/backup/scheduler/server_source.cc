@@ -11,6 +11,7 @@
 
 #include "base/common/backoff.h"
 #include "base/common/text.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::backup {
 namespace {
@@ -28,7 +29,8 @@ class ServerAsSource : public MemberSource {
     return {.healthy = !health.fatal && !health.store_faulty && !health.log_incomplete,
             .disk_stalled = health.disk_stalled,
             .leads_others = health.is_leader && server_.Members()->members.size() > 1,
-            .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt)};
+            .corrupt_alarm = std::any_of(health.alarms.begin(), health.alarms.end(), is_corrupt),
+            .difference = server_.shadow_verdict().difference()};
   }
 
   Lineage lineage() const override { return server_.lineage(); }

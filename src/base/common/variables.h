@@ -22,9 +22,9 @@ inline std::string EnvironmentValue(const std::string& name) {
 // Returns true if etcd does not have the server flag `flag`, which is given without "--".
 inline bool IsOwnFlag(std::string_view flag) {
   constexpr std::array kBeginnings = {
-      "audit-log-",         "backup-", "certs-dir",   "client-cost-",    "emergency-",
-      "force-new-cluster-", "join",    "max-client-", "member-address",  "memory-limit-",
-      "protected-",         "raise-",  "replace",     "watch-follow-up-"};
+      "audit-log-",         "backup-", "certs-dir",   "client-cost-",   "emergency-",
+      "force-new-cluster-", "join",    "max-client-", "member-address", "memory-limit-",
+      "protected-",         "raise-",  "replace",     "shadow",         "watch-follow-up-"};
   return std::ranges::any_of(kBeginnings,
                              [flag](const char* own) { return flag.starts_with(own); });
 }

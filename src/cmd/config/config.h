@@ -73,7 +73,7 @@ struct Config {
   std::string initial_cluster_state = "new";
   std::string initial_cluster_token = "etcd-cluster";
   std::vector<std::string> advertise_client_urls{"http://localhost:2379"};
-  std::vector<std::string> join_urls;
+  std::vector<std::string> join_urls, shadow_urls;  // Validate() copies the latter to the former.
   std::string replace, join_credentials_file;
   Ns replace_wait = std::chrono::seconds(30);
   std::vector<std::string> discovery_endpoints;
@@ -123,6 +123,8 @@ struct Config {
   bool was_set(const std::string& flag) const { return set.contains(flag); }
   // Returns true if any client or metrics listen URL uses https or unixs.
   bool serves_client_tls() const;
+  // Returns a message about --join. For a shadow, the result names --shadow instead.
+  std::string WithJoinFlag(std::string_view message) const;
   bool skips_v2_check() const { return v2_deprecation == "write-only-skip-check"; }
   // Returns true if the feature gate `name` is enabled, explicitly or by default.
   bool gate(const std::string& name) const;

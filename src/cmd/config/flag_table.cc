@@ -313,6 +313,10 @@ const FlagRow kClusteringFlags[] = {
      .help = "Comma-separated client URLs of a running cluster. A member without data adds itself "
              "as a learner, and a learner promotes itself when it has caught up. A voter ignores "
              "the flag. It takes precedence over --initial-cluster."},
+    {.name = "shadow",
+     .value = Urls(&Config::shadow_urls),
+     .help = "Like --join, but the member stays a learner, changes nothing in the cluster, and "
+             "compares its data with etcd's. See docs/migration/shadow.md."},
     {.name = "replace",
      .value = Into(&Config::replace),
      .help = "Name or ID of a dead member that --join removes before it adds this member."},
@@ -621,11 +625,11 @@ const FlagRow kFeatureFlags[] = {
     {.name = "corrupt-check-time",
      .value = Into(&member::Options::corrupt_check_time),
      .help = "Interval at which the leader compares the hashes of the members' stores to detect "
-             "corruption. 0 disables this check."},
+             "corruption. 0 disables this check. For a shadow, 0 means one hour."},
     {.name = "compact-hash-check-time",
      .value = Into(&member::Options::compact_hash_check_time),
      .help = "Interval at which the leader compares the hashes that the members computed at "
-             "recent compactions. It applies only with the feature gate CompactHashCheck."},
+             "recent compactions. It needs --shadow or the feature gate CompactHashCheck."},
     {.name = "compaction-batch-limit",
      .value = Into(&member::Options::compaction_batch_limit),
      .help = "Number of revisions that a compaction deletes between two pauses."},

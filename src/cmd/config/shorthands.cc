@@ -86,8 +86,9 @@ std::string ExpandShorthands(Config* config) {
         !(IsGiven(*config, "listen-client-urls") && IsGiven(*config, "listen-peer-urls"))) {
       return "--certs-dir needs --member-address, or --listen-client-urls and --listen-peer-urls";
     }
-    for (const auto& [flag, urls] : {std::pair("listen-peer-urls", &config->listen_peer_urls),
-                                     std::pair("join", &config->join_urls)}) {
+    for (const auto& [flag, urls] :
+         {std::pair("listen-peer-urls", &config->listen_peer_urls),
+          std::pair("join", &config->join_urls), std::pair("shadow", &config->shadow_urls)}) {
       const auto is_plain = [](const std::string& url) { return !SplitUrl(url).is_tls(); };
       if (IsGiven(*config, flag) && std::ranges::any_of(*urls, is_plain)) {
         return fmt::format("--certs-dir turns on mutual TLS, so --{} must have only https URLs",

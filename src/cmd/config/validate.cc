@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "absl/strings/str_replace.h"
 #include "fmt/format.h"
 
 #include "api/observe/audit_log.h"
@@ -320,6 +321,21 @@ std::string CheckClustering(Config* c) {
   return {};
 }
 
+std::string SetShadow(Config* c) {
+  if (c->shadow_urls.empty()) {
+    return {};
+  }
+  if (!c->join_urls.empty() || c->force_new_cluster) {
+    return "--shadow cannot be combined with --join or --force-new-cluster, which make a voter";
+  }
+  c->join_urls = c->shadow_urls;
+  c->member.shadow = true;
+  if (c->member.corrupt_check_time <= std::chrono::nanoseconds(0)) {
+    c->member.corrupt_check_time = std::chrono::hours(1);
+  }
+  return {};
+}
+
 std::string CheckJoin(Config* c) {
   if (c->join_urls.empty()) {
     return c->replace.empty() && c->join_credentials_file.empty()
@@ -474,6 +490,11 @@ std::string CheckCallRecorders(const Config& config) {
 
 }  // namespace
 
+std::string Config::WithJoinFlag(std::string_view message) const {
+  return absl::StrReplaceAll(std::string(message),
+                             {{"--join ", member.shadow ? "--shadow " : "--join "}});
+}
+
 bool Config::serves_client_tls() const {
   for (const auto* urls : {&listen_client_urls, &listen_client_http_urls, &listen_metrics_urls}) {
     if (std::any_of(urls->begin(), urls->end(), [](auto& url) { return SplitUrl(url).is_tls(); })) {
@@ -491,7 +512,8 @@ std::string Validate(Config* config, std::vector<ParseOutcome::Note>* notes) {
   for (const auto& check : std::initializer_list<std::string (*)(Config*)>{
            [](Config* c) { return CheckLogging(*c); }, [](Config* c) { return CheckClustering(c); },
            [](Config* c) { return CheckListeners(*c); }, [](Config* c) { return CheckTls(c); },
-           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction, CheckJoin,
+           [](Config* c) { return CheckTiming(*c); }, SetAutoCompaction, SetShadow,
+           [](Config* c) { return c->WithJoinFlag(CheckJoin(c)); },
            [](Config* c) { return CheckCallRecorders(*c); },
            [](Config* c) { return CheckSpaceSettings(c->member); },
            [](Config* c) { return backup::CheckSettings(c->backups); }}) {

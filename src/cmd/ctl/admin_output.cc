@@ -137,7 +137,7 @@ int FailAdminCall(const absl::Status& status) {
   if (absl::IsUnimplemented(status)) {
     return Fail(kExitError,
                 "this member runs etcd, which lacks this command; name a "
-                "Mainstay member in --endpoints");
+                "Mainstay member in --endpoints, such as a shadow");
   }
   const std::string text = ErrorText(status);
   return Fail(kExitError, Message(status).starts_with("mainstay: ") ? Message(status) : text);

@@ -51,8 +51,8 @@ member::Options ServerOptions(const Config& config) {
   out.advertise_client_urls = config.advertise_client_urls;
   out.heartbeat = std::chrono::milliseconds(config.heartbeat_ms);
   out.election_timeout = std::chrono::milliseconds(config.election_ms);
-  out.initial_corrupt_check = config.gate("InitialCorruptCheck");
-  out.compact_hash_check = config.gate("CompactHashCheck");
+  out.initial_corrupt_check = config.gate("InitialCorruptCheck") && !out.shadow;
+  out.compact_hash_check = config.gate("CompactHashCheck") || out.shadow;
   out.lease_checkpoint = config.gate("LeaseCheckpoint");
   return out;
 }

@@ -55,6 +55,7 @@
 #include "cmd/main/peer_reporter.h"
 #include "cmd/main/process_log.h"
 #include "cmd/main/process_metrics.h"
+#include "cmd/main/shadow_watchdog.h"
 #include "cmd/main/start_checks.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/initial_cluster.h"
@@ -419,6 +420,9 @@ class Process {
     step_ = kOpenDataDir;
     MS_ASSIGN_OR_RETURN(const member::DataDir dir,
                         member::SurveyDataDir(DataFileSystem(), options));
+    if (options.shadow && (dir.made_by_etcd || dir.in_takeover)) {
+      return FailedPrecondition("this is etcd's data directory; give the shadow a new --data-dir");
+    }
     if (!dir.made_by_etcd || dir.in_takeover) {
       return absl::OkStatus();
     }
@@ -435,7 +439,13 @@ class Process {
         membership::ParseInitialCluster(config_.initial_cluster).value_or(member::UrlsByName()),
         call_peer_);
     observers_.push_back(executor_->Start("peer-report", *peer_reporter_));
-    if (!config_.join_urls.empty()) {
+    if (config_.member.shadow) {
+      observers_.push_back(executor_->Start("watchdog", watchdog_.emplace(*server_)));
+      MS_LOG(kWarn, "this shadow holds all data, including Secrets, and takes a learner slot")
+          .Str("advice",
+               "etcd has one slot by default, which `kubeadm join` needs; remove the shadow before "
+               "a join, or raise --max-learners on all members and the shadow");
+    } else if (!config_.join_urls.empty()) {
       promoter_.emplace(config_, SystemJoinTools(UrlCallerWith(JoinTls(config_)), call_peer_),
                         SystemClock(), *server_);
       observers_.push_back(executor_->Start("promote", *promoter_));
@@ -628,6 +638,7 @@ class Process {
   std::vector<std::unique_ptr<api::NetLoop>> net_loops_;
   std::unique_ptr<PeerReporter> peer_reporter_;
   std::optional<Promoter> promoter_;
+  std::optional<ShadowWatchdog> watchdog_;
   std::vector<std::unique_ptr<TaskHandle>> observers_;
   std::atomic<bool> failed_{false}, ready_{false}, cannot_serve_{false};
   Status fatal_;

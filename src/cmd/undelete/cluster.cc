@@ -6,8 +6,11 @@
 #include <thread>
 #include <utility>
 
+#include "base/common/error_table.h"
+#include "base/common/url.h"
 #include "base/env/clock.h"
 #include "client/admin_client.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::undelete {
 namespace {
@@ -72,7 +75,59 @@ StatusOr<pb::RangeResponse> RemoteCluster::Range(const pb::RangeRequest& request
 }
 
 StatusOr<pb::TxnResponse> RemoteCluster::Txn(const pb::TxnRequest& request) const {
-  return WithClientErrorText(to_.client->Txn(request, to_.session.Timed()));
+  if (voter_ == nullptr) {
+    StatusOr<pb::TxnResponse> response = to_.client->Txn(request, to_.session.Timed());
+    if (EtcdErrorOf(response.status()) != Error::kNotSupportedForLearner) {
+      return WithClientErrorText(std::move(response));
+    }
+    MS_ASSIGN_OR_RETURN(voter_, ConnectToVoter());
+  }
+  StatusOr<pb::TxnResponse> response = voter_->Txn(request, to_.session.Timed());
+  if (!response.ok()) {
+    voter_.reset();  // That voter may be down.
+  }
+  return WithClientErrorText(std::move(response));
+}
+
+StatusOr<std::unique_ptr<client::Client>> RemoteCluster::ConnectToVoter() const {
+  MS_ASSIGN_OR_RETURN(const auto status, Ask<ClusterStatusResponse>(ClusterStatusRequest()));
+  for (const MemberReport& member : status.members()) {
+    const ShadowVerdict& verdict = member.shadow();
+    if (member.has_shadow() && (!verdict.difference().empty() || verdict.last_equal_time() == 0)) {
+      return FailedPrecondition(
+          "the shadow has differed from etcd or was never compared, so its values are not written; "
+          "see `mainstayctl "
+          "status`");
+    }
+  }
+  MS_ASSIGN_OR_RETURN(const auto list,
+                      WithClientErrorText(to_.client->MemberList(true, to_.session.Timed())));
+  client::Options options = to_.session.options();
+  const bool needs_tls = options.tls.enabled || SplitUrl(options.endpoints.front()).is_tls();
+  std::string errors;
+  for (const pb::Member& member : list.members()) {
+    if (member.islearner() || member.id() == list.header().member_id()) {
+      continue;
+    }
+    for (const std::string& url : member.clienturls()) {
+      if (needs_tls && !SplitUrl(url).is_tls()) {
+        errors += "\n" + url + " has no TLS";
+        continue;
+      }
+      options.endpoints = {url};
+      auto voter = client::Client::Create(options, to_.session.dial_timeout());
+      // A URL such as localhost:2379 can lead to another cluster from here.
+      const auto theirs =
+          voter.ok() ? (*voter)->MemberList(true, to_.session.Timed()) : voter.status();
+      if (theirs.ok() && theirs->header().cluster_id() == list.header().cluster_id() &&
+          std::ranges::count(theirs->members(), list.header().member_id(), &pb::Member::id) > 0) {
+        return voter;
+      }
+      errors += "\n" + url +
+                (theirs.ok() ? " is another cluster" : ": " + cmd::ErrorText(theirs.status()));
+    }
+  }
+  return Unavailable("a shadow takes no writes, and no voter can be reached from here:" + errors);
 }
 
 Status RemoteCluster::Admin(const google::protobuf::Message& request,

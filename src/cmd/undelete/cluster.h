@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -95,7 +96,12 @@ class RemoteCluster final : public Cluster {
   void Sleep(std::chrono::nanoseconds span) const override;
 
  private:
+  // Returns a client for a voter of the shadow's cluster, with the operator's credentials. Fails if
+  // the shadow has differed from etcd, because the values to write come from the shadow.
+  StatusOr<std::unique_ptr<client::Client>> ConnectToVoter() const;
+
   const cmd::ConnectedSession& to_;
+  mutable std::unique_ptr<client::Client> voter_;  // It takes the writes that a shadow refuses.
   const bool serializable_;
   std::map<int64_t, bool> leases_{{0, true}};
 };

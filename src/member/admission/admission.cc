@@ -43,12 +43,15 @@ Error AdmissionChecks::CheckServing() const {
 }
 
 bool AdmissionChecks::ExceedsEtcdQuota(RequestKind kind, std::string_view request) const {
-  return space_.quota_raises_alarm() &&
+  return space_.quota_raises_alarm() && !options_.shadow &&
          RequestOverQuota(options_.quota_bytes(), shared_.store_used_bytes.load(),
                           static_cast<uint32_t>(kind), request);
 }
 
 Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
+  if (options_.shadow && proposal.kind != RequestKind::kClusterMemberAttrSet) {
+    return Error::kNotSupportedForLearner;
+  }
   // Reject a user name that is not valid UTF-8. No such user can exist. The name must also stay out
   // of the Raft log, because an etcd member would crash when applying the entry.
   if (!ValidUtf8(proposal.info.username)) {

@@ -11,7 +11,8 @@
 //       either first catches up with the leader.
 // AdmissionChecks::Admit() then runs on the same thread. It repeats 1 and 2 for the writes that other
 // handlers make, such as those of locks:
-//    6. Every member can apply the entry, and it is within --max-request-bytes.
+//    6. Every member can apply the entry, and it is within --max-request-bytes. A shadow refuses
+//       all writes here, including its own.
 //    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or for
 //       users (WriteExaminer, kNoSpace). Its keys are not too long for the memory.
 // In the next two checks, the raft thread can make a write wait. It refuses the write with

@@ -19,16 +19,6 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
   return a.compact_revision == b.compact_revision;
 }
 
-// Returns the revision at which the peers' hashes are comparable with `own`, this member's hash.
-// Normally that is the revision of `own`.
-//
-// The exception is a store that was compacted at exactly that revision. Members save a hash at each
-// compaction, and a peer would respond with that saved hash. The saved hash includes the compacted
-// data, but `own` does not. The result is then 0, because the current hash is always computed anew.
-int64_t ComparableRevision(const PeerHashResponse& own) {
-  return own.hash.hash_revision != own.hash.compact_revision ? own.hash.hash_revision : 0;
-}
-
 void LogSkippedPeer(const mvcc::ReadView::KvHash& own,
                     MemberId peer,
                     const PeerHashResponse& theirs) {
@@ -103,40 +93,40 @@ Pending<Reply> CorruptionMonitor::ReadBarrier() {
   return reply;
 }
 
-Pending<PeerHashResponse> CorruptionMonitor::HashOwnStore() {
-  Pending<PeerHashResponse> own(c_.mailbox);
-  host_.HashKv(0, Responder::Calling([done = own.callback()](const Reply& reply) {
-                 PeerHashResponse response{.error = reply.error, .revision = reply.revision};
-                 if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
-                   response.hash = *hash;
-                 }
-                 done(response);
-               }));
+Pending<PeerHashResponse> HashOwnStore(const Context& context, RepairHost& host) {
+  Pending<PeerHashResponse> own(context.mailbox);
+  host.HashKv(0, Responder::Calling([done = own.callback()](const Reply& reply) {
+                PeerHashResponse response{.error = reply.error, .revision = reply.revision};
+                if (const auto* hash = std::get_if<HashKvResult>(&reply.body)) {
+                  response.hash = *hash;
+                }
+                done(response);
+              }));
   return own;
 }
 
-Pending<MemberResponses> CorruptionMonitor::AskPeers(int64_t revision,
+int64_t ComparableRevision(const mvcc::ReadView::KvHash& own) {
+  return own.hash_revision != own.compact_revision ? own.hash_revision : 0;
+}
+
+transport::Call HashRequest(int64_t revision) {
+  const int64_t asked = revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0);
+  return CallOf(transport::kHashKvRoute, JsonObject().Add("revision", asked).Finish());
+}
+
+Pending<MemberResponses> CorruptionMonitor::AskPeers(const mvcc::ReadView::KvHash& own,
                                                      std::chrono::nanoseconds own_hash_took) {
-  const std::string body =
-      JsonObject().Add("revision", revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0)).Finish();
-  return c_.Ask(c_.Others(), CallOf(transport::kHashKvRoute, body),
+  return c_.Ask(c_.Others(), HashRequest(ComparableRevision(own)),
                 kRequestTimeout + kPeerSlowness * own_hash_took);
 }
 
-CorruptionMonitor::PeerResponses CorruptionMonitor::Parse(const MemberResponses& responses) {
+PeerResponses ParseComparable(const mvcc::ReadView::KvHash& own, const MemberResponses& responses) {
   const PeerHashResponse none{.error = Error::kTimeout};
+  const int64_t revision = own.hash_revision;
   PeerResponses all;
   for (const auto& [member, result] : responses) {
-    all[member] = result.ok() ? ParseHashResponse(*result).value_or(none) : none;
-  }
-  return all;
-}
-
-CorruptionMonitor::PeerResponses CorruptionMonitor::ParseComparable(
-    const PeerHashResponse& own, const MemberResponses& responses) {
-  const int64_t revision = own.hash.hash_revision;
-  PeerResponses all = Parse(responses);
-  for (auto& [id, theirs] : all) {
+    PeerHashResponse& theirs = all[member];
+    theirs = result.ok() ? ParseHashResponse(*result).value_or(none) : none;
     // A peer's current hash is useless if that peer is at another revision.
     if (ComparableRevision(own) == 0 && theirs.error == Error::kOk && theirs.revision != revision) {
       theirs.error = theirs.revision < revision ? Error::kFutureRev : Error::kCompacted;
@@ -161,14 +151,14 @@ Round CorruptionMonitor::CheckAtStart() {
       .Hex("local-member-id", c_.self.value())
       .Duration("timeout", kRequestTimeout);
   const MonoTime began = c_.clock.Now();
-  Pending hashed = HashOwnStore();
+  Pending hashed = HashOwnStore(c_, host_);
   const PeerHashResponse own = co_await hashed;
   if (own.error != Error::kOk) {
     co_return initial_.Move({Initial::kRunning}, Initial::kDue);
   }
-  Pending asked = AskPeers(ComparableRevision(own), c_.clock.Now() - began);
+  Pending asked = AskPeers(own.hash, c_.clock.Now() - began);
   const MemberResponses responses = co_await asked;
-  initial_.Move({Initial::kRunning}, JudgeStart(own, ParseComparable(own, responses)));
+  initial_.Move({Initial::kRunning}, JudgeStart(own, ParseComparable(own.hash, responses)));
 }
 
 CorruptionMonitor::Tally CorruptionMonitor::TallyStart(const PeerHashResponse& own,
@@ -257,22 +247,22 @@ Round CorruptionMonitor::CheckPeriodically() {
   // This member is then up to date, so a peer that reported a higher revision than `after` must be
   // corrupt.
   const MonoTime began = c_.clock.Now();
-  Pending first_hash = HashOwnStore();
+  Pending first_hash = HashOwnStore(c_, host_);
   const PeerHashResponse before = co_await first_hash;
   if (before.error != Error::kOk) {
     co_return;
   }
-  Pending asked = AskPeers(ComparableRevision(before), c_.clock.Now() - began);
+  Pending asked = AskPeers(before.hash, c_.clock.Now() - began);
   const MemberResponses responses = co_await asked;
   Pending barrier = ReadBarrier();
   const Reply caught_up = co_await barrier;
   if (caught_up.error != Error::kOk) {
     co_return;
   }
-  Pending second_hash = HashOwnStore();
+  Pending second_hash = HashOwnStore(c_, host_);
   const PeerHashResponse after = co_await second_hash;
   if (after.error == Error::kOk) {
-    JudgePeriodic(before, after, ParseComparable(before, responses));
+    JudgePeriodic(before, after, ParseComparable(before.hash, responses));
   }
 }
 
@@ -329,10 +319,10 @@ Round CorruptionMonitor::CheckCompactions() {
     if (own.hash_revision <= compaction_checked_) {
       break;
     }
-    Pending asked = AskPeers(own.hash_revision, {});
+    Pending asked = AskPeers(own, {});
     const MemberResponses responses = co_await asked;
     ++checked;
-    if (JudgeCompaction(own, Parse(responses))) {
+    if (JudgeCompaction(own, ParseComparable(own, responses))) {
       compaction_checked_ = own.hash_revision;
     }
   }

@@ -57,6 +57,23 @@ struct PeerHashResponse {
 // reports a compacted or future revision.
 std::optional<PeerHashResponse> ParseHashResponse(const transport::CallResponse& result);
 
+// The steps of a comparison, which ShadowMonitor uses too.
+using PeerResponses = std::map<MemberId, PeerHashResponse>;
+// Hashes this member's store at its current revision.
+Pending<PeerHashResponse> HashOwnStore(const Context& context, RepairHost& host);
+// Returns the revision at which the peers' hashes are comparable with `own`, this member's hash.
+// Normally that is the revision of `own`.
+//
+// The exception is a store that was compacted at exactly that revision. Members save a hash at each
+// compaction, and a peer would respond with that saved hash. The saved hash includes the compacted
+// data, but `own` does not. The result is then 0, because the current hash is always computed anew.
+int64_t ComparableRevision(const mvcc::ReadView::KvHash& own);
+// Returns the request for a peer's hash at `revision`, or at its current revision for 0.
+transport::Call HashRequest(int64_t revision);
+// Parses the responses to a request for ComparableRevision(own). A member that did not respond is
+// reported with kTimeout.
+PeerResponses ParseComparable(const mvcc::ReadView::KvHash& own, const MemberResponses& responses);
+
 class CorruptionMonitor {
  public:
   // `was_initialized` is true if the member had a WAL at startup. A new member has no data, so it
@@ -76,17 +93,10 @@ class CorruptionMonitor {
  private:
   // The state of the initial check.
   enum class Initial : uint8_t { kDue, kRunning, kDone, kFailed };
-  using PeerResponses = std::map<MemberId, PeerHashResponse>;
   Pending<Reply> ReadBarrier();
-  // Hashes this member's store at its current revision.
-  Pending<PeerHashResponse> HashOwnStore();
-  // Requests the hash at `revision`, or at the current revision for 0, from all other members.
-  Pending<MemberResponses> AskPeers(int64_t revision, std::chrono::nanoseconds own_hash_took);
-  // Parses the responses to AskPeers(). A member that did not respond is reported with kTimeout.
-  static PeerResponses Parse(const MemberResponses& responses);
-  // Like Parse(), for the responses to a request for ComparableRevision(own).
-  static PeerResponses ParseComparable(const PeerHashResponse& own,
-                                       const MemberResponses& responses);
+  // Asks all other members for the hash that is comparable with `own`.
+  Pending<MemberResponses> AskPeers(const mvcc::ReadView::KvHash& own,
+                                    std::chrono::nanoseconds own_hash_took);
 
   // How the peers' hashes compare with this member's.
   struct Tally {

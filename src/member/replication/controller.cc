@@ -38,7 +38,10 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   for (const PeerReading& peer : readings.peers) {
     c_.core.ReportRelayed(peer.id, peer.path.via != raft::kNoMember);
   }
-  c_.core.SetCampaignDelay(static_cast<int>(placement.campaign_delay / readings.heartbeat));
+  // A shadow that someone has promoted lets the other voters campaign first.
+  const Span campaign_delay =
+      c_.options.shadow ? 3 * readings.election_timeout : placement.campaign_delay;
+  c_.core.SetCampaignDelay(static_cast<int>(campaign_delay / readings.heartbeat));
   if (placement.repeats_abdication && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});
   }

@@ -32,7 +32,7 @@ Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
 }
 
 void Proposer::RaiseNoSpace() {
-  if (alarms_.Has({c_.self, AlarmType::kNoSpace})) {
+  if (c_.options.shadow || alarms_.Has({c_.self, AlarmType::kNoSpace})) {
     return;
   }
   const int64_t now = c_.clock.Now().count();
@@ -161,6 +161,9 @@ void Proposer::ProposeAtOnce(Proposal proposal, Term only_term) {
 }
 
 void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) {
+  if (c_.options.shadow) {
+    return responder.Send(Error::kNotSupportedForLearner);
+  }
   change.id = ids_.Next();
   const MonoTime now = c_.clock.Now();
   SubmitOwn({.type = raft::EntryType::kConfChange,

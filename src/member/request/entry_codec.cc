@@ -154,6 +154,19 @@ Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view re
   return std::move(out).Finish(size);
 }
 
+Buffer WithWallTime(Buffer data, int64_t wall_time_ns) {
+  DecodedEntry entry;
+  if (!DecodeEntry(data.view(), &entry) || entry.header.wall_time_ns != 0) {
+    return data;
+  }
+  const auto time = static_cast<uint64_t>(wall_time_ns);
+  const size_t size = data.size() + VarintFieldSize(field::log_request::kWallTime, time);
+  MutableBuffer out(size);
+  PutVarintField(std::ranges::copy(data.view(), out.data()).out, field::log_request::kWallTime,
+                 time);
+  return std::move(out).Finish(size);
+}
+
 const wire::Schema& EntrySchema() {
   static const wire::Schema& schema =
       wire::Schema::Of(*etcdserverpb::InternalRaftRequest::descriptor());

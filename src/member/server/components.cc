@@ -179,7 +179,18 @@ transport::Members Components::PeerMembers() const {
   return out;
 }
 
+void Components::OnSnapshotNeeded(MemberId peer) {
+  // A shadow that leads is about to resign, and its successor sends the snapshot.
+  if (!options.shadow) {
+    snapshot_sender.Request(peer);
+  }
+}
+
 Status Components::CheckStoreForPeers() const {
+  // etcd would raise a CORRUPT alarm if a shadow's hash differed from its own.
+  if (options.shadow) {
+    return Unavailable("this member is a shadow, which takes no part in corruption checks");
+  }
   if (!shared.repair.store_ok()) {
     return Unavailable("the store of this member is faulty");
   }
@@ -202,12 +213,14 @@ void Components::Maintain() {
   FreeSpace();
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
-  if (IsReady()) {
+  if (IsReady() && !options.shadow) {
     quota_repeater.Tick();
   }
   metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();
-  if (shared.repair.store_ok()) {
+  if (options.shadow) {
+    shadow_monitor.Tick(now);
+  } else if (shared.repair.store_ok()) {
     corruption.Tick(now);
   }
 }

@@ -42,6 +42,7 @@
 #include "member/server/peer_host.h"
 #include "member/server/quota_repeater.h"
 #include "member/server/server.h"
+#include "member/server/shadow_monitor.h"
 #include "member/server/space_monitor.h"
 #include "member/server/store_jobs.h"
 #include "member/state/logins.h"
@@ -82,7 +83,7 @@ class Components final : public watch::HeaderSource,
   }
 
   // ---- ReplicationHost
-  void OnSnapshotNeeded(MemberId peer) override { snapshot_sender.Request(peer); }
+  void OnSnapshotNeeded(MemberId peer) override;
   Status OnConflict(raft::Conflict conflict) override { return log_repair.OnConflict(conflict); }
   void OnHandedOver(Term term, MonoTime fault_began) override {
     lease_handover.Send(term, fault_began, [] {});
@@ -172,6 +173,7 @@ class Components final : public watch::HeaderSource,
   CorruptionMonitor corruption;
   StoreRepair store_repair;
   SplitGuard split_guard;
+  ShadowMonitor shadow_monitor{context, *this, *this};
   const std::unique_ptr<transport::Host> peer_host;
 
  private:

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/common/log.h"
+#include "member/request/entry_codec.h"
 #include "member/server/components.h"
 #include "member/server/peer_messages.h"
 
@@ -39,6 +40,9 @@ class PeerHost : public transport::Host {
         return true;
       }
       message.entries.resize(kept);
+    }
+    if (c_.options.shadow && message.type == raft::MessageType::kApp) {
+      RecordArrival(message);
     }
     return !member_.log_repair.Admit(message) || member_.driver.Step(std::move(message));
   }
@@ -113,6 +117,18 @@ class PeerHost : public transport::Host {
   }
 
  private:
+  // Adds the current time to etcd's entries, which have none. From the WAL, the time reaches the
+  // history and the backups. It changes nothing else, and etcd would ignore the field.
+  void RecordArrival(raft::Message& append) const {
+    const WallTime arrived = c_.clock.WallNow();
+    const bool in_sync = c_.clock.Now() < c_.shared.in_sync_until.load();
+    for (raft::Entry& entry : append.entries) {
+      if (in_sync && entry.type == raft::EntryType::kNormal) {
+        entry.data = WithWallTime(std::move(entry.data), arrived.count());
+      }
+    }
+  }
+
   // Returns true if a peer's message passed validation, that is, if `checked` is OK. Otherwise logs
   // that the message was dropped. The logging is rate limited.
   bool Accept(const Status& checked, MemberId from) {

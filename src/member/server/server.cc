@@ -240,6 +240,10 @@ bool Server::is_learner() const {
   return parts_->applier.is_learner();
 }
 
+ShadowVerdict Server::shadow_verdict() const {
+  return parts_->shadow_monitor.verdict();
+}
+
 bool Server::store_ok() const {
   return parts_->shared.repair.store_ok();
 }

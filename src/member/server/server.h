@@ -61,6 +61,10 @@
 #include "store/mvcc/store.h"
 #include "store/watch/hub.h"
 
+namespace mainstay {
+class ShadowVerdict;
+}
+
 namespace mainstay::member {
 
 class Alarms;
@@ -184,6 +188,10 @@ class Server {
   bool has_leader() const;
   // Returns true if this member is a learner. Cheap enough to call for every request.
   bool is_learner() const;
+  // Returns true if this member refuses most requests, as a learner of etcd does. A shadow does not.
+  bool serves_as_learner() const { return is_learner() && !options().shadow; }
+  // Returns the result of a shadow's comparisons with etcd.
+  ShadowVerdict shadow_verdict() const;
   // Returns false while the store is faulty, that is, damaged or diverged from the other members.
   // The store is then being replaced with a copy from another member. Nothing read from a faulty
   // store may be sent to a client, and writes and read barriers fail with kStoreFault. Cheap enough

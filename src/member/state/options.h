@@ -74,6 +74,9 @@ struct Options {
   // from the leader. The member ID and cluster ID then come from this field, and are not computed
   // from `initial_cluster` and `initial_cluster_token`.
   std::optional<JoinedCluster> join{};
+  // If true, this member is a shadow: it follows the cluster and serves reads, but proposes only its
+  // own attributes, and gives no peer its hashes or its store. See member/server/shadow_monitor.h.
+  bool shadow = false;
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
   // If true, `force_new_cluster` or a restore takes effect although other members have a quorum.

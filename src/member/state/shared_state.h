@@ -131,6 +131,9 @@ struct SharedState {
   // See MemberActivity in member/server/server.h.
   std::atomic<int64_t> compactions{0}, emergency_compactions{0};
   std::atomic<MonoTime> last_compaction{MonoTime(0)};
+  // ---- Written by the timer thread of a shadow
+  // A new entry that arrives before this time was still uncommitted a moment earlier.
+  std::atomic<MonoTime> in_sync_until{MonoTime(0)};
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops

@@ -113,10 +113,26 @@ void CheckAlarms(const ClusterFacts& facts, Findings& out) {
   }
 }
 
+void CheckShadows(const ClusterFacts& facts, Findings& out) {
+  for (const MemberReport& member : facts.status.members()) {
+    if (!member.has_shadow()) {
+      continue;
+    }
+    const std::string& state = member.shadow().state();
+    out.Add(state == "unknown" ? Verdict::kUnknown : VerdictOf(state != "equal", false),
+            ShadowLine(member.shadow(), facts.status.time()),
+            "Read the log of " + member.name() + ". See docs/migration/shadow.md.");
+    if (member.role() != "learner") {
+      out.Add(Verdict::kFailure, member.name() + " was promoted, so the quorum depends on it",
+              "While it still runs, remove it with `mainstayctl member remove`.");
+    }
+  }
+}
+
 void CheckVersions(const ClusterFacts& facts, Findings& out) {
   MembersByValue versions;
   for (const MemberReport& member : facts.status.members()) {
-    if (!member.version().empty()) {
+    if (!member.version().empty() && !member.has_shadow()) {
       versions[member.version()].push_back(member.name());
     }
   }
@@ -341,6 +357,9 @@ struct CompactionState {
 };
 
 void ExplainEmergencyCompaction(const ClusterFacts& facts, Findings& out) {
+  if (std::ranges::any_of(facts.status.members(), &MemberReport::has_shadow)) {
+    return;  // A shadow never compacts, whatever its flags say.
+  }
   std::set<std::string> objections;
   for (const MemberDiagnostics& member : facts.diagnostics.members()) {
     objections.insert(member.compaction().emergency_objection());
@@ -672,6 +691,19 @@ std::string HealthLine(const ClusterStatusResponse& status) {
                                                     tolerance == 1 ? "" : "s"));
 }
 
+std::string ShadowLine(const ShadowVerdict& verdict, int64_t now) {
+  if (!verdict.difference().empty()) {
+    return "first differed from etcd " + verdict.difference();
+  }
+  if (verdict.last_equal_time() == 0) {
+    return "unknown; nothing has been compared yet";
+  }
+  return fmt::format(
+      "{}equal for {} and {}; compared {}", verdict.state() == "equal" ? "" : "unknown; it was ",
+      SpanText(verdict.last_equal_time() - verdict.first_equal_time()),
+      Counted(verdict.equal_revisions(), "revision"), RelativeTime(verdict.last_equal_time(), now));
+}
+
 DoctorReport Examine(const ClusterFacts& facts) {
   struct Check {
     const char* name;
@@ -682,6 +714,7 @@ DoctorReport Examine(const ClusterFacts& facts) {
       {"quorum", CheckFailureTolerance},
       {"members", CheckMembers},
       {"alarms", CheckAlarms},
+      {"shadow", CheckShadows},
       {"versions", CheckVersions},
       {"disk-speed", CheckSyncLatency, true},
       {"disk-space", CheckDiskSpace, true},

@@ -36,5 +36,7 @@ DoctorReport Examine(const ClusterFacts& facts);
 
 // Returns a text such as "3 of 3 voters healthy; can survive 1 more failure".
 std::string HealthLine(const ClusterStatusResponse& status);
+// Returns a text such as "equal for 14d and 90000000 revisions; compared 3m ago".
+std::string ShadowLine(const ShadowVerdict& verdict, int64_t now);
 
 }  // namespace mainstay::cmd

@@ -96,6 +96,13 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
        {"Certificates", CertificateLine(status)},
        {"Verdict",
         fine && !unknown.empty() ? "no problem found" : VerdictText(status.report().verdict())}});
+  for (const MemberReport& member : status.members()) {
+    if (member.has_shadow()) {
+      constexpr std::string_view kLabel = "Shadow:       ";
+      summary += kLabel;
+      AppendWrapped(ShadowLine(member.shadow(), status.time()), kLabel.size(), summary);
+    }
+  }
   if (!unknown.empty()) {
     constexpr std::string_view kLabel = "Unknown:      ";
     summary += kLabel;

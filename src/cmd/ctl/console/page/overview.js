@@ -76,6 +76,17 @@ function certificateFigure({members, time}) {
     figure('Certificates', tone, 'Expired', `${duration(-left)} ago on ${visible(first.name)}`);
 }
 
+function shadowFigure({shadow}) {
+  if (shadow.state === 'equal') {
+    const span = duration(shadow.last_equal_time - shadow.first_equal_time);
+    return figure('Shadow', toneOf('shadow'), 'Equal',
+      `For ${span} and ${plural(Number(shadow.equal_revisions), 'revision')}`);
+  }
+  return shadow.state === 'different' ?
+    figure('Shadow', 'bad', 'Different', `After revision ${shadow.last_equal_revision}`) :
+    figure('Shadow', toneOf('shadow'), 'Unknown', 'No recent comparison with etcd');
+}
+
 function memberDetails(member) {
   if (member.detailed) {
     const whole = member.quota_bytes > 0 ? member.quota_bytes : Infinity;
@@ -130,8 +141,8 @@ export const showFigures = () => render('summary', figuresOf());
 export function showStatus(status) {
   const detailed = status.members.filter((member) => member.detailed);
   const [fullest] = [...detailed].sort((a, b) => usedBytes(b) - usedBytes(a));
-  figuresOf = () =>
-    [votersFigure(status), storeFigure(fullest), backupFigure(status), certificateFigure(status)];
+  figuresOf = () => [...detailed.filter((member) => member.shadow).map(shadowFigure),
+    votersFigure(status), storeFigure(fullest), backupFigure(status), certificateFigure(status)];
   showFigures();
   render('topology', topology(status.members));
   render('elections', leaderChanges(status));
