@@ -10,7 +10,7 @@ import re
 import tempfile
 import unittest
 
-from tests.harness import FastTestCase, encode, main, wait_until
+from tests.harness import FastTestCase, Member, encode, main, wait_until
 from tests.harness.console import Browser, Console, Tab
 
 VERDICT = 'Warning'  # The members of these tests make no backups.
@@ -105,6 +105,14 @@ class ConsolePageTest(FastTestCase):
         self.assertEqual(tab.text('#health'), 'No data')
         third.cluster.start()
         wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == (VERDICT, ''), tab.text)
+
+    def test_a_shadow_shows_its_verdict(self):
+        cluster = self.cluster(1)
+        (etcd,), shadow = cluster.members, cluster.close_later(Member(cluster, 'shadow'))
+        etcd.binary = os.environ['MAINSTAY_ETCD']
+        etcd.start()
+        shadow.start(f'--shadow=http://{etcd.address}')
+        self.open_console(shadow).wait_for_text(r'Equal\s+For .* and 0 revisions', '#summary')
 
     def test_members_that_run_etcd_are_named(self):
         cluster = self.cluster(2)

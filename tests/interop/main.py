@@ -13,7 +13,7 @@ from tests.harness.steps import Step, exit_on_sigterm, python, run_steps, seed_o
 
 LOGS = ROOT / 'build/interop/logs'
 TOOLS = golang.TOOLS
-TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test']
+TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
 
 GO_COMMANDS = {
@@ -41,6 +41,7 @@ def define_steps(binaries, seed, full):
                               '-seed', seed, '-seeds', 100 if full else 1]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        'shadow': Step(python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'join': Step(python('tests.integration.operator.join_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'split': Step(python('tests.integration.disk.split_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'console': Step(python('tests.interop.console_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),

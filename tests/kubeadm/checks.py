@@ -40,6 +40,7 @@ class Checks:
         self.member_ids = {}  # By the name of the node. An ID is learned when it is first seen.
         self.workload_pids = {}  # The same for the workload's process.
         self.stores = {node.name: cluster.store for node in cluster.nodes}  # "mainstay" or "etcd".
+        self.learners = []  # Their names.
 
     def create_workload(self):
         """Creates the namespace of the records, and the workload."""
@@ -101,7 +102,8 @@ class Checks:
         assert header['cluster_id'] == self.cluster_id, f'the member on {node.name} has another cluster ID'
         assert header['member_id'] == self.member_ids.setdefault(node.name, header['member_id']), f'{node.name} has a new member ID'
         members = sorted((member.get('name'), member.get('isLearner', False)) for member in listed['members'])
-        assert members == sorted((other.name, False) for other in self.cluster.joined), f'{node.name} lists these members: {members}'
+        expected = [(other.name, False) for other in self.cluster.joined] + [(name, True) for name in self.learners]
+        assert members == sorted(expected), f'{node.name} lists these members: {members}'
         store = 'mainstay' if eventually(lambda: runs_mainstay(node)) else 'etcd'
         assert store == self.stores[node.name], f'{node.name} runs {store}'
 

@@ -27,7 +27,7 @@ class Software:
     """What is installed on the nodes."""
     package: pathlib.Path  # The output of tools/package.
     kubernetes: pathlib.Path  # Contains VERSION/bin for each version of Kubernetes.
-    etcd: pathlib.Path  # The binary of etcd, or None if no stage needs it.
+    etcd: dict  # The binary of etcd for each version of Kubernetes, if a stage needs etcd.
 
 
 def merge(base, addition):
@@ -85,8 +85,8 @@ class Cluster:
             names = images.image_names(software.kubernetes, version)
             layout = images.make_kubernetes_image(software.kubernetes, version, work)
             layouts[layout] = [names[name] for name in (*images.CONTROL_PLANE, 'pause')]
-        if self.store == 'etcd':
-            layouts[images.make_etcd_image(software.etcd, work)] = [images.image_names(software.kubernetes, self.version)['etcd']]
+            if self.store == 'etcd':
+                layouts[images.make_etcd_image(software.etcd[version], work)] = [names['etcd']]
         for node in self.nodes:
             for layout, names in layouts.items():
                 node.import_image(layout, names)

@@ -70,4 +70,4 @@ def make_etcd_image(etcd, directory):
     """Makes an image that contains only the static binary `etcd`. Returns its OCI layout."""
     with tempfile.TemporaryDirectory() as root:
         run_or_exit('install', '-D', etcd, f'{root}/usr/local/bin/etcd')
-        return _pack(root, directory / 'etcd', '--config.cmd=etcd', '--config.env=PATH=/usr/local/bin')
+        return _pack(root, directory / etcd.parent.name, '--config.cmd=etcd', '--config.env=PATH=/usr/local/bin')

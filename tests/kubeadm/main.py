@@ -23,7 +23,7 @@ WORK = OUT / 'nodes'
 
 @dataclasses.dataclass
 class Stage:
-    store: str  # The store with which this stage's cluster is created. The stages of one store share a cluster.
+    store: str  # The stages of one store share a cluster. It is created with etcd, unless the store is "mainstay".
     function: callable
     needs: str = None  # The name of the stage that this one builds on.
 
@@ -42,6 +42,10 @@ STAGES = {
     'takeover': Stage('etcd', stages.takeover, 'etcd-join'),
     'upgrade': Stage('etcd', stages.upgrade, 'takeover'),
     'rollback': Stage('etcd', stages.rollback, 'takeover'),
+    'shadow-init': Stage('shadow', stages.init),
+    'shadow-undo': Stage('shadow', stages.shadow_undo, 'shadow-init'),
+    'shadow-upgrade': Stage('shadow', stages.shadow_upgrade, 'shadow-undo'),
+    'shadow-join': Stage('shadow', stages.shadow_join, 'shadow-upgrade'),
 }
 
 
@@ -57,10 +61,11 @@ def select_stages(names):
 def prepare_software(args, stores):
     """Builds and installs what the clusters with these `stores` need, and returns it."""
     conda.kubernetes(KUBERNETES)
-    etcd = None
-    if 'etcd' in stores:
+    etcd = {}
+    if stores != ['mainstay']:
         conda.kubernetes(OLD_KUBERNETES)
-        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
+        for version, release in (OLD_KUBERNETES, '3.5'), (KUBERNETES, '3.6'):
+            etcd[version] = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
     return Software(images.find_or_build_package(args.package), conda.PREFIXES / 'kubernetes', etcd)
 
 
@@ -69,14 +74,14 @@ def run_cluster(software, store, names, results):
     logs = OUT / 'logs' / store
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
-    print(f'== a cluster that is created with {store}')
+    print(f'== a cluster for the {store} stages')
     cluster = None
     try:
         for name in names:
             began = time.monotonic()
             try:
                 if not cluster:
-                    cluster = Cluster(software, store, WORK, logs)
+                    cluster = Cluster(software, 'etcd' if store == 'shadow' else store, WORK, logs)
                     checks = Checks(cluster)
                 STAGES[name].function(cluster, checks)
                 checks.check_all()

@@ -14,6 +14,9 @@ from tests.kubeadm.nodes import eventually, require, run_on_all
 MAINTENANCE = 'kubernetes/kubeadm-maintenance.md'
 QUORUM_LOSS = 'kubernetes/kubeadm-quorum-loss.md'
 REPLACE = 'kubernetes/replace-etcd.md'
+SHADOW = 'migration/shadow.md'
+# The cluster has no DNS, and the check CreateJob allows only 15 seconds.
+UPGRADE_FLAGS = ' --ignore-preflight-errors SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob'
 
 
 def _container(node):
@@ -288,12 +291,10 @@ def takeover(cluster, checks):
 def upgrade(cluster, checks):
     """Upgrades Kubernetes by one minor version. The members must keep Mainstay's image, their patch and their data."""
     on_first, on_others = (block.strip() for block in section_blocks(MAINTENANCE, 'Upgrade Kubernetes'))
-    # The cluster has no DNS, and the check CreateJob allows only 15 seconds.
-    ignore = ' --ignore-preflight-errors SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob'
     for node in cluster.nodes:
         before, pids = _certificates(node), node.pids('etcd')
         node.install_kubernetes(KUBERNETES)
-        node.sh((on_first + ' --yes' if node is cluster.nodes[0] else on_others) + ignore)
+        node.sh((on_first + ' --yes' if node is cluster.nodes[0] else on_others) + UPGRADE_FLAGS)
         node.sh('systemctl restart kubelet')
         assert node.pids('etcd') != pids, f'the upgrade has not restarted the member on {node.name}'
         assert _container(node)['image'] == published_image(), f'{node.name} has the image {_container(node)["image"]}'
@@ -307,7 +308,7 @@ def upgrade(cluster, checks):
     # The documentation warns that an upgrade renews nothing if the member's manifest stays the same.
     last = cluster.nodes[-1]
     before = _certificates(last)
-    last.sh(on_others + ignore)
+    last.sh(on_others + UPGRADE_FLAGS)
     assert _certificates(last) == before, f'the warning in docs/{MAINTENANCE} is out of date'
 
 
@@ -321,3 +322,54 @@ def rollback(cluster, checks):
         version = re.search(r'image: .*:(\d+\.\d+)', node.path('/root/etcd.yaml.before').read_text())[1]
         node.sh(substitute(convert, '--storage-version 3.6', f'--storage-version {version}'))
         _wait_for_switch(cluster, checks, node, 'etcd')
+
+
+def _at_shadow(node, script):
+    """Runs a script of the shadow's page on the node, with mainstayctl pointed at the shadow."""
+    return node.sh(substitute(section_blocks(SHADOW, 'Use it')[0] + script, '10.0.0.1', node.address))
+
+
+def _wait_for_equal(node):
+    eventually(lambda: _at_shadow(node, 'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: *equal"'))
+
+
+def shadow_undo(cluster, checks):
+    """Adds a shadow. It undoes a bad edit from its history, and the deletion of a namespace from its backups."""
+    first = cluster.nodes[0]
+    _at_shadow(first, *section_blocks(SHADOW, 'Under kubeadm'))
+    checks.learners = ['shadow']
+    _wait_for_equal(first)
+    revert, undelete = section_blocks(SHADOW, 'Use it')[1].splitlines()
+
+    def rolled_out():
+        eventually(lambda: first.kubectl('-n shop rollout status deploy/web --timeout 20s'))
+        return first.kubectl('-n shop get deploy/web -o jsonpath={.metadata.uid}{.spec}')
+    first.kubectl('create namespace shop')
+    first.kubectl(f'-n shop create deployment web --image {cluster.pause_image} -- sh -c "trap exit TERM; sleep 1d & wait"')
+    good, moment = rolled_out(), datetime.datetime.now(datetime.timezone.utc).isoformat()
+    first.kubectl('-n shop set image deploy/web "*=missing"')
+    _at_shadow(first, substitute(revert, '-10m', moment) + ' --yes')
+    assert rolled_out() == good, 'the edit was not reverted'
+    first.sh('kubectl delete namespace shop')
+    first.sh(f'mainstayctl compaction {first.ctl("put /tick x")["header"]["revision"]}')
+    assert 'backup' in _at_shadow(first, undelete + ' --yes')
+    assert rolled_out() == good, 'the Deployment was not restored'
+
+
+def shadow_upgrade(cluster, checks):
+    """Upgrades Kubernetes beside the shadow, and with it etcd from 3.5 to 3.6."""
+    first = cluster.nodes[0]
+    for node in cluster.nodes:
+        node.install_kubernetes(KUBERNETES)
+    first.sh(f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches {UPGRADE_FLAGS}; systemctl restart kubelet')
+    eventually(lambda: first.sh('curl -fs http://127.0.0.1:2381/metrics | grep \'^etcd_cluster_version.*"3.6"} 1\''))
+    _wait_for_equal(first)
+
+
+def shadow_join(cluster, checks):
+    """Removes the shadow, adds the other nodes, and starts the shadow again."""
+    first = cluster.nodes[0]
+    _at_shadow(first, ''.join(section_blocks(SHADOW, 'Remove it')))
+    join(cluster, checks)
+    _at_shadow(first, *section_blocks(SHADOW, 'Under kubeadm'))
+    _wait_for_equal(first)

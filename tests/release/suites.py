@@ -51,6 +51,7 @@ def other_etcd():
         etcd = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
         for mode, *arguments in ['single'], ['rolling', 100]:
             run_python('tests/interop/migration.py', mode, etcd, binaries, *arguments)
+        run_python('tests/interop/shadow_test.py', build_preset('release', 'damage_store'), MAINSTAY_ETCD=etcd)
     run_python('tests/interop/migration.py', 'newer',
                prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
     print('The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.')
