@@ -35,9 +35,14 @@ std::string_view SeparatorKey(const char* block) {
 
 }  // namespace
 
-constexpr int kFanout = 32;
+constexpr int kLeafSlots = 32;
+// An edit copies every inner node on its path, so these nodes have fewer slots.
+constexpr int kFanout = 19;
 // A cursor prefetches the KeyRecord that is this many slots ahead of its position.
 constexpr int kPrefetch = 6;
+constexpr size_t kCacheLineBytes = 64;
+constexpr size_t kPrefixBytesMax =
+    100;  // An inner node then fits into an allocation of 1,280 bytes.
 
 struct Node {
   uint64_t birth;
@@ -52,16 +57,23 @@ namespace {
 // A lookup compares the tags first and follows only the pointers whose tag matches, which avoids
 // most CPU cache misses.
 struct Leaf : Node {
-  char tags[kFanout];  // tags[i] is TagOf(records[i]->key()).
-  const KeyRecord* records[kFanout];
+  char tags[kLeafSlots];  // tags[i] is TagOf(records[i]->key()).
+  const KeyRecord* records[kLeafSlots];
 };
 // An inner node. separators[i] is greater than every key under children[i], and less than or equal
 // to every key under children[i + 1].
+//
+// Each separator costs a CPU cache miss, so the node has a copy of their common prefix, and of the
+// head of each. A head is the eight bytes after that prefix. A search reads only the separators
+// whose head equals that of its key.
 struct Inner : Node {
+  uint8_t prefix_bytes;
+  char prefix[kPrefixBytesMax];
+  uint64_t heads[kFanout];
   const Node* children[kFanout];
+  const char* separators[kFanout];
   Usage usages[kFanout];
   uint32_t largest[kFanout];
-  const char* separators[kFanout];
 };
 
 const Leaf& AsLeaf(const Node* n) {
@@ -81,6 +93,16 @@ T* NewNode(uint64_t birth) {
   node->count = 0;
   node->leaf = std::is_same_v<T, Leaf>;
   return node;
+}
+
+// Prefetches the first `bytes` of `block`, and returns `block`. The CPU then loads those cache lines
+// in parallel. The default covers a KeyRecord or a separator with a key of Kubernetes.
+template <class T>
+const T* Prefetched(const T* block, size_t bytes = 2 * kCacheLineBytes) {
+  for (size_t at = 0; at < bytes; at += kCacheLineBytes) {
+    __builtin_prefetch(reinterpret_cast<const char*>(block) + at);
+  }
+  return block;
 }
 
 // Returns a one-byte hash of `key`. The hash uses all bytes of the key, because the keys in one
@@ -109,7 +131,7 @@ int SlotOf(const Leaf& leaf, std::string_view key) {
     uint64_t found = (differs - kOnes) & ~differs & kOnes << 7;
     for (; found != 0; found &= found - 1) {
       const int at = first + std::countr_zero(found) / 8;
-      if (at < leaf.count && leaf.records[at]->key() == key) {
+      if (at < leaf.count && Prefetched(leaf.records[at])->key() == key) {
         return at;
       }
     }
@@ -119,33 +141,47 @@ int SlotOf(const Leaf& leaf, std::string_view key) {
 
 // Returns the slot of the first KeyRecord whose key is at or after `key`.
 int LowerBound(const Leaf& leaf, std::string_view key) {
-  const KeyRecord* const* end = leaf.records + leaf.count;
+  const auto key_of = [](const KeyRecord* record) { return Prefetched(record)->key(); };
   return static_cast<int>(
-      std::lower_bound(leaf.records, end, key,
-                       [](const KeyRecord* r, std::string_view k) { return r->key() < k; }) -
+      std::ranges::lower_bound(leaf.records, leaf.records + leaf.count, key, {}, key_of) -
       leaf.records);
+}
+
+// Returns the first eight bytes of `text`, padded with zeros. A greater text never has a lower head.
+uint64_t HeadOf(std::string_view text) {
+  char bytes[sizeof(uint64_t)] = {};
+  text.copy(bytes, sizeof bytes);
+  return LoadBE64(bytes);
+}
+// Computes the node's prefix and heads. Call this function after adding separators.
+void UpdateHeads(Inner& inner) {
+  const std::span separators(inner.separators, inner.count - 1U);
+  inner.prefix_bytes = 0;
+  if (!separators.empty()) {
+    const std::string_view first = SeparatorKey(separators.front()).substr(0, kPrefixBytesMax);
+    const auto* const end = std::ranges::mismatch(first, SeparatorKey(separators.back())).in1;
+    inner.prefix_bytes = static_cast<uint8_t>(end - first.begin());
+    first.copy(inner.prefix, inner.prefix_bytes);
+  }
+  for (size_t i = 0; i < separators.size(); ++i) {
+    inner.heads[i] = HeadOf(SeparatorKey(separators[i]).substr(inner.prefix_bytes));
+  }
 }
 // Returns the index of the child whose subtree `key` belongs in.
 int ChildOf(const Inner& inner, std::string_view key) {
-  const char* const* end = inner.separators + inner.count - 1;
-  // Prefetch all separator keys of the node. Each is a separate allocation, so the binary search
-  // below would otherwise wait for up to five CPU cache misses in a row.
-  for (const char* const* at = inner.separators; at != end; ++at) {
-    __builtin_prefetch(*at);
+  Prefetched(&inner, sizeof inner - sizeof inner.usages - sizeof inner.largest);
+  const std::string_view prefix(inner.prefix, inner.prefix_bytes);
+  if (!key.starts_with(prefix)) {
+    return key < prefix ? 0 : inner.count - 1;
   }
-  return static_cast<int>(
-      std::upper_bound(inner.separators, end, key,
-                       [](std::string_view k, const char* s) { return k < SeparatorKey(s); }) -
-      inner.separators);
-}
-
-// Prefetches the first sizeof(Leaf) bytes of `node`, and returns `node`. The CPU then loads those
-// cache lines in parallel, instead of one by one during the search.
-const Node* Prefetched(const Node* node) {
-  for (size_t at = 0; at < sizeof(Leaf); at += 64) {
-    __builtin_prefetch(reinterpret_cast<const char*>(node) + at);
+  const auto [first, end] = std::equal_range(inner.heads, inner.heads + inner.count - 1,
+                                             HeadOf(key.substr(prefix.size())));
+  const std::span tied(inner.separators + (first - inner.heads), static_cast<size_t>(end - first));
+  for (const char* separator : tied) {
+    Prefetched(separator);
   }
-  return node;
+  const auto above = std::ranges::upper_bound(tied, key, {}, SeparatorKey);
+  return static_cast<int>((first - inner.heads) + (above - tied.begin()));
 }
 
 // Returns the usage of one KeyRecord of a leaf, or of one child of an inner node.
@@ -284,7 +320,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
     const Inner& inner = AsInner(node);
     const int at = ChildOf(inner, key);
     found.path.at(depth) = static_cast<uint8_t>(at);
-    node = Prefetched(inner.children[at]);
+    node = Prefetched(inner.children[at], sizeof(Leaf));
   }
   const Leaf& leaf = AsLeaf(node);
   const int at = SlotOf(leaf, key);
@@ -341,6 +377,7 @@ void TreeEditor::Set(const Position& at, const KeyRecord* record, Garbage* garba
     Summarize(*top, 0);
     Summarize(*top, 1);
     top->separators[0] = split.separator;
+    UpdateHeads(*top);
     root = top;
   }
   root_ = root;
@@ -352,18 +389,18 @@ Node* TreeEditor::InsertInLeaf(Node* owned, const KeyRecord* record, Split* spli
   MS_CHECK(at == leaf->count || leaf->records[at]->key() != record->key());
   Leaf* target = leaf;
   int place = at;
-  if (leaf->count == kFanout) {
+  if (leaf->count == kLeafSlots) {
     Leaf* right = AddNode<Leaf>();
     right->newest = leaf->newest;
     // Split the full leaf, normally in half. If the new key goes at the end, keep almost all keys
     // in the left leaf instead. That way, inserting keys in ascending order produces nearly full
     // leaves.
-    const int keep = at == kFanout ? kFanout - 1 : kFanout / 2;
-    right->count = static_cast<uint16_t>(kFanout - keep);
+    const int keep = at == kLeafSlots ? kLeafSlots - 1 : kLeafSlots / 2;
+    right->count = static_cast<uint16_t>(kLeafSlots - keep);
     std::memcpy(right->records, leaf->records + keep, right->count * sizeof(leaf->records[0]));
     std::memcpy(right->tags, leaf->tags + keep, right->count);
     leaf->count = static_cast<uint16_t>(keep);
-    if (at > keep || (at == keep && at == kFanout)) {
+    if (at > keep || (at == keep && at == kLeafSlots)) {
       target = right;
       place = at - keep;
     }
@@ -417,12 +454,14 @@ Node* TreeEditor::InsertIn(const Node* node,
       target = right;
       place = at - keep;
     }
+    UpdateHeads(target == right ? *inner : *right);
   }
   InsertAt(target->children, target->count, place + 1, below.right);
   InsertAt(target->usages, target->count, place + 1, UsageOf(below.right));
   InsertAt(target->largest, target->count, place + 1, LargestIn(below.right));
   InsertAt(target->separators, target->count - 1, place, below.separator);
   ++target->count;
+  UpdateHeads(*target);
   return inner;
 }
 
@@ -471,6 +510,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
   EraseAt(inner->usages, inner->count, at);
   EraseAt(inner->largest, inner->count, at);
   EraseAt(inner->separators, inner->count - 1, separator);
+  EraseAt(inner->heads, inner->count - 1, separator);  // The others still share the prefix.
   --inner->count;
   return inner;
 }
@@ -478,12 +518,12 @@ Node* TreeEditor::RemoveIn(const Node* node,
 namespace {
 
 // The number of slots that bulk loading fills in each node. Two stay free for later inserts.
-constexpr int kFill = kFanout - 2;
+constexpr int kLeafFill = kLeafSlots - 2, kFill = kFanout - 2;
 
 }  // namespace
 
 void LeafRun::Add(const KeyRecord* record) {
-  if (leaves_.empty() || leaves_.back().node->count == kFill) {
+  if (leaves_.empty() || leaves_.back().node->count == kLeafFill) {
     // Start a new leaf. Its Node::birth is 0, so a TreeEditor treats the leaf as old and copies it
     // before the first edit.
     leaves_.push_back({NewNode<Leaf>(0), record->key(), {}, 0});
@@ -500,7 +540,7 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
   std::vector<LeafRun::Child> level;
   for (const LeafRun& run : runs) {
     for (const LeafRun::Child& child : run.leaves_) {
-      if (level.empty() || level.back().node->count + child.node->count > kFill) {
+      if (level.empty() || level.back().node->count + child.node->count > kLeafFill) {
         level.push_back(child);
         continue;
       }
@@ -534,6 +574,7 @@ void TreeEditor::BulkLoad(std::span<const LeafRun> runs) {
           inner->separators[c - 1] = AddSeparator(child.first);
         }
       }
+      UpdateHeads(*inner);
       above.push_back({inner, level[i].first, UsageOf(inner), LargestIn(inner)});
     }
     level = std::move(above);
@@ -548,7 +589,7 @@ const KeyRecord* FindKey(const Node* root, std::string_view key) {
   }
   while (!node->leaf) {
     const Inner& inner = AsInner(node);
-    node = Prefetched(inner.children[ChildOf(inner, key)]);
+    node = Prefetched(inner.children[ChildOf(inner, key)], sizeof(Leaf));
   }
   const Leaf& leaf = AsLeaf(node);
   const int at = SlotOf(leaf, key);
@@ -737,7 +778,7 @@ void TreeCursor::Next() {
   // Prefetch a KeyRecord that the cursor will reach soon, because a long scan spends most of its
   // time on CPU cache misses.
   const Leaf& leaf = AsLeaf(step.node);
-  __builtin_prefetch(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
+  Prefetched(leaf.records[std::min(step.index + kPrefetch, leaf.count - 1)]);
 }
 
 }  // namespace mainstay::mvcc

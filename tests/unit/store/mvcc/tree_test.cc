@@ -87,6 +87,29 @@ TEST(TreeEditorDeathTest, AnEditInvalidatesPositions) {
   DestroyTree(tree.root());
 }
 
+// An inner node keeps only some bytes of its separators, and pads a short one with zeros.
+TEST(TreeEditorTest, OrdersKeysThatDifferLateOrInZeros) {
+  SeededRandom random(3);
+  TreeEditor tree(nullptr);
+  Garbage garbage;
+  std::map<std::string, KeyVersion> model;
+  for (int step = 0; step < 20'000; ++step) {
+    std::string key(1 + 49 * random.Below(5), 'k');
+    for (uint64_t runs = random.Below(7); runs > 0; --runs) {
+      key.append(1 + 7 * random.Below(2), "\0k\xff"[random.Below(3)]);
+    }
+    tree.Set(tree.Find(key), KeyRecord::Make(key, model[key]), &garbage);
+    // Remove whole leaves now and then, and their separators with them.
+    auto at = model.find(key);
+    for (int count = 0; step % 500 == 0 && count < 100 && at != model.end(); ++count) {
+      tree.Remove(tree.Find(at->first), &garbage);
+      at = model.erase(at);
+    }
+  }
+  Compare({tree.root(), model});
+  DestroyTree(tree.root());
+}
+
 TEST(TreeEditorTest, AgreesWithAMap) {
   SeededRandom random(11);
   TreeEditor tree(nullptr);
