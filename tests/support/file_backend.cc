@@ -42,7 +42,8 @@ Status FileBackend::Load() {
     saved_ = true;
   }
   flushed_ = applied().index;
-  value_log_.emplace(backend::ValueLogDir{files_, dir_, store_id}, options_.segment_bytes_min);
+  value_log_.emplace(backend::ValueLogDir{files_, dir_, store_id, /*large_record_bytes=*/128},
+                     options_.segment_bytes_min);
   value_log_jobs_.emplace(*this, *value_log_, [this] {
     MutexLock sync_lock(mu_);
     failure_.Update(value_log_->Sync());

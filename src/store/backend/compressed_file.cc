@@ -23,22 +23,14 @@ namespace {
 constexpr uint32_t kRawBlock = UINT32_MAX;
 constexpr uint32_t kBaseBlock = UINT32_MAX - 1;
 
-// A piece of at least this size gets a block of its own, so that it can be matched with a similar
-// piece, and can be read without its neighbors.
-constexpr size_t kLargePieceBytes = 2 << 10;
-// Smaller pieces share a block of up to this size. Reading one of them decompresses all of them.
-constexpr size_t kSharedBlockBytesMax = 8 << 10;
 // The most content that a compressed block holds. A larger piece is split.
 constexpr size_t kBlockBytesMax = 256 << 10;
-// A block of less than this size, such as a single tombstone, is not worth compressing.
-constexpr size_t kCompressedBytesMin = 128;
-// How many of its 16 features a block must share with a base block to become a delta block. A large
-// piece needs more, because as a base block it may serve its own later versions much better.
-constexpr size_t kLargePieceFeaturesMin = 5;
-constexpr size_t kSharedBlockFeaturesMin = 2;
-// The zstd level for a delta block or a block of many small pieces. Such a block gains most from
-// repeated content, so it does without Huffman coding, which would take most of the time.
-constexpr int kRepetitiveLevel = -1;
+// How many of its 16 features a block must share with a base block to become a delta block. With
+// fewer, it becomes a base block, which may serve its own later versions much better.
+constexpr size_t kDeltaFeaturesMin = 5;
+// The zstd level for a delta block. Such a block gains most from repeated content, so it does
+// without Huffman coding, which would take most of the time.
+constexpr int kDeltaLevel = -1;
 // A Reader keeps this many bytes of decompressed base blocks.
 constexpr size_t kCachedBaseBytesMax = 2 << 20;
 // Load() searches for block headers with reads of this size.
@@ -95,7 +87,7 @@ StatusOr<std::string_view> CompressedFile::Reader::Read(const CompressedFile& fi
     return EndsBefore(end);
   }
   const Block first = blocks_.front();
-  if (blocks_.size() == 2 && first.base == kBaseBlock && length >= kLargePieceBytes) {
+  if (blocks_.size() == 2 && first.base == kBaseBlock && length >= file.large_piece_bytes_) {
     // Similar pieces are likely to be read next, and they need this one as their base block.
     MS_ASSIGN_OR_RETURN(const std::string_view content, Base(*number));
     return content.substr(offset - first.offset, length);
@@ -215,18 +207,16 @@ class CompressedFile::Writer {
     written_blocks_ = file_.blocks_.size() - 1;
   }
 
-  // Adds `content` as one block. It should become a delta block if it shares `features_min`
-  // features with a base block. `many_pieces` selects kRepetitiveLevel.
-  Status Add(std::string_view content,
-             std::optional<size_t> features_min,
-             bool many_pieces = false) {
-    if (content.size() < kCompressedBytesMin || !backoff_.ShouldTry()) {
+  // Adds `content` as one block. Only a whole piece can become a delta block, because the parts of a
+  // split piece could have different base blocks, and each would cost a read.
+  Status Add(std::string_view content, bool whole_piece) {
+    if (content.size() < file_.large_piece_bytes_ || !backoff_.ShouldTry()) {
       AddRaw(content);
       return absl::OkStatus();
     }
     const Sketch sketch = SketchOf(content);
     uint32_t base =
-        features_min ? index_.Find(sketch, *features_min).value_or(kBaseBlock) : kBaseBlock;
+        whole_piece ? index_.Find(sketch, kDeltaFeaturesMin).value_or(kBaseBlock) : kBaseBlock;
     if (base != kBaseBlock && base >= written_blocks_) {
       MS_RETURN_IF_ERROR(WriteOut());  // The base block is about to be read from the file.
     }
@@ -239,8 +229,7 @@ class CompressedFile::Writer {
       base = kBaseBlock;
     }
     frame_.clear();
-    compress::Compressor& compressor =
-        many_pieces || base != kBaseBlock ? repetitive_compressor_ : compressor_;
+    compress::Compressor& compressor = base != kBaseBlock ? delta_compressor_ : compressor_;
     if (!backoff_.Record(compressor.Compress(content, dictionary.value_or(""), frame_))) {
       AddRaw(content);
       return absl::OkStatus();
@@ -298,7 +287,7 @@ class CompressedFile::Writer {
   CompressedFile& file_;
   Reader reader_;
   compress::Compressor compressor_;
-  compress::Compressor repetitive_compressor_{kRepetitiveLevel};
+  compress::Compressor delta_compressor_{kDeltaLevel};
   compress::Backoff backoff_;
   SimilarityIndex index_;
   std::string frame_;
@@ -309,7 +298,8 @@ class CompressedFile::Writer {
   std::string buffer_;
 };
 
-CompressedFile::CompressedFile(File& file, uint32_t salt) : file_(file), salt_(salt) {}
+CompressedFile::CompressedFile(File& file, uint32_t salt, size_t large_piece_bytes)
+    : file_(file), salt_(salt), large_piece_bytes_(large_piece_bytes) {}
 CompressedFile::~CompressedFile() = default;
 
 Status CompressedFile::Load() {
@@ -416,25 +406,11 @@ Status CompressedFile::Append(std::string_view bytes, std::span<const size_t> pi
   const auto take = [&bytes](size_t size) {
     return std::exchange(bytes, bytes.substr(size)).substr(0, size);
   };
-  for (auto piece = pieces.begin(); piece != pieces.end();) {
-    size_t size = *piece++;
-    if (size >= kLargePieceBytes) {
-      // The parts of a split piece could have different base blocks, and each would cost a read.
-      const auto features_min =
-          size <= kBlockBytesMax ? std::optional(kLargePieceFeaturesMin) : std::nullopt;
-      for (; size > 0; size -= std::min(size, kBlockBytesMax)) {
-        MS_RETURN_IF_ERROR(writer_->Add(take(std::min(size, kBlockBytesMax)), features_min));
-      }
-      continue;
+  for (const size_t size : pieces) {
+    for (size_t left = size; left > 0; left -= std::min(left, kBlockBytesMax)) {
+      MS_RETURN_IF_ERROR(
+          writer_->Add(take(std::min(left, kBlockBytesMax)), size <= kBlockBytesMax));
     }
-    while (piece != pieces.end() && *piece < kLargePieceBytes &&
-           size + *piece <= kSharedBlockBytesMax) {
-      size += *piece++;
-    }
-    // A block with many pieces compresses well on its own, and is then cheaper to write and read.
-    MS_RETURN_IF_ERROR(size < kSharedBlockBytesMax / 2
-                           ? writer_->Add(take(size), kSharedBlockFeaturesMin)
-                           : writer_->Add(take(size), std::nullopt, /*many_pieces=*/true));
   }
   MS_CHECK(bytes.empty());
   return writer_->WriteOut();

@@ -33,13 +33,17 @@
 
 namespace mainstay::backend {
 
+// A piece of at least this size is compressed in a block of its own. Smaller pieces stay raw. They
+// would only compress together, and a list would then decompress a whole block for each key.
+inline constexpr size_t kLargePieceBytes = 2 << 10;
+
 class CompressedFile {
  public:
   class Reader;
 
   // Creates an object with empty content, without accessing the disk. `file` must outlive it.
   // `salt` is mixed into the checksums, so that blocks of another file are not accepted.
-  CompressedFile(File& file, uint32_t salt);
+  CompressedFile(File& file, uint32_t salt, size_t large_piece_bytes = kLargePieceBytes);
   CompressedFile(const CompressedFile&) = delete;
   CompressedFile& operator=(const CompressedFile&) = delete;
   ~CompressedFile();
@@ -91,6 +95,7 @@ class CompressedFile {
 
   File& file_;
   const uint32_t salt_;
+  const size_t large_piece_bytes_;
   std::unique_ptr<Writer> writer_;  // Exists from the first Append() until Finish().
   mutable Mutex mu_;
   // One entry for each block that has been written, and a last one for the end of the file.

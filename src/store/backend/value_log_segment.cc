@@ -101,7 +101,7 @@ Status ValueLogSegment::Damaged(std::string_view how) const {
 Status ValueLogSegment::OpenFile(const std::string& path, OpenMode mode) {
   MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path, mode));
   if (compressed()) {
-    content_.emplace(*file_, Salt(named_.begin + named_.end));
+    content_.emplace(*file_, Salt(named_.begin + named_.end), dir_.large_record_bytes);
   }
   return absl::OkStatus();
 }

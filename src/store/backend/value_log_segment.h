@@ -46,6 +46,8 @@ struct ValueLogDir {
   // The ID of the store. It is mixed into every checksum, so that a segment from another store
   // fails verification.
   uint64_t store_id = 0;
+  // The smallest record that is compressed. Tests with tiny segments lower it.
+  size_t large_record_bytes = kLargePieceBytes;
 };
 
 // What the file name of a segment says about it.

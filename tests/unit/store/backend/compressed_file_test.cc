@@ -136,6 +136,17 @@ TEST_F(CompressedFileTest, IncompressiblePiecesShareOneHeader) {
   EXPECT_EQ(Read().value(), content_);
 }
 
+TEST_F(CompressedFileTest, SmallPiecesStayRaw) {
+  Append(std::vector(50, std::string(kLargePieceBytes - 1, 'x')));
+  EXPECT_EQ(disk_.Content(kPath).substr(kBlockHeaderBytes), content_);
+}
+
+TEST_F(CompressedFileTest, ASmallPieceIsReadFromASharedBlockOfAnEarlierVersion) {
+  Append({Text(8000)});
+  ASSERT_EQ(Blocks().base, 1U);
+  EXPECT_EQ(Read(500, 500).value(), content_.substr(500, 500));
+}
+
 TEST_F(CompressedFileTest, ACutInsideABlockIsRecordedByTheNextAppendOrByFinish) {
   for (const size_t cut : {1000U, 2100U, 2102U, 3000U}) {
     for (const bool finished : {false, true}) {

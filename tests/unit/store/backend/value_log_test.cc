@@ -26,7 +26,7 @@ class ModeledLog {
   // Reopens the log at the last flushed state, as after a crash, and verifies all records.
   Status Open(uint64_t store_id = 7) {
     model = durable;
-    log.emplace(ValueLogDir{disk, "/store", store_id}, 2000);
+    log.emplace(ValueLogDir{disk, "/store", store_id, /*large_record_bytes=*/128}, 2000);
     MS_RETURN_IF_ERROR(log->Open(model.end, model.index));
     MS_RETURN_IF_ERROR(ReadAll());
     return log->RemoveCoveredSegments();
