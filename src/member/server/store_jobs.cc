@@ -229,17 +229,18 @@ void StoreJobs::Hash(Responder responder) {
   });
 }
 
+bool IsHashDue(int64_t keys, int64_t previous, int64_t revision) {
+  const auto period = static_cast<int64_t>(std::bit_floor(static_cast<uint64_t>(keys)));
+  return period <= kEntriesToHashMax || revision / period != previous / period;
+}
+
 // Starts a job that hashes the store at a compaction, for the corruption check between members.
 // Skips the hash if too many such jobs are pending, which cannot cause a false alarm. If a peer
 // later requests the missing hash, HashKv() computes a new one with a different compact revision.
 // The peer never compares hashes whose compact revisions differ.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
-  // A hash reads every key, so a large store takes one only after about as many revisions. All members
-  // choose the same compactions.
-  const auto period = static_cast<int64_t>(
-      std::bit_floor(static_cast<uint64_t>(begun.after.UsageOfPrefix("").keys)));
-  if (!c_.options.compact_hash_check && period > kEntriesToHashMax &&
-      begun.revision / period == begun.previous / period) {
+  if (!c_.options.compact_hash_check &&
+      !IsHashDue(begun.after.UsageOfPrefix("").keys, begun.previous, begun.revision)) {
     return;
   }
   if (entries_to_hash_.load() >= kEntriesToHashMax) {

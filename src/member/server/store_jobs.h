@@ -28,6 +28,11 @@
 
 namespace mainstay::member {
 
+// Returns true if a store with `keys` keys is hashed at the compaction from `previous` to `revision`.
+// A hash reads every key, so a large store takes one only after about as many revisions. All members
+// choose the same compactions.
+bool IsHashDue(int64_t keys, int64_t previous, int64_t revision);
+
 class StoreJobs {
  public:
   StoreJobs(const Context& context, StoreRegistry& stores, const mvcc::Store& store);

@@ -366,5 +366,15 @@ TEST_F(MemberComponentsTest, PutOverTheQuotaIsAppliedUntilTheAlarmIsRaised) {
   EXPECT_EQ(store_->revision(), 2);
 }
 
+TEST(IsHashDue, ALargeStoreIsHashedAfterAboutAsManyRevisionsAsItHasKeys) {
+  for (const auto& [keys, expected] : {std::pair{0, 100}, {1'000'000, 100}, {10'000'000, 11}}) {
+    int hashes = 0;
+    for (int64_t previous = 0; previous < 100'000'000; previous += 1'000'000) {
+      hashes += IsHashDue(keys, previous, previous + 1'000'000) ? 1 : 0;
+    }
+    EXPECT_EQ(hashes, expected) << keys;
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::member
