@@ -23,6 +23,7 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --churn=0                the pods that are replaced each second; 0 selects one for 500 nodes
   --events=0               the Events that exist at the start
   --event-ttl=3660         the seconds after which an Event expires
+  --lasting-events=0       so many of --events expire only after a day
   --events-per-write=1     the Events that one transaction creates
   --rate-scale=1           multiplies the rate of the writes for nodes and pods
   --value-scale=1          cuts values off after this share of their bytes, but keeps 150 bytes
@@ -76,6 +77,7 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
                            {"churn", &o.mix.churn},
                            {"events", &o.mix.events},
                            {"event-ttl", &o.mix.event_ttl},
+                           {"lasting-events", &o.mix.lasting_events},
                            {"events-per-write", &o.mix.events_per_write},
                            {"rate-scale", &o.mix.rate_scale},
                            {"value-scale", &o.mix.value_scale},

@@ -13,6 +13,7 @@ constexpr int64_t kMaxAge = 30 * 86400;
 constexpr double kReplacementsPerNodeSecond = 10.0 / 5000;
 constexpr double kStaleShare = 0.01;
 constexpr int64_t kMasterLeaseTtl = 15;
+constexpr int64_t kLastingEventTtl = 86400;
 constexpr int64_t kInitialEventsPerWrite = 100;
 // A shortened value keeps this many bytes, which hold its name and its random UID.
 constexpr double kShortValueBytesMin = 150;
@@ -56,8 +57,11 @@ std::optional<Request> Mix::NextInitial() {
     // The longest TTLs come first, so that no Event expires during the preload.
     EmitAnyEvent();
     FillEventWrite(std::min(kInitialEventsPerWrite, initial_events_left_));
+    const int64_t expiring = options_.events - options_.lasting_events;
     ready_.back().ttl =
-        kMasterLeaseTtl + options_.event_ttl * initial_events_left_ / options_.events;
+        initial_events_left_ > expiring
+            ? kLastingEventTtl
+            : kMasterLeaseTtl + options_.event_ttl * initial_events_left_ / expiring;
     initial_events_left_ -= kInitialEventsPerWrite;
   }
   return ready_.empty() ? std::nullopt : std::optional(TakeReady());

@@ -57,6 +57,7 @@ struct MixOptions {
   double churn = 0;  // The pods that are replaced each second. 0 selects Kubernetes' own objective.
   int64_t events = 0;  // The Events that exist at the start. They expire evenly within `event_ttl`.
   int64_t event_ttl = 3660;
+  int64_t lasting_events = 0;  // So many of `events` get a TTL of a day instead.
   int64_t events_per_write = 1;
   double rate_scale = 1;   // Multiplies the rate of the writes for nodes and pods.
   double value_scale = 1;  // Values are cut off after this share of their bytes.

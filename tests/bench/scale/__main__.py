@@ -1,5 +1,6 @@
 """Replays a very large Kubernetes cluster through faults and maintenance. See docs/internals/scale-run.md."""
 import argparse
+import dataclasses
 import pathlib
 import shutil
 import sys
@@ -25,7 +26,8 @@ def parse_options():
     parser = argparse.ArgumentParser(prog='tools/dev scale', description=__doc__)
     parser.add_argument('--nodes', type=int, choices=PROFILES, default=100_000, help='the profile (default: %(default)s)')
     for name, default, what in (('size', 1, 'number of objects'), ('values', 0.02, 'size of the values'),
-                                ('rate', 0.1, 'rate of requests'), ('clock', 1, 'speed of expiry, compactions and lists')):
+                                ('rate', 0.1, 'rate of requests'), ('clock', 1, 'speed of expiry, compactions and lists'),
+                                ('turnover', 1, 'number of Events that expire and are replaced')):
         parser.add_argument(f'--{name}', type=float, default=default, help=f'the factor for the {what} (default: %(default)s)')
     parser.add_argument('--minutes', type=float, default=0, help='the duration (default: until the leases have expired)')
     parser.add_argument('--quick', action='store_true', help='run 300,000 keys for four minutes, whatever the flags above say')
@@ -34,8 +36,10 @@ def parse_options():
     parser.add_argument('--out', type=pathlib.Path, default=ROOT / 'build/scale' / time.strftime('%Y%m%d-%H%M%S'),
                         help='the directory for the data and the results; a run that it already has is only reported')
     options = parser.parse_args()
-    if min(options.size, options.values, options.rate) <= 0 or not 1 <= options.clock / options.rate <= TXN_OPERATIONS_MAX:
-        parser.error(f'the factors must be positive, and --clock must be 1 to {TXN_OPERATIONS_MAX} times --rate')
+    if min(options.size, options.values, options.rate) <= 0 or not 0 < options.turnover <= 1:
+        parser.error('the factors must be positive, and --turnover must be at most 1')
+    if not 1 <= options.turnover * options.clock / options.rate <= TXN_OPERATIONS_MAX:
+        parser.error(f'the product of --clock and --turnover must be 1 to {TXN_OPERATIONS_MAX} times --rate')
     return options
 
 
@@ -53,7 +57,7 @@ def measure(options, binary, plan, records):
 
 def main():
     options = parse_options()
-    plan = QUICK if options.quick else Plan(options.nodes, options.size, options.values, options.rate, options.clock, options.minutes)
+    plan = QUICK if options.quick else Plan(**{field.name: getattr(options, field.name) for field in dataclasses.fields(Plan)})
     if not options.bin:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
         options.bin = prepare('building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload'))

@@ -18,6 +18,7 @@ class Plan:
     rate: float
     clock: float
     minutes: float = 0
+    turnover: float = 1  # The share of the Events that expire and are replaced. The leases of the others outlast the run.
 
     def __post_init__(self):
         self.full_minutes = EVENT_TTL_S / self.clock / TTL_SHARE / 60
@@ -31,7 +32,7 @@ class Plan:
         self.real_changes_per_second = churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
 
     def factors(self):
-        return f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}'
+        return f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, turnover × {self.turnover:g}'
 
     def __str__(self):
         return f'Profile of {self.nodes:,} nodes with {self.factors()}'
@@ -44,6 +45,8 @@ class Plan:
     def kubeload_flags(self):
         # Fewer writes and a shorter TTL must sustain the same number of Events, so one write creates several.
         return {'nodes': round(self.size * self.nodes), 'pods': self.pods, 'churn': self.churn, 'api_servers': self.api_servers,
-                'events': self.events, 'event_ttl': round(EVENT_TTL_S / self.clock), 'events_per_write': round(self.clock / self.rate),
+                'events': self.events, 'event_ttl': round(EVENT_TTL_S / self.clock),
+                'lasting_events': round(self.events * (1 - self.turnover)),
+                'events_per_write': round(self.turnover * self.clock / self.rate),
                 'rate_scale': self.rate, 'value_scale': self.values, 'list_period': LIST_S / self.clock, 'seconds': 60 * self.minutes,
                 'endure': SAMPLE_S, 'compact_every': max(1, round(COMPACTION_S / self.clock / SAMPLE_S))}
