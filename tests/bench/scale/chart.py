@@ -7,7 +7,7 @@ from tests.bench.svg import BLUE, GRID, ORANGE, PLOT_HEIGHT, axis, image, line, 
 from .plan import SAMPLE_S, Plan
 from .verdict import series, span
 
-COLUMN, TOP, ROW, LEFT, PLOT_WIDTH = 390, 124, 156, 56, 316
+COLUMN, TOP, ROW, LEFT, PLOT_WIDTH = 390, 140, 156, 56, 316
 LATENCY = 'Slowest leader-election write, ms'
 MARKED = ('election', 'outage', 'join', 'backup')
 
@@ -40,7 +40,9 @@ def draw(runs):
     figures, parts = {name: _figures(run) for name, run in runs.items()}, []
     for column, (name, run) in enumerate(runs.items()):
         plan, left = Plan(**run['start'][0]['plan']), LEFT + column * COLUMN
-        parts += [text(left, 58, f'{name}, {plan.keys / 1e6:.3g} million keys', 'bold'), text(left, 76, plan.factors(), 'quiet')]
+        parts += [text(left, 58, f'{name}, {plan.keys / 1e6:.3g} million keys', 'bold')]
+        factors = plan.factors().split(', ')
+        parts += [text(left, 76, ', '.join(factors[:3]), 'quiet'), text(left, 92, ', '.join(factors[3:]), 'quiet')]
         for row, (title, points) in enumerate(figures[name].items()):
             all_values = [value for each in figures.values() for _, value in each.get(title, [])]
             parts += [f'<g transform="translate({left},{TOP + row * ROW})">',

@@ -32,7 +32,8 @@ class Plan:
         self.real_changes_per_second = churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
 
     def factors(self):
-        return f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, turnover × {self.turnover:g}'
+        return (f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, '
+                f'turnover × {self.turnover:g}')
 
     def __str__(self):
         return f'Profile of {self.nodes:,} nodes with {self.factors()}'
