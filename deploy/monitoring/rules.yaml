@@ -1,7 +1,7 @@
 # Prometheus alerts on the metrics that Mainstay exports in addition to etcd's. Use them together
 # with etcd's own rules. Each summary names a runbook. See docs/operations/monitoring.md.
 #
-# The label `check` names the check of `mainstayctl doctor` that reports the same condition. A
+# The label `check` names the check of `mainstayctl status` that reports the same condition. A
 # critical alert is a failure there. Alerts without that label describe load or past events.
 groups:
 - name: mainstay
@@ -196,7 +196,7 @@ groups:
     labels: {severity: warning, check: client-certs}
     annotations:
       summary: >-
-        The certificate of a client expires soon. `mainstayctl doctor` names the client.
+        The certificate of a client expires soon. `mainstayctl status` names the client.
         See docs/operations/doctor.md.
   - alert: MainstayBuildsDiffer
     expr: count by (job) (count by (job, version, commit) (mainstay_build_info)) > 1

@@ -3,6 +3,9 @@
 #include <zlib.h>
 
 #include <algorithm>
+#include <vector>
+
+#include "absl/strings/str_split.h"
 
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
@@ -90,6 +93,26 @@ Encoding EncodingOf(std::string_view bytes) {
 }
 
 }  // namespace
+
+std::string EncryptionKeyOf(std::string_view value) {
+  // The value has the form k8s:enc:PROVIDER:VERSION:NAME:DATA.
+  const std::vector<std::string> parts =
+      absl::StrSplit(std::string(value), absl::MaxSplits(':', 5));
+  if (!value.starts_with("k8s:enc:") || parts.size() < 6) {
+    return "";
+  }
+  std::string prefix(value.substr(0, value.size() - parts[5].size()));
+  if (parts[2] != "kms") {
+    return prefix;
+  }
+  // NAME is that of the plugin. In KMS v2, DATA is a message whose second field identifies the key.
+  for (WireReader reader(parts[5]); parts[3] == "v2" && reader.Next();) {
+    if (reader.field() == 2 && !reader.bytes().empty()) {
+      return prefix.append(reader.bytes());
+    }
+  }
+  return "";
+}
 
 std::optional<size_t> FramedSize(std::string_view value) {
   const std::optional<Frame> frame = ParseFrame(value);

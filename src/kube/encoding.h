@@ -31,6 +31,10 @@ enum class Encoding : uint8_t {
 // result is what the frame claims, but at most kPlainBytesMax. Does not decompress.
 std::optional<size_t> FramedSize(std::string_view value);
 
+// Returns a text that names the provider and the key with which an API server has encrypted `value`.
+// Returns "" if the value is not encrypted or does not name its key, as under KMS v1.
+std::string EncryptionKeyOf(std::string_view value);
+
 // A stored value without its frame.
 class PlainValue {
  public:

@@ -50,11 +50,11 @@ def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: Tr
     shop.member.put({'/filler': ''})
     shop.member.call('kv/compaction', {'revision': state(shop.member)[0]})
 
-    found = shop.ctl('history', '--namespace', 'shop', '--from', moment, '--diff')
+    found = shop.ctl('history', '--namespace', 'shop', '--since', moment, '--diff')
     diff = re.findall(r'(?m)^(?:@@|[-+ ]).*', found.stdout)
     check(f'{name}: history shows the edit and its author in a short diff', len(diff) <= DIFF_LINES_MAX
           and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None and 'kubectl-patch' in found.stdout, found)
-    done = shop.ctl('revert', name, '-n', 'shop', '--to', moment, '--yes')
+    done = shop.ctl('revert', name, '-n', 'shop', '--at', moment, '--yes')
     check(f'{name}: reverted from the backups', done.returncode == 0 and 'from the backups' in done.stdout, done)
     shop.wait(lambda: settled('1.4'))
     after = shop.request('GET', path)
@@ -62,7 +62,7 @@ def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: Tr
     check(f'{name}: it has the earlier content, its UID and the next generation',
           (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
           == (good[part], good['metadata']['uid'], generation and generation + 1), after)
-    found = shop.ctl('history', name, '-n', 'shop', '--from', moment)
+    found = shop.ctl('history', name, '-n', 'shop', '--since', moment)
     check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
     check(f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6')))
 
@@ -87,7 +87,7 @@ def revert_workload(shop, kind, short, app, count, **spec):
 def expect_refusal(shop, name, path, change, reason):
     revision = shop.request('GET', path)['metadata']['resourceVersion']
     shop.patch(path, change)
-    done = shop.ctl('revert', name, '-n', 'shop', '--revision', revision, '--yes')
+    done = shop.ctl('revert', name, '-n', 'shop', '--at', revision, '--yes')
     check(f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done)
 
 
@@ -98,7 +98,7 @@ def repair_piped_value(shop):
     revision = str(state(shop.member)[0])
     shop.member.call('kv/put', {'key': stored['key'], 'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()})
     check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
-    done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--to', revision, '--yes')
+    done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--at', revision, '--yes')
     check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
 
 
@@ -112,6 +112,31 @@ def revert_custom_resource(shop):
     edit_and_revert(shop, 'widget/blue', f'{WIDGETS}/blue', lambda version: {
         'apiVersion': 'example.com/v1', 'kind': 'Widget', 'spec': {'version': version, 'size': 2**53 + 1}}, 'spec')
     expect_refusal(shop, 'widget/blue', f'{WIDGETS}/blue', {'spec': {'size': 2**54}}, 'spec.size')
+
+
+def undo_after_rollout(shop):
+    """Runs only `history` and the command that it prints, after a bad edit has replaced 200 pods."""
+    def template(image):
+        return {'metadata': {'labels': {'app': 'big'}}, 'spec': {'containers': [{'name': 'big', 'image': image}]}}
+    shop.create('deployments', 'shop', 'big', spec={
+        'replicas': 200, 'selector': {'matchLabels': {'app': 'big'}}, 'template': template('good')})
+    shop.wait(lambda: shop.runs('big', 'good', 200))
+    shop.patch(f'{APPS}/deployments/big', {'spec': {'template': template('bad')}})
+    shop.wait(lambda: shop.runs('big', 'bad', 200))
+    found = shop.ctl('history', '--since=15m')
+    command = re.search(r'To undo .*: mainstayctl (revert deploy/big .*)', found.stdout)
+    check('after a rollout, history names the command that undoes the edit', command is not None, found)
+    check('that command succeeds', (done := shop.ctl(*command[1].split(), '--yes')).returncode == 0, done)
+    shop.wait(lambda: shop.runs('big', 'good', 200))
+
+
+def revert_encrypted_secret(shop):
+    shop.request('POST', '/api/v1/namespaces', {'metadata': {'name': 'shop'}})
+    shop.create('secrets', 'shop', 'login', stringData={'password': 'good'})
+    good = shop.request('GET', path := f'{CORE}/secrets/login')
+    shop.patch(path, {'stringData': {'password': 'bad'}})
+    done = shop.ctl('revert', 'secret/login', '-n', 'shop', '--at', good['metadata']['resourceVersion'], '--yes')
+    check('an encrypted Secret is reverted', shop.request('GET', path)['data'] == good['data'], done)
 
 
 def main():
@@ -134,7 +159,10 @@ def main():
             'type': 'NodePort', 'selector': {'version': version}, 'ports': [{'port': 80, 'nodePort': 30080}]}}, 'spec')
         expect_refusal(shop, 'svc/web', f'{CORE}/services/web', {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}}, 'ports')
         revert_custom_resource(shop)
+        undo_after_rollout(shop)
         repair_piped_value(shop)
+    with BackupCluster(1) as cluster:
+        revert_encrypted_secret(Shop(cluster, arguments.apiserver_dir, encrypt=True))
 
 
 if __name__ == '__main__':

@@ -135,9 +135,9 @@ def lose_and_undelete(plane, name, replicas, compact=False, recreate=False):
         plane.request('POST', '/api/v1/namespaces', {'metadata': {'name': name}})
         before |= plane.wait(lambda: len(fresh := plane.objects(name)) == 2 and fresh)
         refused = plane.undelete('--namespace', name, '--wait=0s')
-        advice = re.search(r'--revision\s+(\d+)', refused.stderr)
+        advice = re.search(r'--at\s+(\d+)', refused.stderr)
         check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused)
-        moment = ('--revision', advice[1])
+        moment = ('--at', advice[1])
         # This run saves its plan elsewhere, so that the next run must read the backups.
         refused = plane.undelete('--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work)
         check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout

@@ -93,6 +93,7 @@ class ConsolePageTest(FastTestCase):
             tab.wait_for_text(rf'{member["name"]}\s+\w+\s+healthy\s+Mainstay \S+\s+{int(member["ID"]):x}\n', '#topology')
         tab.wait_for_text(rf'{third.name} [0-9.]*[1-9]', '#requests-legend')  # These are the console's own requests.
         self.assertTrue(tab.evaluate('Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'))
+        wait_until(lambda: put(third, b'k', 1) and re.search(rf'{third.name} [0-9.]*[1-9]', tab.text('#writes-p99-legend')), tab.text)
 
         first.kill()
         tab.wait_for_text(f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond')
@@ -197,11 +198,12 @@ class ConsolePageTest(FastTestCase):
     def test_the_history_shows_the_diff_of_each_write_as_text(self):
         member = self.member()
         for image in ('web:1', 'web:2', '<img src>'):
-            member.ctl('put', 'key', json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'uid': 'u1'}, 'spec': {'image': image}}))
+            member.ctl('put', '/registry/pods/shop/web',
+                       json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'uid': 'u1'}, 'spec': {'image': image}}))
         tab = self.open_console(member)
         tab.click('nav a', 'Key history')
         tab.wait_for_text('Enter a key')
-        tab.evaluate('location.hash = "history?key=key"')
+        tab.evaluate('location.hash = "history?key=pod/web -n shop"')
         tab.wait_for_text('image: <img src>', '.diff .good')
         tab.click('#versions a', 'image: web:1 -> web:2')
         tab.wait_for_text('image: web:1', '.diff .bad')

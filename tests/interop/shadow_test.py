@@ -152,7 +152,7 @@ class ShadowTest(TestCase):
         at = wait_until(write_with_known_time, self.shadow.log)  # A starved shadow records no times.
         self.assertIn('root', self.ctl('history', '/app/config'))
         self.assertIn('/app/', self.ctl('du'))
-        self.ctl('revert', '/app/config', '--to', at, '--yes')
+        self.ctl('revert', '/app/config', '--at', at, '--yes')
         self.c.wait_until_archived(self.shadow)
         self.etcd.ctl(ROOT_USER, 'del', '/app/config')
         self.compact()
@@ -189,7 +189,7 @@ class ShadowTest(TestCase):
         self.start_shadow()
         self.assertRegex(self.status(), 'FAILURE +shadow +first differed from etcd between revisions 2 and 2')
         self.etcd.put({'old': 'new'})
-        self.assertIn('has differed', self.shadow.try_ctl(ROOT_USER, 'revert', 'old', '--to=2', '--yes').stderr)
+        self.assertIn('has differed', self.shadow.try_ctl(ROOT_USER, 'revert', 'old', '--at=2', '--yes').stderr)
         self.assertEqual(self.etcd.contents(), {'old': 'new'})
         self.c.wait_until_archived(self.shadow)
         self.assertIn('differed from etcd', self.c.attempt('snapshot', 'unpack', self.c.url, self.c.work / 'marked.db').stderr)

@@ -44,6 +44,8 @@ def init(cluster, checks):
     if cluster.store == 'mainstay':
         quota = eventually(lambda: first.ctl('endpoint status'))[0]['Status']['dbSizeQuota']
         assert quota == 8 << 30, f'the quota is {quota}, but the documentation says 8 GiB'
+        hint = first.sh('env -i PATH=$PATH mainstayctl status 2>&1 || true')
+        assert f'--certs-dir {PKI}' in hint, hint
 
 
 def join(cluster, checks):

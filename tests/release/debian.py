@@ -71,7 +71,12 @@ def _console_check(markdown):
     blocks = ''.join(re.findall(r'(?ms)^```console\n(.*?)^```', markdown))
     examples = re.findall(r'(?m)^\$ (.*)\n((?:[^$].*\n)*)', blocks)
     assert examples, 'the README shows no commands with their output'
-    return ''.join(f'{command} >/tmp/output\ndiff - /tmp/output <<"END"\n{output}END\n' for command, output in examples)
+    script = ''
+    for command, output in examples:
+        _, omission, shown = output.rpartition('...\n')  # Only the lines after an omission are compared.
+        lines = len(shown.splitlines()) if omission else '+1'
+        script += f'{command} >/tmp/output\ndiff - <(tail -n {lines} /tmp/output) <<"END"\n{shown}END\n'
+    return script
 
 
 def follow_readme(version):

@@ -112,7 +112,7 @@ class SimulatedCluster final : public undelete::Cluster {
   mutable std::optional<Response> response_;
 };
 
-// Does what `undelete /app/ --prefix --revision REVISION` does.
+// Does what `undelete /app/ --prefix --at REVISION` does.
 Status Undelete(SimulatedCluster& cluster,
                 Disk& disk,
                 const std::string& scratch,

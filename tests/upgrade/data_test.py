@@ -90,7 +90,7 @@ class DataTest(TestCase):
             member.stop()
         self.assertEqual(len(cluster.lineages()), 1)
         for expected in states[1:]:
-            self.assertEqual(cluster.restored_state('--revision', expected[0]), expected)
+            self.assertEqual(cluster.restored_state('--at', expected[0]), expected)
 
     def test_a_prefix_quota_holds_on_members_of_both_versions(self):
         cluster = self.cluster(3)

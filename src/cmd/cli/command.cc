@@ -105,7 +105,7 @@ std::string CommandList(const Command& command) {
   std::vector<std::string> groups;
   for (const Command& sub : command.subcommands) {
     width = std::max(width, sub.name.size());
-    if (std::find(groups.begin(), groups.end(), sub.group) == groups.end()) {
+    if (!sub.hidden && std::ranges::count(groups, sub.group) == 0) {
       groups.push_back(sub.group);
     }
   }
@@ -114,7 +114,7 @@ std::string CommandList(const Command& command) {
     out += "\n" + (group.empty() ? "Available Commands:" : group) + "\n";
     std::vector<const Command*> sorted;
     for (const Command& sub : command.subcommands) {
-      if (sub.group == group) {
+      if (sub.group == group && !sub.hidden) {
         sorted.push_back(&sub);
       }
     }
@@ -187,7 +187,9 @@ std::string UsageText(const std::string& program, const std::vector<const Comman
     out += "  " + UsageLine(program, path) + "\n";
   }
   if (!command.subcommands.empty()) {
-    out += "  " + name + " [command]\n" + CommandList(command);
+    out += "  " + name + " [command]\n";
+    out +=
+        (command.examples.empty() ? "" : "\nExamples:\n" + command.examples) + CommandList(command);
   }
   std::vector<FlagSpec> own = OwnFlags(path);
   if (path.size() > 1) {
@@ -263,6 +265,9 @@ void SuggestFlag(const Invocation& in,
 int RunCommandLine(const std::string& program,
                    const Command& root,
                    const std::vector<std::string>& args) {
+  if (args.size() == 1 && args[0] == "--version" && !ActsAsEtcdTool(program)) {
+    return RunCommandLine(program, root, {"version"});
+  }
   CommandMatch found = FindCommand(root, args);
   Invocation invocation;
   invocation.program = program;

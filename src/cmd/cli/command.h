@@ -39,6 +39,7 @@ struct Command {
   std::string arguments{};    // Text after the name in the usage line, such as "<key>".
   std::string summary{};      // One-line help, shown in the parent's command list.
   std::string description{};  // Full help text. If it is empty, the summary is shown.
+  std::string examples{};     // Indented lines that follow the usage line.
   std::string group{};        // Heading under which the parent's help lists this command.
   std::vector<FlagSpec> flags{};
   // Flags that this command and all commands below it accept.
@@ -51,6 +52,7 @@ struct Command {
   // True for a command that etcdctl lacks. An abbreviation selects it only if it matches no command of
   // etcdctl, so that `wat` still means `watch` although `watchers` exists.
   bool extension = false;
+  bool hidden = false;  // If true, the parent's help does not list the command.
   // Hints for words that a user may expect to be subcommands, but that belong to another program.
   std::map<std::string, std::string> elsewhere{};
 };

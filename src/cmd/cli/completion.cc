@@ -21,7 +21,7 @@ void Collect(const Command& command,
   flags.insert(flags.end(), command.inherited_flags.begin(), command.inherited_flags.end());
   std::string words;
   for (const Command& sub : command.subcommands) {
-    words += sub.name + " ";
+    words += sub.hidden ? "" : sub.name + " ";
   }
   for (const std::vector<FlagSpec>& list : {command.flags, flags}) {
     for (const FlagSpec& flag : list) {

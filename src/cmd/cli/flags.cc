@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/common/go_text.h"
 #include "base/common/text.h"
@@ -124,7 +125,10 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     text = name.substr(equals + 1);
     name = name.substr(0, equals);
   }
-  const auto it = values_.find(std::string(name));
+  const auto it = std::ranges::find_if(values_, [name](const auto& flag) {
+    return flag.first == name ||
+           std::ranges::count(Split(flag.second.spec->former_names, ' '), name) > 0;
+  });
   if (it == values_.end()) {
     if (name == "help") {
       help_wanted_ = true;
@@ -132,6 +136,11 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     }
     return fmt::format("unknown flag: --{}", name);
   }
+  if (const std::string other = std::exchange(it->second.typed_name, std::string(name));
+      !other.empty() && other != name) {
+    return fmt::format("--{} and --{} are the same flag; give only --{}", other, name, it->first);
+  }
+  name = it->first;
   if (!text.has_value()) {
     if (it->second.spec->type == FlagType::kBool) {
       text = "true";

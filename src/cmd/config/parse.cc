@@ -28,19 +28,28 @@ constexpr std::string_view kArch = "unknown";
 #endif
 
 constexpr std::string_view kUsage =
-    "Usage:\n\n"
-    "  mainstay [flags]\n    Start a server.\n\n"
-    "  mainstay --version\n    Show the version.\n\n"
-    "  mainstay -h | --help\n    Show this help and every flag.\n\n"
-    "  mainstay --config-file\n    Path of a configuration file. Other flags and the environment "
-    "are then ignored.\n"
-    "    Durations in the file take a unit, as in 5s.\n";
+    "Usage:\n"
+    "  mainstay [flags]             start a member; it accepts the flags of etcd\n"
+    "  mainstay --config-file FILE  read only FILE, and no other flags or variables\n"
+    "  mainstay --help=all          also list the flags of etcd that have no effect\n"
+    "  mainstay --version\n\n"
+    "Examples:\n"
+    "  mainstay\n"
+    "      Serve on localhost:2379.\n"
+    "  mainstay --name m2 --member-address 10.0.0.2 --join http://10.0.0.1:2379\n"
+    "      Join a cluster.\n"
+    "  mainstay --name s1 --member-address 10.0.0.9 --shadow http://10.0.0.1:2379\n"
+    "      Run beside etcd, without a vote.\n";
 
-std::string AllFlags() {
-  std::string out;
+// Returns the usage and the flags. Unless `all` is true, leaves out those without an effect.
+std::string ServerHelp(bool all) {
+  std::string out(kUsage);
   std::string_view section;
   const Config defaults;
   for (const FlagRow& row : FlagTable()) {
+    if (!all && !row.no_effect.empty()) {
+      continue;
+    }
     if (row.section != section) {
       section = row.section;
       out += fmt::format("\n{}:\n", section);
@@ -141,8 +150,7 @@ class Parser {
   // value and advances `*at`. Returns false if the process must exit, after an error or --help.
   bool ParseFlag(const std::string& name, std::optional<std::string> value, size_t* at) {
     if (name == "h" || name == "help") {
-      out_.to_stderr = kUsage;
-      out_.to_stdout = AllFlags();
+      out_.to_stdout = ServerHelp(/*all=*/value == "all");
       out_.exit_code = 0;
       return false;
     }

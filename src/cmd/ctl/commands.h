@@ -6,6 +6,9 @@
 
 namespace mainstay::cmd {
 
+// The heading of the commands that the help lists first.
+inline constexpr char kEverydayGroup[] = "Everyday commands";
+
 Command GetCommand();
 Command PutCommand();
 Command DeleteCommand();

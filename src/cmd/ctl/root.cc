@@ -1,4 +1,6 @@
 // Builds the command tree of mainstayctl.
+#include <algorithm>
+
 #include "cmd/cli/standard_commands.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/pod/pod_command.h"
@@ -9,6 +11,11 @@ namespace mainstay::cmd {
 Command MainstayctlRoot() {
   Command root{.name = "mainstayctl",
                .summary = "Command-line client for Mainstay and etcd",
+               .examples =
+                   "  mainstayctl status                              is the cluster healthy?\n"
+                   "  mainstayctl history --since 15m                 what changed?\n"
+                   "  mainstayctl revert deploy/web -n shop --at 15m  undo an edit\n"
+                   "  mainstayctl --certs-dir /etc/kubernetes/pki/etcd status    under kubeadm\n",
                .inherited_flags = GlobalFlags(),
                .subcommands = {
                    GetCommand(),        PutCommand(),       DeleteCommand(),     TxnCommand(),
@@ -28,7 +35,6 @@ Command MainstayctlRoot() {
   add_extension(std::move(backup));
   add_extension(ClusterStatusCommand());
   add_extension(RecoverQuorumCommand());
-  add_extension(DoctorCommand());
   add_extension(SupportBundleCommand());
   add_extension(HistoryCommand());
   add_extension(UndeleteCommand());
@@ -37,11 +43,15 @@ Command MainstayctlRoot() {
   add_extension(DuCommand());
   add_extension(TopCommand());
   add_extension(ClientsCommand());
-  add_extension(WatchersCommand());
-  add_extension(LeasesCommand());
-  add_extension(LocksCommand());
   add_extension(SlowCommand());
-  add_extension(RunPodCommand());
+  // The first command is internal. Scripts for 0.3.0 use the others, which `status` and `clients` include.
+  for (Command command :
+       {RunPodCommand(), DoctorCommand(), WatchersCommand(), LeasesCommand(), LocksCommand()}) {
+    command.hidden = true;
+    add_extension(std::move(command));
+  }
+  std::ranges::stable_partition(
+      root.subcommands, [](const Command& command) { return command.group == kEverydayGroup; });
   for (const std::string name : {"restore", "drill", "cert", "export"}) {
     root.elsewhere[name] = "use `mainstayutl " + name + "`";
   }

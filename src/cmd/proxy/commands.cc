@@ -303,6 +303,9 @@ cmd::Command ProxyCommand(const char* name,
 cmd::Command ProxyRoot() {
   return {.name = "mainstay",
           .summary = "Proxies in front of a Mainstay or etcd cluster",
+          .examples =
+              "  mainstay gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379\n"
+              "  mainstay grpc-proxy start --endpoints 10.0.0.1:2379\n",
           .subcommands = {
               ProxyCommand("gateway", "Forwards TCP connections to the members", kGatewayFlags,
                            RunTcpGateway),

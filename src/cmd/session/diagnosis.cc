@@ -32,6 +32,7 @@ constexpr std::chrono::seconds kProbeTimeout(2);
 constexpr std::chrono::milliseconds kEarlyProbesTime(500);
 // Limits the number of endpoints that are probed, because each probe uses a thread.
 constexpr size_t kProbedEndpointsMax = 16;
+constexpr char kKubeadmCertsDir[] = "/etc/kubernetes/pki/etcd";
 
 // Maps some server errors to a hint for the user. ExplainFailure() prints the hint if
 // the command failed with that error.
@@ -174,11 +175,17 @@ class ConnectionProbe {
  private:
   using Page = StatusOr<transport::UrlResponse>;
 
+  // Names the directory for a hint that asks for one, if this host has it.
+  static std::string KubeadmAdvice(const std::string& hint) {
+    return hint.find("--certs-dir") != std::string::npos && ::access(kKubeadmCertsDir, F_OK) == 0
+               ? fmt::format("; under kubeadm, add --certs-dir {} as root", kKubeadmCertsDir)
+               : "";
+  }
   Finding Unreachable(const std::string& text) const {
-    return {Finding::Kind::kUnreachable, endpoint_ + " " + text};
+    return {Finding::Kind::kUnreachable, endpoint_ + " " + text + KubeadmAdvice(text)};
   }
   Finding Wrong(const std::string& text) const {
-    return {Finding::Kind::kWrongSettings, endpoint_ + " " + text};
+    return {Finding::Kind::kWrongSettings, endpoint_ + " " + text + KubeadmAdvice(text)};
   }
   Finding PeerPort() const {
     return Wrong("is a peer port; use the member's client URL, usually on port 2379");

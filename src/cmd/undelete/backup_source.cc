@@ -28,21 +28,19 @@ StatusOr<cmd::OpenedBackups> OpenAsMember(backup::MemberProcess& member,
 
 StatusOr<cmd::OpenedBackups> OpenReported(const BackupResponse& response,
                                           const cmd::FlagSet& flags,
-                                          std::string_view url_flag,
                                           Purpose purpose) {
   const auto member = std::ranges::find_if(
       response.members(), [](const MemberBackups& one) { return !one.target().empty(); });
   if (member == response.members().end()) {
     return NotFound(fmt::format(
         "backups would have had the answer, but no {}member makes any; start the members with "
-        "--backup-to, or name existing backups with --{} URL",
-        response.missing().empty() ? "" : "responding ", url_flag));
+        "--backup-to, or name existing backups with --from URL",
+        response.missing().empty() ? "" : "responding "));
   }
   const std::string& url = member->target();
   const StatusOr<objstore::TargetUrl> where = objstore::ParseTargetUrl(url);
   if (!where.ok() || !std::ranges::all_of(url, absl::ascii_isprint)) {
-    return FailedPrecondition(
-        fmt::format("the members report an unusable backup target; give --{} URL", url_flag));
+    return FailedPrecondition("the members report an unusable backup target; give --from URL");
   }
   const bool lacks_key =
       member->encrypted() && cmd::FlagOrServerVariable(flags, "backup-key-file").empty();
@@ -50,7 +48,7 @@ StatusOr<cmd::OpenedBackups> OpenReported(const BackupResponse& response,
                             where->region.find('.') != std::string::npos;
   if (chooses_host || purpose == Purpose::kWriteBack) {
     return FailedPrecondition(fmt::format(
-        "to read the backups, {}, or confirm their location with --{}={}{}", kHostAdvice, url_flag,
+        "to read the backups, {}, or confirm their location with --from={}{}", kHostAdvice,
         cmd::ShellWord(url), lacks_key ? " and give --backup-key-file" : ""));
   }
   if (lacks_key) {
@@ -71,18 +69,16 @@ StatusOr<cmd::OpenedBackups> OpenReported(const BackupResponse& response,
 StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
                                         const cmd::FlagSet& flags,
                                         Purpose purpose) {
-  const char* const url_flag = flags.Has("backup-url") ? "backup-url" : "from";
-  const std::string named = flags.Changed(url_flag) ? flags.String(url_flag)
-                                                    : cmd::FlagOrServerVariable(flags, "backup-to");
-  if (flags.Changed(url_flag) && named.empty()) {
-    return InvalidArgument(fmt::format("--{} must be the URL of a backup target", url_flag));
+  const std::string named =
+      flags.Changed("from") ? flags.String("from") : cmd::FlagOrServerVariable(flags, "backup-to");
+  if (flags.Changed("from") && named.empty()) {
+    return InvalidArgument("--from must be the URL of a backup target");
   }
   BackupResponse response;
   if (const Status asked = cluster.Admin(BackupStatusRequest(), &response);
       !asked.ok() && named.empty()) {
     return Annotate(absl::StatusCode::kFailedPrecondition, asked,
-                    "the member does not say where its backups are: ",
-                    fmt::format("; give --{} URL", url_flag));
+                    "the member does not say where its backups are: ", "; give --from URL");
   }
   BackupSource source;
   std::vector<std::string> digests;
@@ -92,7 +88,7 @@ StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
       digests.push_back(member.settings_digest());
     }
   }
-  const bool own_settings = flags.Changed(url_flag) || flags.Changed("backup-credentials-file") ||
+  const bool own_settings = flags.Changed("from") || flags.Changed("backup-credentials-file") ||
                             (flags.Changed("env-file") && !named.empty());
   if (!own_settings && !digests.empty()) {
     source.member = backup::MemberProcess::Find(digests);
@@ -102,9 +98,8 @@ StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
     source.member = nullptr;
   }
   MS_ASSIGN_OR_RETURN(source.opened, source.member != nullptr ? OpenAsMember(*source.member, flags)
-                                     : !named.empty()
-                                         ? cmd::OpenBackups(flags, named)
-                                         : OpenReported(response, flags, url_flag, purpose));
+                                     : !named.empty()         ? cmd::OpenBackups(flags, named)
+                                                      : OpenReported(response, flags, purpose));
   return source;
 }
 

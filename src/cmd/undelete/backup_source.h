@@ -28,7 +28,7 @@ struct BackupSource {
 };
 
 // Opens the backups of `cluster`. The command has the flags of WithBackupFlags(), --env-file, and
-// either --backup-url or --from for the target. Returns NotFound if the cluster makes no backups.
+// --from for the target. Returns NotFound if the cluster makes no backups.
 StatusOr<BackupSource> OpenBackupSource(const Cluster& cluster,
                                         const cmd::FlagSet& flags,
                                         Purpose purpose);

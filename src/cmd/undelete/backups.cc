@@ -162,7 +162,7 @@ StatusOr<backup::StoredLineage> ChooseOwnLineage(const backup::Catalog& catalog,
     return FailedPrecondition(
         fmt::format("no readable backup belongs to this cluster's lineage {}. Check the URL and "
                     "the key. To copy "
-                    "keys from another lineage, give --lineage together with --at or --revision. "
+                    "keys from another lineage, give --lineage together with --at. "
                     "These were found:{}",
                     backup::LineageName(id), list));
   }

@@ -5,13 +5,12 @@
 #include "fmt/format.h"
 
 #include "base/common/log.h"
-#include "base/common/text.h"
 #include "cmd/undelete/backups.h"
 
 namespace mainstay::undelete {
 
 std::optional<When> ParseWhen(const std::string& text) {
-  if (const int64_t revision = ToInteger<int64_t>(text).value_or(0); revision > 0) {
+  if (const int64_t revision = cmd::ParseRevision(text); revision > 0) {
     return When{.revision = revision};
   }
   const std::optional<int64_t> time_ms = cmd::ParseTimeOrAge(text);
@@ -19,8 +18,9 @@ std::optional<When> ParseWhen(const std::string& text) {
 }
 
 cmd::Command WithPastFlags(cmd::Command command) {
-  command.flags.push_back({"backup-url", 0, cmd::FlagType::kString, "",
-                           "backup target for compacted revisions (default: that of the members)"});
+  command.flags.push_back({"from", 0, cmd::FlagType::kString, "",
+                           "backup target for compacted revisions (default: that of the members)",
+                           /*hidden=*/false, /*former_names=*/"backup-url"});
   command.flags = cmd::WithBackupFlags(std::move(command.flags));
   return cmd::WithEnvFile(std::move(command));
 }

@@ -40,10 +40,10 @@ struct When {
                                     : *this;
   }
 };
-// Parses a positive revision, a negative duration or a time. Returns nullopt for other text.
+// Parses a positive revision, an age or a time. Returns nullopt for other text.
 std::optional<When> ParseWhen(const std::string& text);
 
-// Returns `command` with the flags that a PastReader needs: --backup-url, --env-file, and those of
+// Returns `command` with the flags that a PastReader needs: --from, --env-file, and those of
 // WithBackupFlags().
 cmd::Command WithPastFlags(cmd::Command command);
 // Creates the scratch directory, and silences the log of a replay. Call it before any thread starts.

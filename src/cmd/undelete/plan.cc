@@ -204,7 +204,7 @@ class Planner {
       return FailedPrecondition(fmt::format(
           "the namespace exists, but its UID cannot be read, so it may be a new one or already "
           "restored; to restore every object that it has lacked since its deletion, add "
-          "--revision {}",
+          "--at {}",
           plan_.revision));
     }
     return absl::OkStatus();
@@ -221,15 +221,15 @@ class Planner {
     });
     for (const Object& object : objects_) {
       if (owns_objects && object.restored() && !object.metadata.owners.empty()) {
-        Skip(*object.item, fmt::format("an interrupted run may have left it out; add --revision {}",
-                                       plan_.revision));
+        Skip(*object.item,
+             fmt::format("an interrupted run may have left it out; add --at {}", plan_.revision));
         object.item->blocked = true;
       }
       Skip(*object.item, "the namespace is already restored");
     }
     plan_.notes.insert(plan_.notes.begin(),
                        fmt::format("The namespace is already restored. To restore objects that are "
-                                   "missing nevertheless, add --revision {}.",
+                                   "missing nevertheless, add --at {}.",
                                    plan_.revision));
   }
 

@@ -11,7 +11,8 @@
 namespace mainstay::undelete {
 namespace {
 
-constexpr int kDamagedVersionsMax = 10;
+// Each version may cost a replay of the backups.
+constexpr int kExaminedVersionsMax = 10;
 
 // Returns true if an API server may have written `kv`. Other applications store JSON manifests too.
 bool MayBeStoredObject(const kube::Layout& layout, const mvccpb::KeyValue& kv) {
@@ -26,23 +27,62 @@ bool IsPipedCopy(const std::string& current, const std::string& earlier) {
   return current == earlier + "\n" && kube::PlainValue(current).encoding() != kube::Encoding::kJson;
 }
 
+// Returns the version that `version` has replaced, or an empty one.
+StatusOr<mvccpb::KeyValue> VersionBefore(PastReader& past, const mvccpb::KeyValue& version) {
+  pb::RangeRequest request;
+  request.set_key(version.key());
+  MS_ASSIGN_OR_RETURN(const PastRange before,
+                      past.Range(request, {.revision = version.mod_revision() - 1}));
+  return before.response.kvs().empty() ? mvccpb::KeyValue() : before.response.kvs(0);
+}
+
+// Succeeds if the encrypted `earlier` belongs to the same object as `current`, and an API server can
+// still decrypt it. One value that it cannot decrypt would fail every list of the resource.
+Status CheckEncryptedRevert(PastReader& past,
+                            const mvccpb::KeyValue& current,
+                            const mvccpb::KeyValue& earlier) {
+  const auto refuse = [](std::string_view reason) {
+    return FailedPrecondition(fmt::format(
+        "it is encrypted, and {}; apply the earlier manifest with kubectl, or read it through an "
+        "API server on a restored backup",
+        reason));
+  };
+  const std::string key = kube::EncryptionKeyOf(current.value());
+  if (key.empty()) {
+    return refuse("does not name its encryption key");
+  }
+  if (current.create_revision() != earlier.create_revision()) {
+    return refuse("was deleted and created again");
+  }
+  // Examine the versions in between too, because a later rotation may reuse the name of a key.
+  mvccpb::KeyValue version = current;
+  for (int examined = 0; version.value() != earlier.value(); ++examined) {
+    if (examined == kExaminedVersionsMax) {
+      return refuse(fmt::format("has changed more than {} times since", kExaminedVersionsMax));
+    }
+    MS_ASSIGN_OR_RETURN(version, VersionBefore(past, version));
+    if (kube::EncryptionKeyOf(version.value()) != key) {
+      return refuse("its encryption key has changed since");
+    }
+  }
+  return IsPipedCopy(earlier.value(), current.value()) ? refuse("the earlier value is damaged")
+                                                       : absl::OkStatus();
+}
+
 // Succeeds if `earlier` is the last version before the damage. No API server can have updated the
 // object since, so that version is safe for every kind.
 Status CheckRepair(PastReader& past,
                    const mvccpb::KeyValue& current,
                    const mvccpb::KeyValue& earlier) {
-  pb::RangeRequest request;
-  request.set_key(current.key());
   mvccpb::KeyValue version = current;
-  for (int i = 0; i < kDamagedVersionsMax && version.version() > 1; ++i) {
+  for (int i = 0; i < kExaminedVersionsMax && version.version() > 1; ++i) {
     const int64_t revision = version.mod_revision() - 1;
-    MS_ASSIGN_OR_RETURN(const PastRange before, past.Range(request, {.revision = revision}));
-    version = before.response.kvs().empty() ? mvccpb::KeyValue() : before.response.kvs(0);
+    MS_ASSIGN_OR_RETURN(version, VersionBefore(past, version));
     if (!kube::IsUndecodable(version.value())) {
       return version.value() == earlier.value()
                  ? absl::OkStatus()
                  : FailedPrecondition(fmt::format(
-                       "no API server can decode the current value; first repair it with --to {}",
+                       "no API server can decode the current value; first repair it with --at {}",
                        revision));
     }
   }
@@ -143,6 +183,14 @@ StatusOr<RevertPlan> PlanRevert(PastReader& past,
     plan.repair =
         "The current value is the earlier one with a newline appended. This removes the newline, "
         "and cannot check the content.";
+  } else if (const std::string resource = layout.ResourceOf(earlier.key());
+             (resource == "secrets" || resource == "configmaps") &&
+             kube::PlainValue(current->value()).encoding() == kube::Encoding::kEncrypted) {
+    // These two kinds have no status, generation or allocation that a revert would have to keep.
+    MS_RETURN_IF_ERROR(CheckEncryptedRevert(past, *current, earlier));
+    plan.notes.emplace_back(
+        "The object is encrypted, so it gets its earlier bytes, including its finalizers and "
+        "owners. Check with kubectl that it is neither immutable nor being deleted.");
   } else if (was_object || MayBeStoredObject(layout, *current)) {
     MS_RETURN_IF_ERROR(PlanObjectRevert(past.cluster(), layout, earlier, plan));
   } else if (!kube::ReadObjectMetadata(earlier.value()).uid.empty()) {

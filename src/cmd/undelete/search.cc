@@ -65,7 +65,7 @@ std::vector<Deletion> ListDeletions(ChangeLog& log) {
 std::string SecondRunAdvice(int64_t revision) {
   return fmt::format(
       "restore this plan first, so that its keys get their newest values. Then run the command "
-      "again with --revision {}.",
+      "again with --at {}.",
       revision);
 }
 
@@ -185,8 +185,7 @@ class Search {
     }
     if (moment.revision > now_.revision() && !options_.time_ms && !names_lineage &&
         !HasSnapshotSource()) {
-      return InvalidArgument(
-          fmt::format("--revision is after the current revision {}", now_.revision()));
+      return InvalidArgument(fmt::format("--at is after the current revision {}", now_.revision()));
     }
     Plan plan;
     if (HasSnapshotSource()) {
@@ -235,7 +234,7 @@ class Search {
             NotFound(fmt::format(
                 "no deletion was found after revision {0}, and the archived WAL lacks the "
                 "revisions from {1} "
-                "to there; to restore all keys that existed before that gap, add --revision {2}",
+                "to there; to restore all keys that existed before that gap, add --at {2}",
                 known_after_, window->before_gap->revision + 1, window->before_gap->revision)));
       }
       if (window->before_gap && IsIntact(*window->before_gap)) {
@@ -257,9 +256,8 @@ class Search {
       finding.plan->notes.push_back(fmt::format(
           "The deletion may have begun at or before revision {}, and be larger than this plan. {}",
           timed_after_,
-          !no_backups_.empty()
-              ? fmt::format("The search ended there: {}.", no_backups_)
-              : "The backups do not tell. Use --revision to choose an earlier moment."));
+          !no_backups_.empty() ? fmt::format("The search ended there: {}.", no_backups_)
+                               : "The backups do not tell. Give an earlier revision in --at."));
     }
     return *std::move(finding.plan);
   }
@@ -271,9 +269,8 @@ class Search {
           "the store was compacted at revision {}, and no deletion began after that; {}",
           compacted_, no_backups_);
     } else if (known_after_ > 1) {
-      text = fmt::format(
-          "no deletion began after revision {}; for an earlier one, give --at or --revision",
-          known_after_);
+      text = fmt::format("no deletion began after revision {}; for an earlier one, give --at",
+                         known_after_);
     }
     switch (selection_.kind) {
       case Selection::Kind::kKey:

@@ -30,7 +30,7 @@ namespace mainstay::undelete {
 inline constexpr int kSearchedBackupsMax = 48;
 
 struct SearchOptions {
-  // The values of --revision and --at. At most one is set. If one is, the keys are read at that
+  // The revision or the time in --at. At most one is set. If one is, the keys are read at that
   // moment and no deletion is searched for. The time has the form of RevisionAtTimeRequest.time_ms.
   int64_t revision = 0;
   std::optional<int64_t> time_ms{};

@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <ranges>
+#include <set>
 #include <span>
 #include <string>
 #include <utility>
@@ -20,6 +21,7 @@ namespace mainstay::undelete {
 namespace {
 
 constexpr int kListAttemptsMax = 4;
+constexpr size_t kSamplesMax = 3;
 
 class WriteSearch {
  public:
@@ -75,11 +77,19 @@ class WriteSearch {
       oldest_.reset();
     }
     row.set_key(event.kv().key());
-    if (row.revision() > until_ || IsTooOld(row) || (query_.only_deletes && !row.deleted()) ||
-        !query_.describe(event, row)) {
+    if (row.revision() > until_ || IsTooOld(row) || (query_.only_deletes && !row.deleted())) {
       return;
     }
-    rows_[{event.kv().mod_revision(), event.kv().key()}] = std::move(row);
+    const Listing listing = query_.describe(event, row);
+    const ChangeLog::Position position{event.kv().mod_revision(), event.kv().key()};
+    if (listing != Listing::kHidden) {
+      rows_[position] = std::move(row);
+    }
+    if (listing == Listing::kSampled && samples_.insert(position).second &&
+        samples_.size() > kSamplesMax) {
+      rows_.erase(samples_.extract(samples_.begin()).value());
+      out_.has_more_samples = true;
+    }
     if (rows_.size() > query_.limit + 1) {
       rows_.erase(rows_.begin());
     }
@@ -101,11 +111,11 @@ class WriteSearch {
       history.add_notes(
           cut == last
               ? fmt::format("Revision {} has more writes. Raise --limit to list them.", last)
-              : fmt::format("There are older revisions. Add --rev={} to list them.", last - 1));
+              : fmt::format("There are older revisions. Add --until={} to list them.", last - 1));
     } else if (until_ > after_ && out_.failure.ok()) {
       history.set_more(true);
       history.add_notes(
-          fmt::format("Older revisions were not searched. Add --rev={} to go on, or raise --{}.",
+          fmt::format("Older revisions were not searched. Add --until={} to go on, or raise --{}.",
                       until_, IsDone() ? "limit" : "search-for"));
     }
     for (auto& [position, row] : rows_ | std::views::reverse) {
@@ -118,7 +128,7 @@ class WriteSearch {
   Status ReadCluster() {
     if (query_.after.revision > out_.history.revision()) {
       return InvalidArgument(
-          fmt::format("--from is after the current revision {}", out_.history.revision()));
+          fmt::format("--since is after the current revision {}", out_.history.revision()));
     }
     if (since_ms_ != 0) {
       const StatusOr<int64_t> revision = cluster_.RevisionAt(since_ms_);
@@ -376,6 +386,7 @@ class WriteSearch {
   // back, because the next backup probably has both.
   std::optional<Write> oldest_;
   std::map<ChangeLog::Position, KeyRevision> rows_;
+  std::set<ChangeLog::Position> samples_;
   WriteList out_;
 };
 

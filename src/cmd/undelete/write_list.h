@@ -1,5 +1,5 @@
-// Lists the writes to a key or a Kubernetes namespace. The search goes backward through the cluster's
-// retained history, and then through one full backup with its archived WAL at a time.
+// Lists the writes to a key, a prefix or a Kubernetes namespace. The search goes backward through the
+// cluster's retained history, and then through one full backup with its archived WAL at a time.
 //
 // Invariants  I1 Each revision comes from one source, so no write is listed twice.
 //             I2 A note or WriteList::failure reports all revisions that were not searched.
@@ -16,6 +16,9 @@
 
 namespace mainstay::undelete {
 
+// Says whether a write is listed. Of the sampled writes, only the newest three are.
+enum class Listing : uint8_t { kHidden, kSampled, kListed };
+
 struct WriteQuery {
   Selection selection{};
   When after{};       // If it is set, only later writes are listed.
@@ -24,8 +27,8 @@ struct WriteQuery {
   bool only_deletes = false;
   // The search begins no further backup after this time. With 0, it reads only the cluster.
   std::chrono::nanoseconds patience{0};
-  // Completes the row of a write, or returns false to leave it out. The calls have no fixed order.
-  std::function<bool(const mvccpb::Event& write, KeyRevision& row)> describe{};
+  // Completes the row of a write. The calls have no fixed order.
+  std::function<Listing(const mvccpb::Event& write, KeyRevision& row)> describe{};
 };
 
 // Returns true if `write` has the version that it replaced, or replaced none.
@@ -37,9 +40,10 @@ inline bool KnowsPrevious(const mvccpb::Event& write) {
 KeyRevision RowOf(const mvccpb::Event& write);
 
 struct WriteList {
-  KeyHistoryResponse history{};  // The newest writes, and the notes.
-  Status failure{};              // Why the search could not continue in the backups.
-  bool has_gap = false;          // True if the backups lack revisions. A note says which.
+  KeyHistoryResponse history{};   // The newest writes, and the notes.
+  Status failure{};               // Why the search could not continue in the backups.
+  bool has_gap = false;           // True if the backups lack revisions. A note says which.
+  bool has_more_samples = false;  // True if sampled writes were left out.
 };
 
 // Runs `query`. Returns the errors of the cluster, but reports those of the backups in the result.

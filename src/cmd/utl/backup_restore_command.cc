@@ -57,7 +57,7 @@ Status CheckRestoreFlags(const Invocation& in) {
     return InvalidArgument("unsupported output format " + format);
   }
   for (const char* flag :
-       {"at", "revision", "backup", "lineage", "cluster-id", "bump-revision", "mark-compacted"}) {
+       {"at", "backup", "lineage", "cluster-id", "bump-revision", "mark-compacted"}) {
     if (flags.Changed("plan") && flags.Changed(flag)) {
       return InvalidArgument(fmt::format("--plan already fixes the result; remove --{}", flag));
     }
@@ -466,7 +466,7 @@ Command UtilityRestoreCommand() {
       .summary = "Creates a member's data directory from backups, at any point in time",
       .description =
           "Creates the data directory for one member of a new cluster from the backups. It\n"
-          "restores the newest state, unless --at, --revision or --backup selects an\n"
+          "restores the newest state, unless --at or --backup selects an\n"
           "earlier one. It only reads the backup target.\n\n"
           "Begin with --dry-run. It shows what would be restored and discarded, and prints\n"
           "one command for each member. The --plan in these commands guarantees that all\n"

@@ -37,7 +37,7 @@ constexpr std::string_view kSourceHelp =
     "A source is a snapshot file, the data directory of a stopped member, or the URL\n"
     "or directory of a backup target. You can also give it with --from. The default\n"
     "is $MAINSTAY_BACKUP_TO. The command reads the newest state of the source, unless\n"
-    "--at, --revision or --backup selects an earlier one.";
+    "--at or --backup selects an earlier one.";
 
 // Returns a Command::run function that calls `run`. It first inserts the source into the arguments
 // if --from gives it, or if they lack it and MAINSTAY_BACKUP_TO is set. `others` is the number of
@@ -198,7 +198,7 @@ Status RunLs(const Invocation& in) {
       space.live.erase(live);
     }
   };
-  MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int("revision"), add).status());
+  MS_RETURN_IF_ERROR(ForEachChange(path, ParseRevision(in.flags.String("at")), add).status());
   std::multimap<uint64_t, std::string, std::greater<>> by_size;
   for (const auto& [name, space] : groups) {
     by_size.emplace(space.bytes, name);
@@ -215,7 +215,7 @@ Status RunLs(const Invocation& in) {
 
 // ---- snapshot get
 
-// Returns the requested key or prefix as it was at --revision in the snapshot file `path`.
+// Returns the requested key or prefix as it was at --at in the snapshot file `path`.
 StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in, const std::string& path) {
   const bool is_prefix = in.flags.Bool("prefix");
   std::map<std::string, std::string> live;
@@ -230,7 +230,8 @@ StatusOr<pb::RangeResponse> ReadKeys(const Invocation& in, const std::string& pa
       live[std::string(key)] = change.bytes;
     }
   };
-  MS_ASSIGN_OR_RETURN(const int64_t revision, ForEachChange(path, in.flags.Int("revision"), add));
+  MS_ASSIGN_OR_RETURN(const int64_t revision,
+                      ForEachChange(path, ParseRevision(in.flags.String("at")), add));
   pb::RangeResponse out;
   out.mutable_header()->set_revision(revision);
   for (; !live.empty(); live.erase(live.begin())) {
@@ -296,7 +297,8 @@ Status RunDiff(const Invocation& in) {
             change.deleted ? Side{} : Side{change.revision, Sha256Of(change.record.value)};
       }
     };
-    MS_RETURN_IF_ERROR(ForEachChange(path, in.flags.Int(flag + "revision"), add).status());
+    MS_RETURN_IF_ERROR(
+        ForEachChange(path, ParseRevision(in.flags.String(flag + "at")), add).status());
     MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(temp_path));
   }
   TableRows rows;
@@ -403,8 +405,8 @@ Command SnapshotDiffCommand() {
                kBackupUrlFlag,
                kSourceWalDirFlag,
                {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
-               {"to-at", 0, kString, "", "like --at, for the second state"},
-               {"to-revision", 0, kInt, "0", "like --revision, for the second state"},
+               {"to-at", 0, kString, "", "like --at, for the second state", /*hidden=*/false,
+                /*former_names=*/"to-revision"},
                {"to-lineage", 0, kString, "", "like --lineage, for the second state"},
                {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
           .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunDiff(in)); })};
@@ -421,7 +423,7 @@ Command SnapshotUnpackCommand() {
       .summary = "Converts backups into an etcd snapshot file",
       .description =
           "Reads the backup target at URL, --from or $MAINSTAY_BACKUP_TO, and writes its newest\n"
-          "state to the new file <filename>. Use --at, --revision or --backup for an\n"
+          "state to the new file <filename>. Use --at or --backup for an\n"
           "earlier state. Both etcdutl and mainstayutl can restore the file.",
       .flags = std::move(flags),
       .run = WithDefaultSource(1, [](Invocation& in) { return ExitWith(RunUnpack(in)); })};

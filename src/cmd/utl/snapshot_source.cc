@@ -13,6 +13,8 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/strip.h"
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
@@ -29,6 +31,14 @@
 namespace mainstay::cmd {
 namespace {
 
+// Parses a time with its date, or a time of day in UTC as `history` prints it.
+std::optional<WallTime> ParseAbsoluteTime(const std::string& text) {
+  const std::optional<WallTime> of_day = ParseWallTime("%H:%M:%E*SZ", text);
+  // A member's clock may be ahead of this machine's.
+  const WallTime latest = SystemClock().WallNow() + std::chrono::hours(1);
+  return of_day ? latest - (latest - *of_day) % std::chrono::days(1) : ParseTimeText(text);
+}
+
 // Converts the value of --at to a time. A relative time counts from now, by this machine's clock.
 std::optional<WallTime> ResolveTime(const std::string& text) {
   const std::optional<int64_t> milliseconds = ParseTimeOrAge(text);
@@ -36,28 +46,22 @@ std::optional<WallTime> ResolveTime(const std::string& text) {
     return std::nullopt;
   }
   // An absolute time is parsed again, because it may be more exact than a millisecond.
-  return *milliseconds > 0 ? ParseTimeText(text)
+  return *milliseconds > 0 ? ParseAbsoluteTime(text)
                            : SystemClock().WallNow() + std::chrono::milliseconds(*milliseconds);
 }
 
-// Returns the point in time that --at, --revision and --backup select. `prefix` is prepended to
+// Returns the point in time that --at and --backup select. `prefix` is prepended to
 // these flag names.
 StatusOr<backup::Moment> ReadPointInTime(const FlagSet& flags, const std::string& prefix) {
-  backup::Moment out{.revision = flags.Int(prefix + "revision")};
+  const std::string& at = flags.String(prefix + "at");
+  backup::Moment out{.revision = ParseRevision(at)};
   // Use Changed() instead of testing for a non-empty value. An empty --at, for example from an
   // unset shell variable, must be an error. It must not silently select the newest state.
-  const bool has_time = flags.Changed(prefix + "at");
-  if (flags.Changed(prefix + "revision") && (out.revision < 1 || has_time)) {
-    return InvalidArgument(
-        fmt::format("--{0}revision must be positive, and excludes --{0}at", prefix));
-  }
-  if (const std::string& at = flags.String(prefix + "at"); has_time && at != "latest") {
+  const bool has_time = flags.Changed(prefix + "at") && out.revision == 0;
+  if (has_time && at != "latest") {
     out.time = ResolveTime(at);
     if (!out.time) {
-      return InvalidArgument(fmt::format(
-          "--{}at must be \"latest\", a negative duration such as -10m, or a time with its zone "
-          "such as 2026-05-17T09:30:00Z",
-          prefix));
+      return InvalidArgument(NoMomentText(prefix + "at") + "; it can also be \"latest\"");
     }
   }
   out.confirmed = has_time;
@@ -107,11 +111,11 @@ std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
   flags.insert(
       flags.end(),
       {{"at", 0, kString, "",
-        "use the state at this time, such as -10m or 2026-05-17T09:30:00Z, or "
-        "\"latest\" to accept the newest available state even if later writes may be missing"},
-       {"revision", 0, kInt, "0", "use the state at this revision"},
+        "use the state at this revision or time, such as -10m or 2026-05-17T09:30:00Z, or "
+        "\"latest\" to accept the newest available state even if later writes may be missing",
+        /*hidden=*/false, /*former_names=*/"revision"},
        {"backup", 0, kString, "",
-        "name of the backup to use; with --at or --revision, the backup from "
+        "name of the backup to use; with --at, the backup from "
         "which WAL replay starts"}});
   return WithBackupFlags(std::move(flags));
 }
@@ -140,13 +144,30 @@ StatusOr<std::string> FindBackupUrl(const FlagSet& flags) {
 }
 
 std::optional<int64_t> ParseTimeOrAge(const std::string& text) {
-  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(text);
-      ago.ok() && text.starts_with('-')) {
-    return ago.value / std::chrono::milliseconds(1);
+  std::string age(absl::StripSuffix(absl::StripPrefix(text, "-"), " ago"));
+  if (const auto days = ToInteger<uint16_t>(age.substr(0, age.size() - 1));
+      days && age.ends_with('d')) {
+    age = fmt::format("{}h", 24 * *days);
   }
-  const std::optional<WallTime> time = ParseTimeText(text);
+  // A bare 0 is more likely a revision that a script has failed to set.
+  if (const Parsed<std::chrono::nanoseconds> ago = GoParseDuration(age);
+      ago.ok() && absl::ascii_isdigit(static_cast<unsigned char>(age[0])) && age != "0") {
+    return -ago.value / std::chrono::milliseconds(1);
+  }
+  const std::optional<WallTime> time = ParseAbsoluteTime(text);
   return time ? std::optional(std::max<int64_t>(*time / std::chrono::milliseconds(1), 1))
               : std::nullopt;
+}
+
+int64_t ParseRevision(const std::string& text) {
+  return std::max<int64_t>(ToInteger<int64_t>(text).value_or(0), 0);
+}
+
+std::string NoMomentText(std::string_view flag) {
+  return fmt::format(
+      "--{} must be a positive revision, an age such as 10m, or a time with its zone such as "
+      "2026-05-17T09:30:00Z",
+      flag);
 }
 
 StatusOr<OpenedBackups> OpenBackups(const FlagSet& flags, const std::string& source) {
@@ -245,7 +266,7 @@ Status CheckEndOfLineage(const FlagSet& flags,
   }
   const std::string doubt = fmt::format("the lineage may not end at revision {}, because {}",
                                         state.revision, state.doubt);
-  if (!flags.Changed(flag_prefix + "at")) {
+  if (!flags.Changed(flag_prefix + "at") || ParseRevision(flags.String(flag_prefix + "at")) > 0) {
     return FailedPrecondition(
         fmt::format("{}; add --{}at latest to accept that revision", doubt, flag_prefix));
   }
@@ -291,7 +312,7 @@ StatusOr<std::string> FindSnapshot(const FlagSet& flags,
   MS_ASSIGN_OR_RETURN(const backup::Moment moment, ReadPointInTime(flags, flag_prefix));
   if (moment.time || moment.backup || flags.Changed(flag_prefix + "lineage")) {
     return InvalidArgument(
-        fmt::format("{0} holds no backups, so --{1}at, --{1}backup and --{1}lineage do not apply",
+        fmt::format("{0} holds no backups, so a time, --{1}backup and --{1}lineage do not apply",
                     source, flag_prefix));
   }
   if (!NeedsConversion(source)) {

@@ -25,7 +25,7 @@ inline constexpr FlagSpec kBackupUrlFlag{"from", 0, FlagType::kString, "",
 // the credentials, select the cluster whose backups are read, and set the directory for temporary
 // files.
 std::vector<FlagSpec> WithBackupFlags(std::vector<FlagSpec> flags);
-// Like WithBackupFlags(), but also adds --backup, --at and --revision, which select a point in
+// Like WithBackupFlags(), but also adds --backup and --at, which select a point in
 // time.
 std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags);
 
@@ -41,10 +41,15 @@ std::string FlagOrServerVariable(const FlagSet& flags, std::string_view name);
 // Returns the backup target: --from if the command has that flag and it was given, or else
 // MAINSTAY_BACKUP_TO. Returns NotFound if neither is set, and InvalidArgument if --from is empty.
 StatusOr<std::string> FindBackupUrl(const FlagSet& flags);
-// Parses a time such as 2026-05-17T09:30:00Z into milliseconds since 1970, which are positive.
-// Parses a negative duration such as -10m into its length in milliseconds, which is zero or
-// negative. This is the form of RevisionAtTimeRequest.time_ms. Returns nullopt for other text.
+// Parses a time such as 2026-05-17T09:30:00Z into milliseconds since 1970, which are positive. A
+// time of day such as 09:30:00Z means its last occurrence. Parses an age such as 10m, -10m or
+// "3d ago" into milliseconds that are zero or negative. This is the form of
+// RevisionAtTimeRequest.time_ms. Returns nullopt for other text.
 std::optional<int64_t> ParseTimeOrAge(const std::string& text);
+// Returns the positive revision that `text` names, or 0 if it is a time or any other text.
+int64_t ParseRevision(const std::string& text);
+// Returns the error text for a flag whose value is neither a revision nor a time.
+std::string NoMomentText(std::string_view flag);
 
 // An open backup target, which is the directory or bucket that holds backups. `codec` decrypts and
 // decompresses the files in it, and `catalog` lists the backups.
@@ -84,8 +89,8 @@ struct RebuiltState : backup::Rebuilt {
   StatusOr<int64_t> highest_revision;
 };
 // Builds the new snapshot file `path` from the backups at `source`. The flags --lineage, --backup,
-// --at and --revision select the point in time. `flag_prefix` is prepended to their names, as in
-// --to-revision.
+// --at and --backup select the point in time. `flag_prefix` is prepended to their names, as in
+// --to-at.
 //
 // This function prints nothing. The result's field `reason` says which cluster's backups were
 // chosen, and its field `doubt` says whether later writes may be missing. The caller must show both

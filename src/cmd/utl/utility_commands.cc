@@ -184,15 +184,21 @@ Command MainstayutlRoot() {
       .subcommands = {SnapshotStatusCommand(), SnapshotRestoreCommand(),
                       WithEnvFile(SnapshotLsCommand()), WithEnvFile(SnapshotGetCommand()),
                       WithEnvFile(SnapshotDiffCommand()), WithEnvFile(SnapshotUnpackCommand())}};
+  Command migrate = MigrateCommand();
+  migrate.hidden = true;
   return {
       .name = "mainstayutl",
       .summary =
           "Works on the snapshot files, backups, data directories and certificates of a cluster",
+      .examples =
+          "  mainstayutl drill --from URL                       test the backups\n"
+          "  mainstayutl restore --from URL --at 15m --dry-run  plan a restore\n"
+          "  mainstayutl snapshot ls snapshot.db                see what takes the space\n",
       .inherited_flags = UtilityFlags(),
       .subcommands = {hashkv, snapshot, WithEnvFile(UtilityRestoreCommand()),
                       WithEnvFile(UtilityDrillCommand()), UtilityLogCommand(),
-                      UtilityDefragCommand(), UtilityExportCommand(), UtilityCertCommand(),
-                      MigrateCommand(), CompletionCommand(), VersionCommand()}};
+                      UtilityDefragCommand(), UtilityExportCommand(), UtilityCertCommand(), migrate,
+                      CompletionCommand(), VersionCommand()}};
 }
 
 }  // namespace mainstay::cmd

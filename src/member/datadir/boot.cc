@@ -548,6 +548,9 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
     return members;
   }
   if (options.force_new_cluster || !members.ok() || out.cluster->view()->members.size() < 2) {
+    if (CauseOf(out.store_fault) == Cause::kAccessDenied) {
+      return out.store_fault;  // The data is intact, so a restore would only lose writes.
+    }
     return Annotate(
         absl::StatusCode::kDataLoss, out.store_fault, "",
         fmt::format(

@@ -62,7 +62,7 @@ void Controller::Announce(const Handover& handover, const Readings& readings) {
         .Duration("wal-sync-took", readings.wal_write->own_sync)
         .Duration("followers-took", readings.wal_write->commit);
   }
-  MS_LOG(kWarn, "handing over leadership to a fitter member; run `mainstayctl doctor`")
+  MS_LOG(kWarn, "handing over leadership to a fitter member; run `mainstayctl status`")
       .Str("reason", Describe(handover.cause))
       .Hex("transferee-member-id", handover.successor.value());
 }

@@ -13,7 +13,7 @@ namespace mainstay::mvcc {
 
 // The KeyRevision.unknown_reason of a write without a proposer.
 inline constexpr char kProposedByEtcdReason[] =
-    "An etcd member received the request, and etcd records neither time nor address.";
+    "An etcd member received the request, and etcd does not record where it came from.";
 
 // Returns the name of `cause` for KeyRevision.cause, such as "range delete".
 const char* WriteCauseName(WriteCause cause);

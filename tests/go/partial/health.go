@@ -27,7 +27,7 @@ type health struct {
 	// The verdicts of each check, with one character for each member.
 	Checks map[string]string `json:"checks"`
 	Status string            `json:"status,omitempty"` // The summary of `mainstayctl status`.
-	Doctor []finding         `json:"doctor,omitempty"` // The warnings and failures of `mainstayctl doctor`.
+	Doctor []finding         `json:"doctor,omitempty"` // The warnings and failures of `mainstayctl status`.
 }
 
 type finding struct {
@@ -59,7 +59,7 @@ func (r *run) askHealth() *health {
 	}
 	if r.ctl != "" {
 		asking.Go(func() { h.Status = summary(r.runCtl("status")) })
-		asking.Go(func() { h.Doctor = problems(r.runCtl("doctor", "-w", "json")) })
+		asking.Go(func() { h.Doctor = problems(r.runCtl("status", "--checks", "-w", "json")) })
 		asking.Wait()
 	}
 	return h

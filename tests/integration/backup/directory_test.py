@@ -78,7 +78,7 @@ class OneMemberTest(TestCase):
         with c.restored('--at', early_time) as copy:
             self.assertEqual(state(copy), early)
             self.assertEqual(copy.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased7')])
-        with c.restored('--revision', middle[0]) as copy:
+        with c.restored('--at', middle[0]) as copy:
             self.assertEqual((state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}]))
         with c.restored() as copy:
             self.assertNotEqual(copy.post('kv/range', ALL_KEYS)[0], 200)
@@ -89,7 +89,7 @@ class OneMemberTest(TestCase):
         wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
         self.assertIn(f'ends too early; the last state before that is revision {last[0]}',
                       c.restore_error('--at', '2199-01-01T00:00:00Z'))
-        self.assertIn('ends too early', c.restore_error('--revision', last[0] + 1))
+        self.assertIn('ends too early', c.restore_error('--at', last[0] + 1))
         self.assertIn('the oldest backup is', c.restore_error('--at', '2001-01-01T00:00:00+02:00'))
         self.assertIn('--at must be', c.restore_error('--at', ''))
 
@@ -187,7 +187,7 @@ class OneMemberTest(TestCase):
                     self.assertIn(f'{path.name} is damaged', c.restore_error())
         with replaced(segments[1], None):
             self.assertRegex(c.restore_error(), f'has a gap.* revision {states[0][0]},')
-            self.assertEqual(c.restored_state('--revision', states[0][0]), states[0])
+            self.assertEqual(c.restored_state('--at', states[0][0]), states[0])
         with replaced(segments[2], None):
             self.assertIn('were archived, but are gone', c.restore_error())
         with replaced(self.files('duty.json')[0], None):
@@ -232,10 +232,10 @@ class OneMemberTest(TestCase):
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
         first, = c.backups()
-        self.restore('--revision', common[0], '--bump-revision=0')
+        self.restore('--at', common[0], '--bump-revision=0')
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
-        self.assertIn('each of them has the requested moment', c.restore_error('--revision', old[0]))
+        self.assertIn('each of them has the requested moment', c.restore_error('--at', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
 
     def test_a_restored_lineage_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(self):
@@ -249,7 +249,7 @@ class OneMemberTest(TestCase):
         m.stop()
         first, second = c.lineages()
         self.assertRegex(c.utl('drill', '--from', c.url), f'{second}: it was restored from lineage {first}')
-        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--revision', old[0]), 'old'), (('--lineage', first), 'old'):
+        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--at', old[0]), 'old'), (('--lineage', first), 'old'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         self.assertEqual(c.rows('snapshot', 'diff', c.url, '--lineage', first, '--to-lineage', second), [['changed', 'k', '2', '1003']])
         self.assertIn(f'"history":"{first}"', c.utl('snapshot', 'ls', '--backups', c.url, '-w', 'json'))
@@ -263,7 +263,7 @@ class OneMemberTest(TestCase):
         moment, revisions = self.save({'k': 'original'})[0], []
         for value in 'first', 'second':
             previous = m.dir
-            start = self.restore('--revision', moment, '--bump-revision=1000', '--mark-compacted')[0]
+            start = self.restore('--at', moment, '--bump-revision=1000', '--mark-compacted')[0]
             self.assertGreater(start, max(revisions, default=0) + 500, 'the bump must exceed all that clients have seen')
             revisions.append(self.save({'k': value})[0])
         m.stop()
@@ -271,7 +271,7 @@ class OneMemberTest(TestCase):
         self.assertIn(f'clients may have seen revision {revisions[1]}',
                       c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', original).stderr)
         self.assertIn(f'{second}: it was restored from lineage {original} in place of {first}', c.utl('drill', '--from', c.url))
-        for flags, value in ((), 'second'), (('--revision', revisions[0]), 'first'), (('--revision', moment), 'original'):
+        for flags, value in ((), 'second'), (('--at', revisions[0]), 'first'), (('--at', moment), 'original'):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         m.dir = previous
         self.start()
@@ -292,7 +292,7 @@ class OneMemberTest(TestCase):
         wait_until(lambda: metric(m, 'successes_total') > 3, m.log)
         m.stop()
         first, second = c.lineages()
-        for flags in (), ('--at', 'latest'), ('--revision', old[0]):
+        for flags in (), ('--at', 'latest'), ('--at', old[0]):
             self.assertRegex(c.restore_error(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
         self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
         self.assertEqual([c.restored_state('--lineage', one) for one in (first, second)], [old, new])
@@ -426,11 +426,11 @@ class OneMemberTest(TestCase):
         for source in c.url, c.target, c.work / 'db', m.dir:
             self.assertEqual(c.rows('snapshot', 'ls', source),
                              [['/r/pods/', '1', '13', '4', '43'], ['/r/nodes/', '1', '13', '2', '26'], ['\\x1b', '1', '2', '1', '2']])
-            self.assertEqual(c.utl('snapshot', 'get', source, '/r/pods/b', '--revision', before), '/r/pods/b\n22\n')
-            self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--revision', before), changes)
-        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-revision=2'),
+            self.assertEqual(c.utl('snapshot', 'get', source, '/r/pods/b', '--at', before), '/r/pods/b\n22\n')
+            self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--at', before), changes)
+        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-at=2'),
                          [['added', '/r/pods/a', '0', '2']])
-        self.assertIn('contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--revision=9').stderr)
+        self.assertIn('contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--at=9').stderr)
 
 
 class ThreeMembersTest(TestCase):
@@ -460,7 +460,7 @@ class ThreeMembersTest(TestCase):
         last = c.wait_until_archived(first)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         c.kill()
-        plan = json.loads(c.utl('restore', '--from', c.url, '--revision', last[0], '--bump-revision=0', '--dry-run',
+        plan = json.loads(c.utl('restore', '--from', c.url, '--at', last[0], '--bump-revision=0', '--dry-run',
                                 '--data-dir', c.work / 'planned', '-w', 'json'))
         for member in c.members:
             shutil.rmtree(member.dir)
@@ -513,7 +513,7 @@ class ThreeMembersTest(TestCase):
         c.wait_for_backup(saver)
         self.assertIn('a new timeline begins', saver.log())
         self.assertEqual(c.save(saver, {'after': 'the gap'}), c.restored_state())
-        self.assertIn(f'the last state before that is revision {before[0]},', c.restore_error('--revision', before[0] + 5))
+        self.assertIn(f'the last state before that is revision {before[0]},', c.restore_error('--at', before[0] + 5))
         self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
 
 

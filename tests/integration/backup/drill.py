@@ -141,7 +141,7 @@ class Drill:
         assert digest in [value for (at, _), value in load.hashes.items() if at == revision], newest
         c.wait_until_archived(c.members[0])
         asked = self.rng.choice(load.written)
-        revision, compacted, digest = c.restored_state('--revision', asked)
+        revision, compacted, digest = c.restored_state('--at', asked)
         assert (revision, digest) == (asked, load.hashes[asked, compacted]), (asked, revision, compacted, digest)
         self.counts[fault.__name__] += 1
 

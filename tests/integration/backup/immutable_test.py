@@ -38,7 +38,7 @@ class ImmutableTest(S3TestCase):
         survivor = c.running()[0]
         after = c.save(survivor, {'b': '2', 'c': '3'})
         self.assertEqual(c.restored_state(), after)
-        self.assertEqual(c.restored_state('--revision', before[0]), before)
+        self.assertEqual(c.restored_state('--at', before[0]), before)
         c.utl('drill', '--from', c.url)
         self.assertEqual({name[:8] for name in c.backups()}, {'00000001'})
         self.assertEqual([failures(m) for m in c.running()], [{}, {}])
@@ -124,7 +124,7 @@ class ImmutableTest(S3TestCase):
         m.put({'a': '1'})
         middle = state(m)
         self.assertEqual(c.save(m, {'b': '2'}), c.restored_state())
-        self.assertEqual(c.restored_state('--revision', middle[0]), middle)
+        self.assertEqual(c.restored_state('--at', middle[0]), middle)
         self.assertEqual(failures(m), {'backup': 1, 'log': 1})
         self.assertEqual((len(c.backups()), len(self.link.names('.db.enc'))), (1, 2))
 

@@ -57,18 +57,18 @@ class PastTest(TestCase):
         self.m.put({WEB: 'four'})
 
         def answers():
-            return (self.history(WEB), self.history('-n', 'shop', '--from', then, '--diff'),
+            return (self.history(WEB), self.history('-n', 'shop', '--since', then, '--diff'),
                     self.ctl('get', '--prefix', '', '--order=DESCEND', '--at', then).stdout)
         expected = answers()
         self.assertEqual([[row['revision'] for row in rows] for rows, _ in expected[:2]], [[7, 6, 5, 4, 2], [7, 6, 5, 4]])
         for revision in range(3, 8):
             self.m.call('kv/compaction', {'revision': revision})
             self.assertEqual(answers(), expected, revision)
-        self.assertEqual(self.history(WEB, '--limit=2'), (expected[0][0][:2], 'There are older revisions. Add --rev=5 to list them.'))
-        self.assertEqual(self.history(WEB, '--rev=5')[0], expected[0][0][2:])
-        self.assertIn('Add --rev=4 to go on', self.history(WEB, '--search-for=1ns')[1])
-        self.assertEqual(self.history('deploy/web', '-n', 'shop', '--from', then)[0], expected[0][0][:4])
-        self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--from', then).stdout)
+        self.assertEqual(self.history(WEB, '--limit=2'), (expected[0][0][:2], 'There are older revisions. Add --until=5 to list them.'))
+        self.assertEqual(self.history(WEB, '--until=5')[0], expected[0][0][2:])
+        self.assertIn('Add --until=4 to go on', self.history(WEB, '--search-for=1ns')[1])
+        self.assertEqual(self.history('deploy/web', '-n', 'shop', '--since', then)[0], expected[0][0][:4])
+        self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--since', then).stdout)
 
         for segment in self.c.target.glob('*/log/*'):
             segment.write_bytes(b'damaged')
@@ -77,8 +77,8 @@ class PastTest(TestCase):
         self.assertIn('lacks revisions 5 to 7', notes)
         self.assertEqual((done := self.ctl('get', WEB, '--at=6', code=1)).stdout, '')
         self.assertNotIn('--revision', done.stderr)
-        for flags in (), ('--backup-url=file:///missing',):
-            self.assertIn('is incomplete', self.ctl('history', '-n', 'shop', '--from=4', *flags, code=1).stdout)
+        for flags in (), ('--from=file:///missing',):
+            self.assertIn('is incomplete', self.ctl('history', '-n', 'shop', '--since=4', *flags, code=1).stdout)
 
     def test_what_a_person_may_have_done_is_listed(self):
         self.start()
@@ -88,7 +88,23 @@ class PastTest(TestCase):
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [4, 3])
         self.assertIn('shopp does not exist', self.ctl('history', '-n', 'shopp', code=1).stderr)
         self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
-        self.assertEqual(self.ctl('history', '-n', 'shop', '--from=5').stdout, 'No change was found.\n')
+        self.assertEqual(self.ctl('history', '-n', 'shop', '--since=5').stdout, 'No change was found.\n')
+
+    def test_an_edit_is_found_in_any_namespace_after_a_rollout(self):
+        self.start()
+        key = '/registry/configmaps/shop/settings'
+        self.m.put({'/registry/namespaces/default': stored('Namespace', 'helm', {}), key: stored('ConfigMap', 'helm', {'mode': 'good'})})
+        self.m.put({key: stored('ConfigMap', 'kubectl', {'mode': 'bad'})})
+        for n in range(200):
+            self.m.put({f'/registry/pods/shop/{n}': stored('Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}])})
+        self.m.ctl('del', '--prefix', '/registry/pods/')
+        for flags in ('-n', 'shop'), ('-A',), ('--since=1d',), ('--since', '5m ago'), ():
+            self.assertRegex(listed := self.ctl('history', *flags).stdout, '(.* deleted\n){3}4 .* good -> bad')
+        self.assertIn('-n default does not exist', self.ctl('history', 'cm/settings', code=1).stderr)
+        self.assertRegex(self.ctl('revert', key, '--to=4', '-y', code=1).stderr, r'--at\s3')
+        self.assertIn('the same flag', self.ctl('revert', key, '--revision=3', '--at=2', '-y', code=1).stderr)
+        self.ctl(*listed.partition('mainstayctl')[2].split(), '-y')
+        self.assertIn('good', self.m.ctl('get', key))
 
     def test_a_secret_inside_a_string_is_hidden(self):
         self.start()
@@ -107,6 +123,8 @@ class PastTest(TestCase):
         self.compact()
         self.m.restart()
         self.assertEqual(self.ctl('get', 'k', '--at', listed).stdout, 'k\none\n')
+        self.assertEqual(self.ctl('get', 'k', '--at', listed.partition('T')[2]).stdout, 'k\none\n')
+        self.assertEqual(len(self.history('k', '--until', listed)[0]), 1)
 
     def test_a_namespace_shows_the_edits_without_the_noise(self):
         self.start()
@@ -119,12 +137,13 @@ class PastTest(TestCase):
                     '/registry/events/shop/e': 'e', '/registry/leases/shop/l': 'l', '/registry/secrets/shops/s': 's',
                     WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'}, status=1)})
         self.compact()
-        done = self.ctl('history', '-n', 'shop', '--from', then)
+        done = self.ctl('history', '-n', 'shop', '--since', then)
         self.assertRegex(done.stdout, r'^REVISION.*\n4 .* widgets.example.com/w\\x1b +argo +created\n'
                          r'3 .* deploy/web +kubectl-set +image: web:1 -> web:2\n\n'
-                         r'Hidden without --all: controlled pods, events, leases, status updates.\n$')
+                         r'Hidden without --all: controlled pods, events, leases, status updates.\n'
+                         r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2\n$')
         self.assertIn('Reading the backup of ', done.stderr)
-        self.assertEqual(len(self.history('-n', 'shop', '--from', then, '--all')[0]), 6)
+        self.assertEqual(len(self.history('-n', 'shop', '--since', then, '--all')[0]), 6)
         diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff').stdout
         self.assertRegex(diff, r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$')
         self.assertIn('web:1', self.ctl('get', 'deploy/web', '-n', 'shop', '--at', then).stdout)

@@ -73,7 +73,7 @@ class SourceTest(RestoreTestCase):
         self.assertEqual(self.utl('snapshot', 'get', '/a/k'), '/a/k\nv\n')
         self.assertIn('/a/k', self.utl('snapshot', 'ls'))
         self.assertIn(c.backups()[0], self.utl('snapshot', 'ls', '--backups'))
-        self.assertIn('added', self.utl('snapshot', 'diff', '--revision=1'))
+        self.assertIn('added', self.utl('snapshot', 'diff', '--at=1'))
         self.assertIn('Unpacked revision 2', self.utl('snapshot', 'unpack', 'db'))
         self.utl('drill')
         self.utl('drill', '--from', c.url, *c.access, MAINSTAY_BACKUP_TO='file:///missing', MAINSTAY_BACKUP_KEY_FILE='/missing')
@@ -89,7 +89,7 @@ class SourceTest(RestoreTestCase):
         self.save({'/p/a': 'new'})
         self.variables['MAINSTAY_BACKUP_TO'] = 'file:///missing'
         for arguments, expected in ((('ls',), '/p/'), (('ls', '/p/'), '/p/a'), (('ls', '--backups'), 'REVISION'), (('get', '/p/a'), 'new'),
-                                    (('diff', '--revision', str(before)), 'changed'), (('unpack', 'db'), 'Unpacked')):
+                                    (('diff', '--at', str(before)), 'changed'), (('unpack', 'db'), 'Unpacked')):
             done = self.attempt('snapshot', *arguments, '--from', self.c.url)
             self.assertIn(expected, done.stdout, done.stderr)
             self.assertNotIn('"level":"info"', done.stderr)
@@ -140,9 +140,9 @@ class OneMemberTest(RestoreTestCase):
 
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
         self.save({'a': '1', 'b': '2', 'c': '3'})
-        self.assertRegex(self.utl('restore', '--dry-run', '--revision=2', '--data-dir=new'), 'Discards +revisions 3 to 4,')
+        self.assertRegex(self.utl('restore', '--dry-run', '--at=2', '--data-dir=new'), 'Discards +revisions 3 to 4,')
         self.assertFalse((self.c.work / 'new').exists())
-        done = self.attempt('restore', '--revision=2', '--data-dir=new', '--bump-revision=0')
+        done = self.attempt('restore', '--at=2', '--data-dir=new', '--bump-revision=0')
         self.assertIn('revision 2, which is not safe for Kubernetes', done.stdout)
         self.assertIn('clients may have seen revision 4', done.stderr)
 
@@ -202,7 +202,7 @@ class OneMemberTest(RestoreTestCase):
     def test_no_member_starts_after_a_restore_was_killed_before_the_download(self):
         self.lose_all_members()
         self.kill_before_the_download(self.m.dir)
-        self.error('restore', '--data-dir', self.m.dir, '--revision=99')
+        self.error('restore', '--data-dir', self.m.dir, '--at=99')
         self.assertIn('restore that was interrupted', self.m.startup_error())
         self.utl('restore', '--data-dir', self.m.dir)
         self.m.start()
@@ -228,7 +228,7 @@ class OneMemberTest(RestoreTestCase):
         m.restart('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
         self.save({'k': 'later'})
         wait_until(lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log)
-        self.assertRegex(self.error('restore', '--dry-run', '--data-dir=new', '--revision', revision),
+        self.assertRegex(self.error('restore', '--dry-run', '--data-dir=new', '--at', revision),
                          'backup has: +m1=.*\n.*last had: +renamed')
 
     def test_a_plan_is_refused_after_its_cluster_has_written(self):
@@ -241,13 +241,13 @@ class OneMemberTest(RestoreTestCase):
         self.save({'k': 'later'})
         self.lose_all_members()
         self.assertIn(f'has already reached revision {BUMP + 3}', self.error(*restore))
-        self.assertEqual(self.plan('--revision=2')['start_revision'], 2 * BUMP + 2)
+        self.assertEqual(self.plan('--at=2')['start_revision'], 2 * BUMP + 2)
 
     def test_a_plan_is_refused_if_another_plan_has_used_its_revision(self):
         m = self.m
         self.save({'a': '1', 'b': '2'})
         self.lose_all_members()
-        first, same_start, next_start = (self.plan(f'--revision={revision}', f'--bump-revision={bump}')['plan']
+        first, same_start, next_start = (self.plan(f'--at={revision}', f'--bump-revision={bump}')['plan']
                                          for revision, bump in ((2, 1000), (3, 999), (3, 1000)))
         self.utl('restore', '--plan', first, '--data-dir', m.dir)
         m.start()
@@ -271,7 +271,7 @@ class OneMemberTest(RestoreTestCase):
 
     def test_root_writes_as_the_owner_of_the_parent_also_after_an_interruption(self):
         home = self.home_of_service()
-        self.error('restore', '--data-dir', home / 'new/data/', '--revision=99')
+        self.error('restore', '--data-dir', home / 'new/data/', '--at=99')
         self.assertEqual([*home.iterdir(), *self.c.scratch.iterdir()], [])
         self.kill_before_the_download(home / 'new/data')
         self.assertIn('owned by 4242', self.utl('restore', '--data-dir', f'{home}/new/data/', '--wal-dir', home / 'wal'))
@@ -355,7 +355,7 @@ class ThreeMembersTest(RestoreTestCase):
 
     def test_several_members_need_a_plan(self):
         self.save({'k': 'v'})
-        for flags in (), ('--revision=2',), ('--backup', self.c.backups()[0]):
+        for flags in (), ('--at=2',), ('--backup', self.c.backups()[0]):
             done = self.attempt('restore', '--name=m1', '--data-dir=new', *flags)
             self.assertEqual((done.returncode, done.stdout.count('restore --plan'), (self.c.work / 'new').exists()), (1, 3, False))
             self.assertIn('several members need one plan', done.stderr)
@@ -368,7 +368,7 @@ class ThreeMembersTest(RestoreTestCase):
 
     def test_a_run_that_would_differ_from_the_plan_writes_nothing(self):
         self.save({'a': '1', 'b': '2'})
-        plan = self.plan('--revision=2')['plan']
+        plan = self.plan('--at=2')['plan']
         backup, index, start, *digests = plan.split('-')
 
         def error(plan, *flags):
@@ -401,7 +401,7 @@ class ThreeMembersTest(RestoreTestCase):
         self.save({'a': '1', 'b': '2', 'c': '3'})
         self.lose_all_members()
         for revision, member in enumerate(c.members, 2):
-            self.utl('restore', '--plan', self.plan('--revision', revision)['plan'], '--env-file', self.env_file(member))
+            self.utl('restore', '--plan', self.plan('--at', revision)['plan'], '--env-file', self.env_file(member))
         for member in c.members:
             member.launch()
         for member in c.members:

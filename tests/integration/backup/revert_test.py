@@ -30,23 +30,23 @@ class RevertTest(UndeleteTestCase):
         self.put({key: good})
         revision = self.revision()
         self.put({key: bad}, **options)
-        return key, '--revision', revision
+        return key, '--at', revision
 
     def test_a_key_gets_its_exact_bytes_and_keeps_its_lease(self):
         self.start()
         self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
         target = self.edit('/a', b'\0good\xff', 'bad', lease=7)
         self.assertIn('no terminal', self.revert(*target, code=128))
-        self.assertIn('--to', self.revert('/a', '--yes', code=128))
+        self.assertIn('--at', self.revert('/a', '--yes', code=128))
         self.assertIn('keeps its current lease', self.revert(*target, '--dry-run'))
         self.assertEqual(self.values(), {'/a': b'bad'})
         result = json.loads(self.revert(*target, '--yes', '-w', 'json'))
         self.assertEqual((self.values(), self.live()['/a']['lease']), ({'/a': b'\0good\xff'}, '7'))
-        self.assertIn('Nothing to revert', self.revert(*target, '--yes'))
+        self.assertIn('nothing to revert', self.revert(*target, '--yes', code=1))
         self.assertEqual(result['written_revision'], self.revision())
-        self.revert('/a', '--to', result['replaced_revision'], '--yes')
+        self.revert('/a', '--at', result['replaced_revision'], '--yes')
         self.assertEqual(self.values(), {'/a': b'bad'})
-        self.assertIn('did not exist', self.revert('/a', '--revision=1', '--yes', code=1))
+        self.assertIn('did not exist', self.revert('/a', '--at=1', '--yes', code=1))
         self.delete('/a')
         self.assertIn('mainstayctl undelete', self.revert(*target, '--yes', code=1))
 
@@ -73,6 +73,21 @@ class RevertTest(UndeleteTestCase):
         self.assertNotRegex(output, 'swordfish|hunter2')
         self.assertEqual(self.values(), {key: secret('swordfish')})
 
+    def test_an_encrypted_secret_needs_the_same_object_and_key(self):
+        self.start()
+        key = '/registry/secrets/shop/db'
+        for seal in (lambda name, data: f'k8s:enc:aesgcm:v1:{name}:{data}'.encode(),
+                     lambda name, data: b'k8s:enc:kms:v2:plugin:' + field(1, data) + field(2, name)):
+            self.revert(*(target := self.edit(key, seal('k1', 'good'), seal('k1', 'bad'))), '--yes')
+            self.assertEqual(self.values()[key], seal('k1', 'good'))
+            for name in 'k2', 'k1':
+                self.put({key: seal(name, 'rotated')})
+                self.assertIn('key has changed', self.revert(*target, '--yes', code=1))
+            self.delete(key)
+            self.put({key: seal('k1', 'new')})
+            self.assertIn('created again', self.revert(*target, '--yes', code=1))
+        self.assertIn('does not name', self.revert(*self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1))
+
     def test_a_piped_value_is_repaired(self):
         self.start()
         key = '/registry/minions/a'
@@ -81,8 +96,8 @@ class RevertTest(UndeleteTestCase):
             older = self.edit(key, old, good)
             last = self.revision()
             self.edit(key, damaged, damaged)
-            self.assertIn(f'repair it with --to {last}', self.revert(*older, '--yes', code=1))
-            self.revert(key, '--to', last, '--yes')
+            self.assertIn(f'repair it with --at {last}', self.revert(*older, '--yes', code=1))
+            self.revert(key, '--at', last, '--yes')
             self.assertEqual(self.values()[key], good)
         target = self.edit(key, encrypted(old), encrypted(old) + b'\n')
         self.revert(*target, '--yes')

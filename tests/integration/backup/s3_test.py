@@ -77,7 +77,7 @@ class S3Test(S3TestCase):
         # Stop the member before restoring, because it might otherwise prune the backup that the
         # restore has just chosen.
         self.m.stop()
-        self.assertEqual(self.c.restored_state('--revision', during[0]), during)
+        self.assertEqual(self.c.restored_state('--at', during[0]), during)
 
     def test_a_multipart_upload_survives_a_disconnect_in_every_request_and_every_response(self):
         fill_before_backups(self.m, 6)

@@ -154,10 +154,10 @@ class KeysTest(UndeleteTestCase):
         self.m.call('lease/revoke', {'ID': 7})
         result = self.undelete('/p/', '--prefix')
         self.assertEqual(result['skipped'], {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'})
-        self.assertRegex(result['notes'], f'restore this plan first.* again with --revision {whole}')
+        self.assertRegex(result['notes'], f'restore this plan first.* again with --at {whole}')
         self.assertEqual((self.values(), self.live()['/p/held']['lease']), (pairs, '8'))
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], [])
-        self.assertCountEqual(self.undelete('/p/', '--prefix', '--revision', whole, '--drop-leases')['restored'],
+        self.assertCountEqual(self.undelete('/p/', '--prefix', '--at', whole, '--drop-leases')['restored'],
                               ['/p/ended', '/p/unwanted'])
 
     def test_passing_over_a_newer_deletion_of_leased_keys_needs_a_revision(self):
@@ -168,9 +168,9 @@ class KeysTest(UndeleteTestCase):
         self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
         self.put({'/p/lock': 'v'}, lease=7)
         self.m.call('lease/revoke', {'ID': 7})
-        self.assertRegex(self.refusal('/p/', '--prefix'), f'restore /p/revoked .* WARNING: .* passed over .* --revision {whole}')
+        self.assertRegex(self.refusal('/p/', '--prefix'), f'restore /p/revoked .* WARNING: .* passed over .* --at {whole}')
         self.assertIn('--yes does not accept', self.refusal('/p/', '--prefix', '--dry-run'))
-        self.assertEqual(self.undelete('/p/', '--prefix', '--revision', whole)['restored'], ['/p/revoked'])
+        self.assertEqual(self.undelete('/p/', '--prefix', '--at', whole)['restored'], ['/p/revoked'])
 
     def test_a_key_that_was_deleted_twice_is_pointed_out(self):
         self.start()
@@ -245,9 +245,9 @@ class KeysTest(UndeleteTestCase):
         for _ in range(2):
             self.compact()
             self.c.wait_for_backup(self.m)
-        for flags in ((), ('--revision', first)):
+        for flags in ((), ('--at', first)):
             self.assertIn('the backups', self.undelete('/a', *flags, '--dry-run')['source'])
-        for flags, value in (((), b'last'), (('--revision', first), b'first')):
+        for flags, value in (((), b'last'), (('--at', first), b'first')):
             self.assertNotIn('"level"', self.attempt('/a', *flags, '--dry-run', '--from', self.c.url).stderr)
             self.assertIn('the backups', self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.c.url)['source'])
             self.assertEqual(self.values(), {'/a': value})
@@ -261,9 +261,9 @@ class KeysTest(UndeleteTestCase):
         self.m.restart('--backup-to=')
         self.delete('/p/a')
         self.compact()
-        for flags in ((), ('--revision', saved), ('--at=-1h',)):
+        for flags in ((), ('--at', saved), ('--at=-1h',)):
             self.assertRegex(self.refusal('/p/a', *flags), 'compacted.* backups would have had the answer.* --backup-to')
-        self.assertIn(f'add --revision {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
+        self.assertIn(f'add --at {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
         self.assertIn('The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes'])
         self.assertEqual(self.values(), {'/p/a': b'a'})
 
@@ -277,9 +277,9 @@ class KeysTest(UndeleteTestCase):
         self.put({'/a': 'own'})
         self.delete('/a')
         self.compact()
-        for flags in ((), ('--revision', revision), ('--lineage', lineage)):
+        for flags in ((), ('--at', revision), ('--lineage', lineage)):
             self.assertIn("no readable backup belongs to this cluster's lineage", self.refusal('/a', '--from', url, *flags))
-        for flags in (('--from', url, '--lineage', lineage, '--revision', revision), ('--from', snapshot)):
+        for flags in (('--from', url, '--lineage', lineage, '--at', revision), ('--from', snapshot)):
             self.undelete('/a', *flags)
             self.assertEqual(self.values(), {'/a': b'foreign'})
             self.delete('/a')
@@ -318,7 +318,7 @@ class SpaceTest(UndeleteTestCase):
         self.compact()
         self.put({'/p/b': 'newer', '/p/c': 'newer'})
         self.delete('/p/b')
-        self.assertIn('another moment or source is unfinished', self.refusal('/p/', '--prefix', '--revision=2'))
+        self.assertIn('another moment or source is unfinished', self.refusal('/p/', '--prefix', '--at=2'))
         self.undelete('/p/', '--prefix')
         self.assertEqual(self.values(), {'/p/c': b'newer', '/p/d': b'old'})
 
@@ -327,7 +327,7 @@ class SpaceTest(UndeleteTestCase):
         self.compact()
         revision = self.undelete('/p/', '--prefix')['revision']
         self.delete('/p/a')
-        self.undelete('/p/', '--prefix', '--revision', revision)
+        self.undelete('/p/', '--prefix', '--at', revision)
         self.assertEqual((self.values()['/p/a'], self.saved_plans()), (b'old', []))
 
     def test_a_saved_plan_must_be_private_intact_and_of_this_lineage(self):
@@ -398,14 +398,14 @@ class KubernetesTest(UndeleteTestCase):
         self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
         self.delete(*unrelated, leaving, '/registry/pods/shop/left')
         self.finish_deletion()
-        self.assertIn('covers several Kubernetes resources', self.refusal('/registry/', '--prefix', '--revision', whole))
+        self.assertIn('covers several Kubernetes resources', self.refusal('/registry/', '--prefix', '--at', whole))
         self.assertIn('its namespace is deleted; use --namespace shop', self.refusal(POD))
         result = self.undelete('--namespace', 'shop')
         self.assert_shop_is_back()
         self.assertEqual(result['skipped'], {early: 'it was deleted before the namespace',
                                              leaving: 'it was already being deleted at that moment',
                                              '/registry/pods/shop/left': 'its owner is not restored'})
-        self.assertRegex(result['notes'], f'restore this plan first.* again with --revision {whole}')
+        self.assertRegex(result['notes'], f'restore this plan first.* again with --at {whole}')
         self.delete(POD)
         self.assertEqual(self.undelete('--namespace', 'shop')['skipped'][POD], 'the namespace is already restored')
 
@@ -420,8 +420,8 @@ class KubernetesTest(UndeleteTestCase):
         self.delete(secret, aggregated, NAMESPACE)
         notes = self.undelete('-n', 'shop')['notes']
         self.assertNotIn('may be missing', notes)
-        revision = re.search(r'again with --revision (\d+)', notes)[1]
-        self.assertEqual(self.undelete('-n', 'shop', '--revision', revision)['restored'], [early])
+        revision = re.search(r'again with --at (\d+)', notes)[1]
+        self.assertEqual(self.undelete('-n', 'shop', '--at', revision)['restored'], [early])
         self.assertEqual(self.values(), objects)
 
     def test_a_namespace_comes_back_in_a_compressed_or_unknown_encoding(self):
@@ -472,8 +472,8 @@ class KubernetesTest(UndeleteTestCase):
             whole = self.revision()
             self.delete(NAMESPACE, binding)
             self.put({NAMESPACE: seal(stored('other shop'))})
-            self.assertRegex(self.refusal('-n', 'shop'), f'{reason}.* --revision {whole}')
-            result = self.undelete('-n', 'shop', '--revision', whole, '--controllers-stopped')
+            self.assertRegex(self.refusal('-n', 'shop'), f'{reason}.* --at {whole}')
+            result = self.undelete('-n', 'shop', '--at', whole, '--controllers-stopped')
             self.assertEqual((result['restored'], len(result['warnings'])), ([binding], 1))
 
     def test_a_missing_object_that_the_restored_namespace_owns_is_a_failure(self):
@@ -483,8 +483,8 @@ class KubernetesTest(UndeleteTestCase):
         whole = self.revision()
         self.delete(NAMESPACE, policy)
         self.put({NAMESPACE: objects[NAMESPACE]})  # This is what an interrupted run leaves.
-        self.assertIn(f'may have left it out; add --revision {whole}', self.refusal('-n', 'shop'))
-        self.undelete('-n', 'shop', '--revision', whole)
+        self.assertIn(f'may have left it out; add --at {whole}', self.refusal('-n', 'shop'))
+        self.undelete('-n', 'shop', '--at', whole)
         self.assertEqual(self.values(), objects)
 
     def test_a_volume_is_skipped_if_kubernetes_could_destroy_its_disk(self):
@@ -497,7 +497,7 @@ class KubernetesTest(UndeleteTestCase):
         self.put({prefix + name: value for name, value in volumes.items()})
         whole = self.revision()
         self.delete_prefix(prefix)
-        result = self.undelete(prefix, '--prefix', '--revision', whole)
+        result = self.undelete(prefix, '--prefix', '--at', whole)
         self.assertCountEqual(self.values(prefix), [prefix + name for name in ('bound', 'retained', 'unbound')])
         self.assertIn('undelete /registry/persistentvolumeclaims/shop/lost first', result['skipped'][prefix + 'lost'])
 
@@ -529,7 +529,7 @@ class KubernetesTest(UndeleteTestCase):
         command = self.c.spawn('mainstayctl', *self.arguments('--namespace=shop', '--yes', '--settle=1h'), env=ENVIRONMENT)
         self.assertEqual(list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w'])
         command.kill()
-        self.assertIn(f'interrupted, run the command again with --revision {len(self.objects) + 1}.', command.log())
+        self.assertIn(f'interrupted, run the command again with --at {len(self.objects) + 1}.', command.log())
         wait_until(lambda: list(self.c.scratch.iterdir()) == self.saved_plans())
         self.compact()
         self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
@@ -555,7 +555,7 @@ class KubernetesTest(UndeleteTestCase):
     def test_an_object_that_a_controller_deletes_meanwhile_is_written_again_or_reported(self):
         self.start()
         objects = self.put({NAMESPACE: stored('shop'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')})
-        arguments = ('--namespace=shop', '--revision', self.revision(), '--controllers-stopped')
+        arguments = ('--namespace=shop', '--at', self.revision(), '--controllers-stopped')
         self.delete(*objects)
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
         self.assertEqual((code, self.values()), (0, objects), log)
@@ -569,7 +569,7 @@ class KubernetesTest(UndeleteTestCase):
         self.delete(*reversed(objects))
         whole = self.revision() - len(objects)
         objects |= self.put({NAMESPACE: stored('new shop'), ACCOUNT: stored('new account')})
-        arguments = ('--namespace=shop', '--revision', whole)
+        arguments = ('--namespace=shop', '--at', whole)
         self.assertIn('kube-controller-manager must be stopped', self.attempt(*arguments, '--dry-run').stdout)
         self.assertIn('has no leader Lease', self.refusal(*arguments))
         self.put({MANAGER_LEASE: stored('lease', spec=field(2, 3600))})
@@ -578,7 +578,7 @@ class KubernetesTest(UndeleteTestCase):
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]}))
         self.assertEqual((code, POD in self.live()), (1, False))
         self.assertIn('kube-controller-manager has started again', log)
-        self.assertIn(f'To finish, run the command again with --revision {whole}.', log)
+        self.assertIn(f'To finish, run the command again with --at {whole}.', log)
         self.assertEqual(self.undelete(*arguments)['skipped'][ACCOUNT], 'a new object has the same name')
         self.assertEqual(self.values(), objects)
 

@@ -289,6 +289,7 @@ class DiskFaultTest(TestCase):
                 refusal = member.startup_error()
                 directory.chmod(0o700)
                 self.assertRegex(refusal, f'{directory}.*Permission denied')
+                self.assertNotIn('restore', refusal)
         member.start()
         self.assertEqual(member.contents(), written)
 

@@ -75,7 +75,7 @@ class ClientsTest(FastTestCase):
             second.begin_call('lock/lock', {'name': encode('jobs/nightly'), 'lease': 0xaa})
             self.shown(third, rf'\ANAME.*\njobs/nightly +holds +0+bb +10m +\w{{8}} +{address_of(holder.sock)}\n'
                        rf'jobs/nightly +waits \(1\) +0+aa +10m +\w{{8}} +{address_of(waiter.sock)}\n\Z', 'locks')
-            self.assertEqual(third.ctl('locks', 'other'), 'No lock holders or waiters.\n')
+            self.assertEqual(third.ctl('clients', 'locks', 'other'), 'No lock holders or waiters.\n')
 
         with self.subTest('a renewal moves a lease to the renewing client'):
             renewer = third.connect()

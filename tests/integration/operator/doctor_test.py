@@ -20,7 +20,7 @@ class DoctorTest(TestCase):
 
         def found():
             nonlocal lines
-            done = member.try_ctl('doctor', '-w', 'json', *flags)
+            done = member.try_ctl('status', '--checks', '-w', 'json', *flags)
             if not done.stdout:
                 lines = done.stderr
                 return False
@@ -63,7 +63,7 @@ class DoctorTest(TestCase):
         m1.put({f'key{i}': 'v' * 4000 for i in range(205)})
         lines = self.expect_findings(m1, [
             'ok quorum 3 of 3 voters healthy; can survive 1 more failure',
-            r'(ok|warning|failure) disk-speed m1: \d+ WAL syncs in .* p99 \d',
+            r'(ok|warning|failure) disk-speed m1: \d+ WAL syncs in .* median \d',
             'warning disk-speed m2 does not sync its WAL',
             r'\w+ network .*m\d to m\d and back takes \d',
             r'ok clocks at worst, the clock of m\d',

@@ -51,9 +51,9 @@ class HistoryTest(FastTestCase):
         self.assertEqual([(r['user'], r['value_bytes'], r['lease']) for r in listed[3::2]], [('root', 5, lease)] * 4)
         self.assertEqual([r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9)
         self.assertTrue(all(began <= r['time_ms'] <= now_ms() and r['member'] == member.name for r in listed), listed)
-        self.assertRegex(member.ctl(root, 'history', 'k', '--deletes', '--limit=1', f'--rev={listed[5]["revision"]}'),
+        self.assertRegex(member.ctl(root, 'history', 'k', '--deletes', '--limit=1', f'--until={listed[5]["revision"]}'),
                          r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
-                         r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--rev=6')
+                         r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--until=6')
         self.assertIn('permission denied', member.ctl_error(alice, 'history', 'k'))
         self.assertIn('permission denied', member.ctl_error(alice, 'get', 'k', '--at=-0s'))
 
@@ -80,12 +80,12 @@ class HistoryTest(FastTestCase):
         self.assertRegex(member.ctl('history', 'app/a', '--diff'),
                          r'^--- revision 4 .*\n\+\+\+ revision 6 .*\n@@ .*\n'
                          r' {\n   "replicas": 2,\n-  "image": "web"\n\+  "image": "db"\n }\n$')
-        self.assertIn('-  "replicas": 1,\n+  "replicas": 2,\n   "image"', member.ctl('history', 'app/a', '--from=3', '--rev=5'))
-        self.assertRegex(member.ctl('history', 'app/a', '--from', first), r'^--- revision 2 .*\n\+\+\+ revision 6 ')
+        self.assertIn('-  "replicas": 1,\n+  "replicas": 2,\n   "image"', member.ctl('history', 'app/a', '--since=3', '--until=5'))
+        self.assertRegex(member.ctl('history', 'app/a', '--since', first), r'^--- revision 2 .*\n\+\+\+ revision 6 ')
         self.assertIn('--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2'))
         self.assertEqual(json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'], '@@ -1,1 +0,0 @@\n-old\n')
         for at, error in ((start, 'before the first write'), ('-10h', 'before the first write'), ('2199-01-01T00:00:00Z', 'in the future'),
-                          ('10m', 'negative duration'), ('', 'negative duration')):
+                          ('10h', 'before the first write'), ('', 'an age such as'), ('soon', 'an age such as')):
             self.assertIn(error, member.ctl_error('get', 'app/a', '--at', at))
         self.assertIn('choose one', member.ctl_error('get', 'app/a', '--at=-1s', '--rev=2'))
 
@@ -93,7 +93,7 @@ class HistoryTest(FastTestCase):
         self.assertRegex(member.ctl_error('get', 'app/a', '--at', first), r'has been compacted; the earliest .* \(revision 5\)')
         self.assertIn('"web"', member.ctl('get', 'app/a', '--at', second))
         self.assertIn('+  "image": "db"', member.ctl('history', 'app/a', '--diff'))
-        self.assertIn('revision 2 has been compacted', member.ctl_error('history', 'app/a', '--from=2'))
+        self.assertIn('revision 2 has been compacted', member.ctl_error('history', 'app/a', '--since=2'))
         self.assertRegex(member.ctl('history', 'nothing'),
                          '^The search is incomplete.*\nNote: .* revision 5 has been compacted; backups would')
         self.assertIn('backups would have had the answer', member.ctl_error('get', 'app/a', '--at', first))

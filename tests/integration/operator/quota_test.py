@@ -62,7 +62,7 @@ class QuotaTest(FastTestCase):
             member.put({'/a/1': ''})
         cluster.wait_until_archived(member)
         for revision in 2, 3:
-            with cluster.restored('--revision', revision) as restored:
+            with cluster.restored('--at', revision) as restored:
                 self.assertIn(f'1 of {revision}', restored.ctl('quota', 'list'))
 
     def test_a_repaired_member_has_the_quotas(self):

@@ -16,7 +16,7 @@ def put_in_one_txn(member, keys, value='v'):
 
 class MessageTest(FastTestCase):
     def test_help_shows_defaults_and_the_startup_line_shows_every_flag(self):
-        defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help').stdout, re.M))
+        defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help=all').stdout, re.M))
         self.assertEqual([defaults[name] for name in ('snapshot-count', 'pre-vote', 'warning-apply-duration', 'listen-peer-urls')],
                          ['10000', 'true', '100ms', 'http://localhost:2380'])
         with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'):
@@ -36,7 +36,7 @@ class MessageTest(FastTestCase):
         self.assertEqual(run('mainstay', '--version').stderr, '')
 
     def test_each_flag_without_effect_warns(self):
-        flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help').stdout, re.M))
+        flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help=all').stdout, re.M))
         self.assertIn('backend-batch-limit', flags)
         member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
         self.assertEqual({line['flag'] for line in member.log_entries('this flag has no effect in Mainstay')}, set(flags))

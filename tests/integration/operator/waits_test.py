@@ -17,7 +17,8 @@ class WaitsTest(FastTestCase):
         keeper = member.spawn_ctl('--keepalive-time=1h', 'lease', 'keep-alive', member.ctl('lease', 'grant', '8').split()[1])
         keeper.expect_log('keepalived')
         member.pause()
-        keeper.expect_log('expired or revoked')
+        keeper.expect_log('cannot renew the lease')
+        self.assertEqual(keeper.process.wait(TIMEOUT_S), 2)
 
     def test_a_waiter_whose_lease_has_ended_does_not_get_the_lock(self):
         member = self.member()

@@ -10,9 +10,11 @@
 #include <utility>
 
 #include "base/common/http_status.h"
+#include "base/common/json.h"
 #include "base/common/json_writer.h"
 #include "base/common/text.h"
 #include "cmd/ctl/console/files.h"
+#include "cmd/ctl/inspect/object_key.h"
 #include "net/io/loop_gate.h"
 #include "proto/mainstay/clients.pb.h"
 #include "proto/mainstay/history.pb.h"
@@ -61,6 +63,20 @@ ConsoleResponse KeyChangeResponse(const ConnectedSession& cluster,
       DescribeKeyChange(cluster, allowed, request.key(), request.max_revision());
   return change.ok() ? ConsoleResponse{kHttpOk, *change, kConsoleJsonType}
                      : ClusterFailure(change.status());
+}
+
+// Returns the key of the object that the fields "object" and "namespace" of `json` name.
+ConsoleResponse ObjectKeyResponse(const ConnectedSession& cluster, const std::string& json) {
+  const Json request(json);
+  const Command command = WithObjectFlags({});
+  FlagSet flags;
+  flags.Add(command.flags);
+  static_cast<void>(flags.Set("namespace", request["namespace"].String()));  // Any text is valid.
+  const StatusOr<std::string> key = ResolveKey(
+      undelete::RemoteCluster(cluster, /*without_quorum=*/true), flags, request["object"].String());
+  return key.ok()
+             ? ConsoleResponse{kHttpOk, JsonObject().Add("key", *key).Finish(), kConsoleJsonType}
+             : ClusterFailure(key.status());
 }
 
 // Returns the result of a call to the cluster as JSON.
@@ -228,6 +244,10 @@ class ConsoleHandler::HttpRequest : public net::StreamSink {
       });
     } else if (name == "Findings") {
       RespondFromPool([&handler] { return JsonResponseOf(CollectFindings(handler.collector_)); });
+    } else if (name == "ObjectKey") {
+      RespondFromPool([&handler, json = std::move(body_)] {
+        return ObjectKeyResponse(handler.cluster_, json);
+      });
     } else if (name == "KeyChange") {
       RespondFromPool([&handler, json = std::move(body_)] {
         return KeyChangeResponse(handler.cluster_, handler.diffs_, json);

@@ -4,7 +4,7 @@
 //   POST /session      Exchanges the one-time token for a session secret.
 //   POST /api/METHOD   Calls a read-only method of mainstay.Admin. It needs a session secret.
 //                      The method KeyChange is the console's own. See key_change.h.
-//   POST /api/Findings Returns the DoctorReport of `doctor`. It needs a session secret too.
+//   POST /api/Findings Returns the DoctorReport of `status --checks`. It needs a session secret too.
 //
 // The POST requests carry their secret in the header "Authorization: Bearer SECRET". The bodies of
 // /api/ use protobuf's standard JSON mapping. That mapping writes 64-bit integers as strings, so

@@ -47,7 +47,7 @@ constexpr size_t kCertificatesShown = 10;
 void AddFailedCall(const Status& status, Findings& out) {
   const std::string quoted = GoQuote(Message(status));
   out.Add(Verdict::kUnknown, "the request for the data failed: " + quoted,
-          "Run doctor again, or name another member in --endpoints.");
+          "Run this again, or name another member in --endpoints.");
 }
 
 void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
@@ -94,7 +94,7 @@ void CheckMembers(const ClusterFacts& facts, Findings& out) {
       out.Add(Verdict::kUnknown,
               fmt::format("{} {}, so it was not examined", member.name(), member.reason()),
               "Only a current Mainstay reports its disk, settings and certificates. If the member "
-              "runs one, run doctor again.");
+              "runs one, run this again.");
     }
   }
   out.AddOkIfNone(Counted(facts.status.members_size(), "member") + " examined");
@@ -151,11 +151,11 @@ void CheckVersions(const ClusterFacts& facts, Findings& out) {
 void CheckSyncLatency(const ClusterFacts& facts, Findings& out) {
   for (const MemberDiagnostics& member : facts.diagnostics.members()) {
     const SyncLatency& syncs = member.syncs();
-    const std::string figures =
-        fmt::format("{}: {} in {}: median {}, p99 {}, slowest {}", member.name(),
-                    Counted(syncs.count(), "WAL sync"), SpanText(syncs.window_seconds()),
-                    LatencyText(syncs.median_seconds()), LatencyText(syncs.p99_seconds()),
-                    LatencyText(syncs.slowest_seconds()));
+    const std::string figures = fmt::format(
+        "{}: {} in {}: median {}{}, slowest {}", member.name(), Counted(syncs.count(), "WAL sync"),
+        SpanText(syncs.window_seconds()), LatencyText(syncs.median_seconds()),
+        syncs.count() < kPercentileSyncsMin ? "" : ", p99 " + LatencyText(syncs.p99_seconds()),
+        LatencyText(syncs.slowest_seconds()));
     const double stall_seconds = member.election_timeout_seconds() / 2;
     const double judged =
         syncs.count() < kPercentileSyncsMin ? syncs.median_seconds() : syncs.p99_seconds();
@@ -166,7 +166,7 @@ void CheckSyncLatency(const ClusterFacts& facts, Findings& out) {
               "Remove --unsafe-no-fsync. With it, a crash of the host loses acknowledged writes.");
     } else if (syncs.count() < needed && syncs.slowest_seconds() < stall_seconds) {
       out.Add(Verdict::kUnknown, figures,
-              fmt::format("A verdict needs {} syncs. Run doctor again after some writes.", needed));
+              fmt::format("A verdict needs {} syncs. Run this again after some writes.", needed));
     } else {
       out.Add(VerdictOf(judged >= stall_seconds, syncs.p99_seconds() > kSyncP99SecondsMax ||
                                                      syncs.slowest_seconds() >= stall_seconds),
@@ -400,13 +400,12 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
             "docs/operations/space-rules.md.");
   } else if (state.automatic.empty() && !state.was_compacted() &&
              all.idle_seconds() < kFirstCompactionSeconds) {
-    out.Add(
-        Verdict::kUnknown, summary,
-        "A Kubernetes API server first compacts ten minutes after it starts, so run doctor again "
-        "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
+    out.Add(Verdict::kUnknown, summary,
+            "A Kubernetes API server first compacts ten minutes after it starts, so run this again "
+            "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
   } else if (!state.is_automatic() && state.is_regular() && all.count() == 0) {
     out.Add(Verdict::kUnknown, summary,
-            "No member has seen a compaction since it started. Run doctor again after the next one "
+            "No member has seen a compaction since it started. Run this again after the next one "
             "is due.");
   } else {
     out.Add(VerdictOf(false, !state.is_regular()), summary,
@@ -731,7 +730,7 @@ DoctorReport Examine(const ClusterFacts& facts) {
   for (const Check& check : kChecks) {
     findings.Begin(check.name);
     if (check.needs_diagnostics && facts.diagnostics.members().empty()) {
-      findings.Add(Verdict::kUnknown, "no member reported its measurements", "Run doctor again.");
+      findings.Add(Verdict::kUnknown, "no member reported its measurements", "Run this again.");
     } else {
       check.run(facts, findings);
     }

@@ -1,4 +1,4 @@
-// The checks whose findings `status`, `doctor` and the console show. They judge the responses of
+// The checks whose findings `status` and the console show. They judge the responses of
 // several Admin methods. A test keeps their thresholds equal to those of the alert rules.
 //
 // Threads     The functions are pure: they perform no I/O and read no clock.

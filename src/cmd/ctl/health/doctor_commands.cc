@@ -1,4 +1,4 @@
-// Implements `doctor` and `support-bundle`, which etcdctl does not have.
+// Implements `status --checks` and `support-bundle`, which etcdctl does not have.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -27,7 +27,8 @@
 namespace mainstay::cmd {
 namespace {
 
-// The exit codes of `doctor`. They differ from all codes with which a command reports its own errors.
+// The exit codes of `status --checks`. They differ from all codes with which a command reports its
+// own errors.
 constexpr int kExitDoctorWarning = 8;
 constexpr int kExitDoctorFailure = 9;
 
@@ -217,18 +218,7 @@ int RunSupportBundle(Invocation& in) {
 }  // namespace
 
 Command DoctorCommand() {
-  return {
-      .name = "doctor",
-      .summary = "Checks disk speed, network, clocks, settings, quota forecast and certificates",
-      .description =
-          "Checks the whole cluster, and says what to do about each problem. It shows whether\n"
-          "the disks are fast enough, when the quota will be full, and whether the members'\n"
-          "settings differ. It also checks the quorum, alarms, versions, free disk space, round\n"
-          "trips, clocks, compaction, backups, and the certificates of members and clients.\n"
-          "One endpoint is enough, no quorum is needed, and nothing is changed.\n\n"
-          "The exit code is 9 if a check fails, 8 if there are only warnings, and otherwise 0.",
-      .group = kInspectionGroup,
-      .run = RunDoctor};
+  return {.name = "doctor", .summary = "The former name of `status --checks`", .run = RunDoctor};
 }
 
 Command SupportBundleCommand() {
@@ -238,7 +228,7 @@ Command SupportBundleCommand() {
       .summary = "Collects logs, settings and metrics into one file to attach to a bug report",
       .description =
           "Writes one .tar.gz file with every member's version, settings, metrics, recent\n"
-          "server log and host, the findings of `doctor`, and the output of the other inspection\n"
+          "server log and host, the results of all checks, and the output of the inspection\n"
           "commands. The file contains no values, passwords, tokens or private keys, but it\n"
           "does contain key names. The default name is mainstay-DATE-TIME.tar.gz. One endpoint\n"
           "is enough, and no quorum is needed. The name - selects standard output.",

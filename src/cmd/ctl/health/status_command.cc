@@ -81,12 +81,16 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
   }
   DoctorReport problems;
   std::vector<std::string> unknown;
-  for (const Finding& finding : status.report().findings()) {
-    if (finding.verdict() == "warning" || finding.verdict() == "failure") {
-      *problems.add_findings() = finding;
-    } else if (finding.verdict() == "unknown" &&
-               std::ranges::count(unknown, finding.check()) == 0) {
-      unknown.push_back(finding.check());
+  for (const std::string_view verdict : {"failure", "warning", "unknown"}) {
+    for (const Finding& finding : status.report().findings()) {
+      const bool is_named =
+          std::ranges::count(unknown, finding.check()) > 0 ||
+          std::ranges::count(problems.findings(), finding.check(), &Finding::check) > 0;
+      if (finding.verdict() == verdict && verdict != "unknown") {
+        *problems.add_findings() = finding;
+      } else if (finding.verdict() == verdict && !is_named) {
+        unknown.push_back(finding.check());
+      }
     }
   }
   const bool fine = problems.findings().empty();
@@ -106,7 +110,7 @@ std::string StatusText(const Session& session, const ClusterStatusResponse& stat
   if (!unknown.empty()) {
     constexpr std::string_view kLabel = "Unknown:      ";
     summary += kLabel;
-    AppendWrapped(Join(unknown, ", ") + " (`doctor` says why)", kLabel.size(), summary);
+    AppendWrapped(Join(unknown, ", ") + " (`status --checks` says why)", kLabel.size(), summary);
   }
   return summary + "\n" + (fine ? "" : RenderFindings(problems) + "\n") +
          RenderRows(session,
@@ -138,6 +142,9 @@ int RunClusterStatus(Invocation& in) {
   if (!in.args.empty()) {
     return Fail(kExitBadArguments,
                 "status accepts no arguments; use --can-stop NAME to ask about one member");
+  }
+  if (in.flags.Bool("checks") && !in.flags.Changed("can-stop")) {
+    return DoctorCommand().run(in);
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.session.Open(in));
@@ -171,11 +178,14 @@ Command ClusterStatusCommand() {
       .description =
           "Shows every member's role, version, lag and space, how many more failures the\n"
           "cluster can survive, the last backup, the certificates' expiry, and why the\n"
-          "leader changed. It also shows the warnings and failures that `doctor` finds. One\n"
+          "leader changed. It also shows the warnings and failures that its checks find. One\n"
           "endpoint is enough, and no quorum is needed. The exit code is 1 if there is a failure.",
-      .group = kInspectionGroup,
-      .flags = {{"can-stop", 0, FlagType::kString, "",
-                 "Exit with 0 only if the cluster keeps its quorum without this member"}},
+      .group = kEverydayGroup,
+      .flags =
+          {{"can-stop", 0, FlagType::kString, "",
+            "Exit with 0 only if the cluster keeps its quorum without this member"},
+           {"checks", 0, FlagType::kBool, "false",
+            "List the result of every check, and exit with 8 for a warning or 9 for a failure"}},
       .run = RunClusterStatus};
 }
 

@@ -25,7 +25,7 @@ constexpr int64_t kListRowsMax = 10'000;
 constexpr std::pair<std::string_view, std::string_view> kPhaseAdvice[] = {
     {"queue", "The member was busy. Look for a heavy client with `mainstayctl top`."},
     {"read-index", "The read waited for the leader. Check the lag with `mainstayctl status`."},
-    {"log-sync", "The write waited for the disks or peers of a quorum. Run `mainstayctl doctor`."},
+    {"log-sync", "The write waited for the disks or peers of a quorum. Run `mainstayctl status`."},
     {"apply", "The write changed many keys. Split it into smaller requests."},
     {"read", "The request read much data. Use a narrower range or a limit."},
     {"sending", "The client read the response slowly. Check the client and its network."},
@@ -306,7 +306,7 @@ Command ClientsCommand() {
       .run = RunKillClient};
   return {
       .name = "clients",
-      .summary = "Lists who is connected, busiest first; `clients kill` disconnects one",
+      .summary = "Lists who is connected, and who holds watchers, leases and locks",
       .description =
           "Lists the clients of all members, busiest first. Connections with the same host, user\n"
           "and issuer share a row. REQ/S and CPU are averages over about the last ten seconds.\n"
@@ -318,7 +318,7 @@ Command ClientsCommand() {
                  "List only the clients of the CA with this fingerprint"},
                 RowLimitFlag()},
       .run = RunClients,
-      .subcommands = {std::move(kill)}};
+      .subcommands = {std::move(kill), WatchersCommand(), LeasesCommand(), LocksCommand()}};
 }
 
 Command WatchersCommand() {
@@ -331,7 +331,6 @@ Command WatchersCommand() {
           "/registry/pods/, it lists only the watchers that see a key with that prefix. LAG is a\n"
           "number of revisions. The state \"unread\" means that the client is not reading its "
           "stream.",
-      .group = kInspectionGroup,
       .flags = {RowLimitFlag()},
       .run = [](Invocation& in) {
         return RunListCommand<WatchersRequest, WatchersResponse>(in, WatchersText);
@@ -346,7 +345,6 @@ Command LeasesCommand() {
           "Counts the leases of each client, most first. A lease belongs to the connection that\n"
           "granted or renewed it last. Connections with fewer than 10 leases share a row with the\n"
           "others of their user and host, and CLIENT then shows their number in parentheses.",
-      .group = kInspectionGroup,
       .flags = {RowLimitFlag()},
       .run = [](Invocation& in) {
         return RunListCommand<LeaseHoldersRequest, LeaseHoldersResponse>(in, LeaseHoldersText);
@@ -362,7 +360,6 @@ Command LocksCommand() {
               "prefix. To\n"
               "take a lock away from its holder, run `mainstayctl lease revoke` with the holder's "
               "lease.",
-          .group = kInspectionGroup,
           .flags = {RowLimitFlag()},
           .run = [](Invocation& in) {
             return RunListCommand<LocksRequest, LocksResponse>(in, LocksText);

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/time/time.h"
 
@@ -25,17 +26,29 @@
 #include "cmd/ctl/kv/kv_requests.h"
 #include "cmd/undelete/past_reader.h"
 #include "cmd/undelete/write_list.h"
+#include "cmd/utl/snapshot_source.h"
 #include "kube/objects.h"
 #include "proto/mainstay/history.pb.h"
 
 namespace mainstay::cmd {
 namespace {
 
+using SelectionKind = undelete::Selection::Kind;
+using undelete::Listing;
+
 constexpr int64_t kHistoryLimitMax = 1000;
 constexpr int64_t kNamespaceLimit = 100;
 constexpr size_t kChangeColumns = 88;
 constexpr size_t kObjectColumns = 46;
 constexpr size_t kManagerColumns = 24;
+// Kubernetes and its network plugins write these resources all the time.
+constexpr std::string_view kBusyResources[] = {"ciliumendpoints.cilium.io",
+                                               "ciliumidentities.cilium.io",
+                                               "events",
+                                               "ipamblocks.crd.projectcalico.org",
+                                               "ipamhandles.crd.projectcalico.org",
+                                               "leases",
+                                               "masterleases"};
 // Controllers rewrite these resources in response to almost any other change.
 constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoints",
                                                   "endpointslices", "pods", "replicasets"};
@@ -122,11 +135,24 @@ std::string HistoryCell(std::string_view text, size_t width) {
   return Shortened(absl::CHexEscape(std::string(text)), width);
 }
 
+// Returns the arguments that name `key` in a command, such as "deploy/web -n shop".
+std::string ArgumentsFor(const kube::Layout& layout, const std::string& key) {
+  const std::string name = ObjectNameOf(layout, key), space(layout.Parse(key).namespace_name);
+  return ShellWord(name) + (name == key || space.empty() ? "" : " -n " + ShellWord(space));
+}
+
+// Returns the name of `key` in a list of several keys.
+std::string ListedName(const undelete::Selection& selection, const std::string& key) {
+  return selection.kind == SelectionKind::kPrefix && selection.layout.Owns(key)
+             ? ArgumentsFor(selection.layout, key)
+             : ObjectNameOf(selection.layout, key);
+}
+
 // Returns the table for the writes to Kubernetes objects.
 std::string RenderObjectWrites(const Session& session,
                                const undelete::Selection& selection,
                                const KeyHistoryResponse& history) {
-  const bool names_objects = selection.kind != undelete::Selection::Kind::kKey;
+  const bool names_objects = selection.kind != SelectionKind::kKey;
   const bool recent = std::ranges::all_of(history.revisions(), [&](const KeyRevision& write) {
     return write.time_ms() == 0 ||
            std::chrono::milliseconds(history.time_ms() - write.time_ms()) < std::chrono::hours(12);
@@ -147,7 +173,7 @@ std::string RenderObjectWrites(const Session& session,
                     write.summary()});
     if (names_objects) {
       rows.back().insert(rows.back().begin() + 2,
-                         HistoryCell(ObjectNameOf(selection.layout, write.key()), kObjectColumns));
+                         HistoryCell(ListedName(selection, write.key()), kObjectColumns));
     }
   }
   if (session.printer().format() == Format::kTable) {
@@ -222,13 +248,14 @@ bool IsByController(const mvccpb::Event& write,
 // Decides which writes are listed, and fills in what they changed.
 struct WriteDescriber {
   // Implements WriteQuery::describe.
-  bool operator()(const mvccpb::Event& write, KeyRevision& row) {
+  Listing operator()(const mvccpb::Event& write, KeyRevision& row) {
     const std::string& before = write.prev_kv().value();
     const std::string& after = write.kv().value();
-    const bool filters = !flags.Bool("all") && selection.kind != undelete::Selection::Kind::kKey;
+    const bool filters = !flags.Bool("all") && selection.kind != SelectionKind::kKey;
     const std::string resource = filters ? selection.layout.ResourceOf(row.key()) : "";
-    if (resource == "events" || resource == "leases") {
-      return Hide(resource);
+    if (std::ranges::count(kBusyResources, resource) > 0 ||
+        (filters && row.key() == "compact_rev_key")) {
+      return Hide(resource.empty() ? row.key() : resource);
     }
     const ValueView view = ValueViewOf(flags, row.key());
     const kube::ObjectMetadata metadata = kube::ReadObjectMetadata(row.deleted() ? before : after);
@@ -238,11 +265,13 @@ struct WriteDescriber {
     if (change.routine && !flags.Bool("all") && !view.all_fields) {
       return Hide("status updates");
     }
-    // A rollout deletes many Pods, whose diffs would bury the edit that caused it.
-    const bool buries = (row.deleted() || metadata.terminating) && !metadata.owners.empty() &&
-                        flags.Bool("diff") && !flags.Bool("deletes");
-    if (std::ranges::count(kDerivedResources, resource) > 0 &&
-        (buries || IsByController(write, resource, change.manager))) {
+    // A delete records no manager. A rollout deletes so many Pods that they would bury its cause.
+    const bool derived = std::ranges::count(kDerivedResources, resource) > 0;
+    const bool buries =
+        derived && !flags.Bool("deletes") &&
+        (metadata.opaque || ((row.deleted() || metadata.terminating) && !metadata.owners.empty()));
+    if ((buries && flags.Bool("diff")) ||
+        (derived && IsByController(write, resource, change.manager))) {
       return Hide("controlled " + resource);
     }
     row.set_manager(change.manager);
@@ -257,12 +286,12 @@ struct WriteDescriber {
         newest = write;
       }
     }
-    return true;
+    return buries ? Listing::kSampled : Listing::kListed;
   }
 
-  bool Hide(const std::string& what) {
+  Listing Hide(const std::string& what) {
     hidden.insert(what);
-    return false;
+    return Listing::kHidden;
   }
 
   const FlagSet& flags;
@@ -306,7 +335,7 @@ StatusOr<KeyDiff> DiffMoments(undelete::PastReader& past,
   MS_ASSIGN_OR_RETURN(const std::string after, read({.revision = query.until}, *diff.mutable_to()));
   if (diff.from().revision() == 0 && diff.to().revision() == 0) {
     return NotFound(
-        "the key existed at neither moment; run `history` without --from to list its writes");
+        "the key existed at neither moment; run `history` without --since to list its writes");
   }
   diff.set_diff(DiffValues(before, after, ValueViewOf(flags, key)));
   return diff;
@@ -339,12 +368,39 @@ StatusOr<KeyDiff> DiffLastChange(const undelete::PastReader& past,
   return diff;
 }
 
+// Returns a line with the command that undoes the newest listed change, or "" if there is none.
+std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& describer) {
+  const kube::Layout& layout = describer.selection.layout;
+  std::set<std::string> seen;
+  for (const KeyRevision& write : history.revisions()) {
+    const std::string& key = write.key();
+    const std::string resource = layout.ResourceOf(key);
+    if (!seen.insert(key).second || write.version() == 1 || key.starts_with('-') ||
+        !std::ranges::all_of(key, absl::ascii_isprint) ||
+        std::ranges::count(kDerivedResources, resource) > 0) {
+      continue;
+    }
+    std::string command =
+        !write.deleted()
+            ? fmt::format("revert {} --at {}", ArgumentsFor(layout, key), write.revision() - 1)
+        : resource == "namespaces" ? "undelete -n " + ShellWord(key.substr(key.rfind('/') + 1))
+                                   : "undelete " + ArgumentsFor(layout, key);
+    for (const char* name : {"etcd-prefix", "from", "lineage"}) {
+      if (describer.flags.Changed(name)) {
+        command += fmt::format(" --{} {}", name, ShellWord(describer.flags.String(name)));
+      }
+    }
+    return fmt::format("To undo revision {}: mainstayctl {}\n", write.revision(), command);
+  }
+  return "";
+}
+
 std::string HistoryText(const Session& session,
                         const KeyHistoryResponse& history,
                         bool complete,
                         const WriteDescriber& describer) {
   const undelete::Selection& selection = describer.selection;
-  const std::string notes = RenderHistoryNotes(history);
+  const std::string notes = RenderHistoryNotes(history) + UndoLine(history, describer);
   if (history.revisions().empty() && !complete) {
     return "The search is incomplete, so there may have been changes.\n" + notes;
   }
@@ -355,11 +411,11 @@ std::string HistoryText(const Session& session,
   std::vector<std::string> parts;
   if (describer.flags.Bool("diff")) {
     for (const KeyRevision& write : history.revisions()) {
-      parts.push_back(fmt::format(
-          "--- {}\n{}{}", HistoryCell(ObjectNameOf(selection.layout, write.key()), kChangeColumns),
-          DiffHeader("+++", write), write.diff()));
+      parts.push_back(fmt::format("--- {}\n{}{}",
+                                  HistoryCell(ListedName(selection, write.key()), kChangeColumns),
+                                  DiffHeader("+++", write), write.diff()));
     }
-  } else if (selection.kind != undelete::Selection::Kind::kKey) {
+  } else if (selection.kind != SelectionKind::kKey) {
     parts = {RenderObjectWrites(session, selection, history)};
   } else {
     parts = {RenderLastWrite(history.revisions(0), history.time_ms()),
@@ -403,12 +459,12 @@ int PrintWriteList(const Session& session,
                                   Join({describer.hidden.begin(), describer.hidden.end()}, ", ")));
   }
   const bool complete = list.failure.ok() && !list.has_gap && !history.more();
-  if (list.failure.ok() && list.has_gap && describer.flags.Changed("from")) {
+  if (list.failure.ok() && list.has_gap && describer.flags.Changed("since")) {
     list.failure =
-        FailedPrecondition("the backups lack a part of that period; choose a later --from");
+        FailedPrecondition("the backups lack a part of that period; choose a later --since");
   }
-  // Without --from, the operator has asked only for as much as can be found.
-  if (!list.failure.ok() && !describer.flags.Changed("from")) {
+  // Without --since, the operator has asked only for as much as can be found.
+  if (!list.failure.ok() && !describer.flags.Changed("since")) {
     history.add_notes(fmt::format("Note: {}.", Message(list.failure)));
     list.failure = absl::OkStatus();
   }
@@ -420,28 +476,31 @@ int PrintWriteList(const Session& session,
 int ReadWriteQuery(const Invocation& in, undelete::WriteQuery& query) {
   const FlagSet& flags = in.flags;
   const bool is_key = !in.args.empty();
-  const std::string& space = flags.String("namespace");
-  if (in.args.size() > 1 || (!is_key && (space.empty() || space.find('/') != std::string::npos))) {
-    return Fail(kExitBadArguments, "history needs one key as its argument, or --namespace NAME");
+  if (in.args.size() > 1 || flags.String("namespace").find('/') != std::string::npos ||
+      (flags.Bool("all-namespaces") && (is_key || flags.Changed("namespace")))) {
+    return Fail(kExitBadArguments, "history takes one key or object, one --namespace, or neither");
+  }
+  if (undelete::ParseWhen(flags.String("from"))) {
+    return Fail(kExitBadArguments, "--from names the backup target; a moment goes in --since");
   }
   const int64_t limit = is_key || flags.Changed("limit") ? flags.Int("limit") : kNamespaceLimit;
   if (limit < 1 || limit > kHistoryLimitMax) {
     return Fail(kExitBadArguments, fmt::format("--limit must be from 1 to {}", kHistoryLimitMax));
   }
-  if (flags.Int("rev") < 0 || flags.Duration("search-for").count() < 0) {
-    return Fail(kExitBadArguments, "--rev and --search-for must not be negative");
+  if (flags.Duration("search-for").count() < 0) {
+    return Fail(kExitBadArguments, "--search-for must not be negative");
   }
-  const std::optional<undelete::When> from = undelete::ParseWhen(flags.String("from"));
-  if (flags.Changed("from") && !from) {
-    return Fail(kExitBadArguments,
-                "--from must be a positive revision, or a time such as -10m or "
-                "2026-05-17T09:30:00Z; a backup target goes in --backup-url");
+  for (const char* name : {"since", "until"}) {
+    if (flags.Changed(name) && !undelete::ParseWhen(flags.String(name))) {
+      return Fail(kExitBadArguments, NoMomentText(name));
+    }
   }
+  const std::optional<undelete::When> from = undelete::ParseWhen(flags.String("since"));
   if (is_key && flags.Bool("deletes") && (from || flags.Bool("diff"))) {
-    return Fail(kExitBadArguments, "--deletes cannot be combined with --diff or --from");
+    return Fail(kExitBadArguments, "--deletes cannot be combined with --diff or --since");
   }
   query = {.after = from.value_or(undelete::When()),
-           .until = flags.Int("rev"),
+           .until = ParseRevision(flags.String("until")),
            .limit = is_key && !from && flags.Bool("diff") ? 1 : static_cast<size_t>(limit),
            .only_deletes = flags.Bool("deletes"),
            .patience = from && !flags.Changed("search-for") ? std::chrono::nanoseconds::max()
@@ -449,27 +508,44 @@ int ReadWriteQuery(const Invocation& in, undelete::WriteQuery& query) {
   return kExitOk;
 }
 
-Status SelectForHistory(const Invocation& in,
-                        const undelete::Cluster& cluster,
-                        undelete::Selection& selection) {
+// Fills in the parts of `query` that depend on the cluster.
+Status ResolveWriteQuery(const Invocation& in,
+                         undelete::PastReader& past,
+                         undelete::WriteQuery& query) {
+  undelete::Selection& selection = query.selection;
   if (in.args.empty()) {
-    selection = {undelete::Selection::Kind::kNamespace, in.flags.String("namespace")};
-    MS_ASSIGN_OR_RETURN(selection.layout, FindLayout(cluster, in.flags));
+    const std::string& space = in.flags.String("namespace");
+    selection = {space.empty() ? SelectionKind::kPrefix : SelectionKind::kNamespace, space};
   } else {
-    MS_ASSIGN_OR_RETURN(selection.name, ResolveKey(cluster, in.flags, in.args[0]));
+    MS_ASSIGN_OR_RETURN(selection.name, ResolveKey(past.cluster(), in.flags, in.args[0]));
+  }
+  if (in.args.empty() || in.args[0] != selection.name) {
+    MS_ASSIGN_OR_RETURN(selection.layout, FindLayout(past.cluster(), in.flags));
+  }
+  if (in.flags.Bool("all-namespaces")) {
+    selection.name = selection.layout.root();
+  }
+  if (const auto until = undelete::ParseWhen(in.flags.String("until")); until && until->time_ms) {
+    pb::RangeRequest any;  // Only the revision of the read matters.
+    any.set_key("/");
+    MS_ASSIGN_OR_RETURN(const undelete::PastRange then, past.Range(any, *until));
+    query.until = then.revision;
   }
   return absl::OkStatus();
 }
 
-// Tells a mistyped namespace from a quiet one.
-Status CheckNamespaceExists(const undelete::Cluster& cluster,
+// Tells a mistyped namespace or object from a quiet one.
+Status CheckSelectionExists(const undelete::Cluster& cluster,
                             const undelete::Selection& selection) {
-  MS_ASSIGN_OR_RETURN(const auto found,
-                      cluster.Get(selection.layout.KeyOf("namespaces", selection.name)));
+  const std::string key = selection.kind == SelectionKind::kKey
+                              ? selection.name
+                              : selection.NamespaceKey(selection.name);
+  MS_ASSIGN_OR_RETURN(const auto found, cluster.Get(key));
   return found ? absl::OkStatus()
-               : NotFound(fmt::format("the namespace {} does not exist; check its name, or give a "
-                                      "--from before its deletion",
-                                      HistoryCell(selection.name, kObjectColumns)));
+               : NotFound(fmt::format(
+                     "{} does not exist; search all namespaces with `history -A`, or give a "
+                     "--since before its deletion",
+                     HistoryCell(ArgumentsFor(selection.layout, key), kChangeColumns)));
 }
 
 int RunHistory(Invocation& in) {
@@ -482,24 +558,29 @@ int RunHistory(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const undelete::RemoteCluster cluster(to, serializable);
   undelete::PastReader past(cluster, in.flags, undelete::PathOf(scratch), undelete::Purpose::kShow);
-  MS_RETURN_IF_FAILED(ExitAfterReadingPast(SelectForHistory(in, cluster, query.selection)));
-  // For RESOURCE/NAME, --from limits the list, as it does for a namespace.
-  if (!in.args.empty() && in.flags.Changed("from") && in.args[0] == query.selection.name) {
+  MS_RETURN_IF_FAILED(ExitAfterReadingPast(ResolveWriteQuery(in, past, query)));
+  const bool is_plain_key = !in.args.empty() && in.args[0] == query.selection.name;
+  // For RESOURCE/NAME, --since limits the list, as it does for a namespace.
+  if (is_plain_key && in.flags.Changed("since")) {
     return PrintKeyDiff(to.session, DiffMoments(past, query, in.flags));
   }
   WriteDescriber describer{in.flags, query.selection};
   query.describe = std::ref(describer);
   StatusOr<undelete::WriteList> list = undelete::ListWrites(past, query);
   MS_RETURN_IF_FAILED(ExitAfterReadingPast(list.status()));
-  if (in.args.empty() && list->history.revisions().empty() && describer.hidden.empty()) {
-    const Status exists = CheckNamespaceExists(cluster, query.selection);
+  if (list->has_more_samples) {
+    describer.Hide("older deletes of controlled objects");
+  }
+  if (!is_plain_key && query.selection.kind != SelectionKind::kPrefix &&
+      list->history.revisions().empty() && describer.hidden.empty()) {
+    const Status exists = CheckSelectionExists(cluster, query.selection);
     if (list->failure.ok() && list->history.notes().empty()) {
       MS_RETURN_IF_FAILED(ExitAfterReadingPast(exists));
     } else if (!exists.ok()) {  // Its writes may be in the part that was not searched.
       list->history.add_notes(fmt::format("Note: {}.", Message(exists)));
     }
   }
-  return !in.args.empty() && !in.flags.Changed("from") && in.flags.Bool("diff")
+  return !in.args.empty() && !in.flags.Changed("since") && in.flags.Bool("diff")
              ? PrintKeyDiff(to.session, DiffLastChange(past, *list, describer))
              : PrintWriteList(to.session, *std::move(list), describer);
 }
@@ -533,9 +614,7 @@ int GetAt(Invocation& in,
   }
   const std::optional<undelete::When> when = undelete::ParseWhen(in.flags.String("at"));
   if (!when) {
-    return Fail(kExitBadArguments,
-                "--at must be a negative duration such as -10m, a time with its zone such as "
-                "2026-05-17T09:30:00Z, or a revision");
+    return Fail(kExitBadArguments, NoMomentText("at"));
   }
   const auto scratch = undelete::PrepareToReadPast(in.flags);
   MS_RETURN_IF_FAILED(to.Open(in));
@@ -558,26 +637,29 @@ Command HistoryCommand() {
   using enum FlagType;
   Command command{
       .name = "history",
-      .arguments = "[options] <key> | <resource>/<name> | --namespace <name>",
-      .summary = "Shows who wrote or deleted a key, when, and what changed",
+      .arguments = "[options] [<key> | <resource>/<name>]",
+      .summary = "Shows what changed, when and by whom, and how to undo it",
       .description =
-          "Lists the writes to a key or a Kubernetes namespace, newest first. Where the cluster\n"
-          "has compacted its history, the search continues in the backups.\n\n"
-          "  history -n shop --from -15m          what changed in a namespace\n"
+          "Lists the writes to all keys, a Kubernetes namespace or one key, newest first. Where\n"
+          "the cluster has compacted its history, the search continues in the backups.\n\n"
+          "  history --since 15m                  what changed anywhere\n"
+          "  history -n shop                      what changed in a namespace\n"
           "  history deploy/web -n shop --diff    the last change of an object\n"
-          "  history KEY --from 17 --rev 42       what changed between two revisions\n"
-          "  history KEY --from -10m              what changed in the last ten minutes\n"
-          "  get KEY --at -10m                    the value ten minutes ago",
-      .group = kInspectionGroup,
+          "  history KEY --since 17 --until 42    what changed between two revisions\n"
+          "  get KEY --at 10m                     the value ten minutes ago",
+      .group = kEverydayGroup,
       .flags = {{"limit", 0, kInt, "20",
-                 "maximum number of writes, up to 1000; 100 for a namespace unless set"},
-                {"rev", 0, kInt, "0", "ignore writes after this revision (0 means none)"},
+                 "maximum number of writes, up to 1000; 100 for several keys unless set"},
+                {"until", 0, kString, "", "ignore writes after this revision or time",
+                 /*hidden=*/false, /*former_names=*/"rev"},
+                {"all-namespaces", 'A', kBool, "false",
+                 "list the writes to all Kubernetes objects"},
                 {"deletes", 0, kBool, "false", "list only deletes"},
                 {"all", 0, kBool, "false",
                  "also list status updates, Events, Leases and controlled Pods"},
                 {"diff", 0, kBool, "false",
                  "show the last change of a key, or each change in a namespace"},
-                {"from", 0, kString, "", "show what changed since this revision or time"},
+                {"since", 0, kString, "", "show what changed since this revision or time"},
                 {"search-for", 0, kDuration, "20s",
                  "begin no further backup after this time; 0 reads none"},
                 {"consistency", 0, kString, "l",

@@ -92,6 +92,15 @@ int RunKeepAlive(Invocation& in) {
   if (!keeper->status().ok()) {
     Err(fmt::format("failed to keep the lease alive ({})\n", ErrorText(keeper->status())));
   }
+  // etcdctl reports an expiry even if no member has responded.
+  if (!ActsAsEtcdTool(in.program)) {
+    if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false);
+        !left.ok() || left->ttl() > 0) {
+      return Fail(kExitBadConnection, "cannot renew the lease: " +
+                                          (left.ok() ? "it still exists, so run the command again"
+                                                     : ErrorText(left.status())));
+    }
+  }
   if (printer.format() == Format::kSimple) {
     Out(fmt::format("lease {:016x} expired or revoked.\n", static_cast<uint64_t>(id)));
   }

@@ -16,6 +16,7 @@
 #include "cmd/undelete/revert_plan.h"
 #include "cmd/undelete/room.h"
 #include "cmd/undelete/writer.h"
+#include "cmd/utl/snapshot_source.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -71,7 +72,7 @@ std::string RevertText(const RevertProposal& proposal) {
       {{"Key", EscapedText(plan.current.key())},
        {"Current", fmt::format("revision {}", plan.current.mod_revision())},
        {"Revert to", fmt::format("revision {}, from {}", earlier.revision, earlier.source)}});
-  text += "\n" + (diff.empty() ? "Nothing to revert: the key already has that content.\n" : diff);
+  text += "\n" + diff;
   for (const std::string& note : plan.notes) {
     text += "\n" + LabeledParagraph("Note:", EscapedText(note));
   }
@@ -135,22 +136,30 @@ Status Revert(const Invocation& in,
     Out(RevertJson(proposal, written));
   } else if (written != 0) {
     // The revision of the replaced version itself may have been compacted long ago.
-    Out(fmt::format("\nReverted at revision {}. To take this back, revert with --to {}.\n", written,
+    Out(fmt::format("\nReverted at revision {}. To take this back, revert with --at {}.\n", written,
                     written - 1));
   }
-  return absl::OkStatus();
+  if (!proposal.diff.empty()) {
+    return absl::OkStatus();
+  }
+  // The operator has probably named the bad change itself, and must not take it for undone.
+  const mvccpb::KeyValue& earlier = proposal.earlier.response.kvs(0);
+  return FailedPrecondition(
+      "nothing to revert, because the key already has that content; " +
+      (earlier.mod_revision() == proposal.earlier.revision && earlier.version() > 1
+           ? fmt::format("to undo revision {} itself, use --at {}", earlier.mod_revision(),
+                         earlier.mod_revision() - 1)
+           : "choose a moment before the change, which `mainstayctl history` lists"));
 }
 
 int RunRevert(Invocation& in) {
   if (in.args.size() != 1 || in.args[0].empty()) {
     return Fail(kExitBadArguments, "revert needs one key, or an object such as deploy/web -n shop");
   }
-  const std::optional<undelete::When> when = undelete::ParseWhen(
-      in.flags.Changed("to") ? in.flags.String("to") : std::to_string(in.flags.Int("revision")));
-  if (!when || in.flags.Changed("to") == (in.flags.Int("revision") > 0)) {
-    return Fail(
-        kExitBadArguments,
-        "revert needs one moment, such as --to -10m, --to 2026-05-17T09:30:00Z or --revision 42");
+  const std::optional<undelete::When> when = undelete::ParseWhen(in.flags.String("at"));
+  if (!when) {
+    return Fail(kExitBadArguments,
+                NoMomentText("at") + "; `mainstayctl history` lists the changes");
   }
   MS_RETURN_IF_FAILED(CheckCanAsk(in.flags));
   const auto scratch = undelete::PrepareToReadPast(in.flags);
@@ -168,17 +177,18 @@ Command RevertCommand() {
   using enum FlagType;
   return undelete::WithPastFlags(WithObjectFlags(WithValueViewFlags(
       {.name = "revert",
-       .arguments = "[options] <key> --to <time>",
+       .arguments = "[options] <key> --at <revision or time>",
        .summary = "Gives a key or Kubernetes object its earlier content",
        .description =
            "Reads the earlier value from the store's history, or else from the backups. It shows\n"
            "the diff, asks, and writes only if the key has not changed meanwhile. A Kubernetes\n"
            "object keeps its status and gets a new generation, so its controllers act on it.\n\n"
-           "  revert /app/config --to -10m         as it was ten minutes ago\n"
-           "  revert deploy/web -n shop --to 4711  as it was at a revision",
-       .group = "Cluster maintenance commands",
-       .flags = {{"to", 0, kString, "", "the time, such as -10m, or the revision to go back to"},
-                 {"revision", 0, kInt, "0", "the revision to go back to, instead of --to"},
+           "  revert /app/config --at -10m         as it was ten minutes ago\n"
+           "  revert deploy/web -n shop --at 4711  as it was at a revision",
+       .group = kEverydayGroup,
+       .flags = {{"at", 0, kString, "",
+                  "restore the content at this revision or time, such as -10m", /*hidden=*/false,
+                  /*former_names=*/"to revision"},
                  {"dry-run", 0, kBool, "false", "show the diff and write nothing"},
                  {"yes", 'y', kBool, "false", "write without asking"},
                  {"wait", 0, kDuration, "1m", "time for a busy cluster to accept the write"}},

@@ -143,15 +143,10 @@ int ReadUndeleteSelection(const Invocation& in, Selection& selection) {
 }
 
 int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) {
-  options.revision = flags.Int("revision");
-  if (flags.Changed("revision") && (options.revision < 1 || flags.Changed("at"))) {
-    return Fail(kExitBadArguments, "--revision must be positive, and excludes --at");
-  }
+  options.revision = ParseRevision(flags.String("at"));
   options.time_ms = ParseTimeOrAge(flags.String("at"));
-  if (flags.Changed("at") && !options.time_ms) {
-    return Fail(
-        kExitBadArguments,
-        "--at must be a negative duration, such as -10m, or a time such as 2026-05-17T09:30:00Z");
+  if (flags.Changed("at") && options.revision == 0 && !options.time_ms) {
+    return Fail(kExitBadArguments, NoMomentText("at"));
   }
   for (const char* const name : {"gap", "settle", "wait"}) {
     if (flags.Duration(name).count() < 0) {
@@ -168,7 +163,7 @@ int ReadUndeleteOptions(const FlagSet& flags, undelete::SearchOptions& options) 
   options.source = source.value_or("");
   if (source.ok() && !HoldsBackups(*source) && (options.time_ms || flags.Changed("lineage"))) {
     return Fail(kExitBadArguments,
-                *source + " holds no backups, so --at and --lineage do not apply");
+                *source + " holds no backups, so a time and --lineage do not apply");
   }
   return CheckCanAsk(flags);
 }
@@ -179,7 +174,7 @@ Status ConfirmUndelete(const FlagSet& flags, const Plan& plan) {
                ? absl::OkStatus()
                : FailedPrecondition(fmt::format(
                      "--yes does not accept a plan with a warning, so nothing was restored; answer "
-                     "the question instead, or choose the state with --revision {}",
+                     "the question instead, or choose the state with --at {}",
                      plan.revision));
   }
   return OperatorAgrees(fmt::format("Restore {}?", Counted(CountRestored(plan), "key")))
@@ -223,9 +218,7 @@ StatusOr<std::vector<std::string>> ExecuteUndelete(const FlagSet& flags,
   MS_RETURN_IF_ERROR(ConfirmUndelete(flags, plan));
   MS_RETURN_IF_ERROR(saved.Save(plan));
   // On a machine without the saved plan, a new search could find a newer deletion.
-  const std::string finish =
-      fmt::format("run the command again with --revision {}{}.", plan.revision,
-                  flags.Changed("at") ? " instead of --at" : "");
+  const std::string finish = fmt::format("run the command again with --at {}.", plan.revision);
   Err(fmt::format("\nThe values are saved in {}.\nIf this run is interrupted, {}\n", saved.path(),
                   finish));
   auto deleted_again = WriteSavedPlan(flags, cluster, selection, room, saved, plan);
@@ -267,14 +260,14 @@ StatusOr<Plan> ResumeOrSearch(const FlagSet& flags,
       plan->choice.find(choice) == std::string::npos) {
     return FailedPrecondition(fmt::format(
         "an undelete of these keys from another moment or source is unfinished; finish it with "
-        "--revision {} and without --at, --from and --lineage, or delete {} to give it up",
+        "--at {} and without --from and --lineage, or delete {} to give it up",
         plan->revision, saved.path()));
   }
   plan->chosen = options.revision != 0 || (plan->chosen && !choice.empty());
   for (Item& item : plan->items) {
     if (item.displaced && options.revision == 0 && item.skip_reason.empty()) {
-      item.skip_reason = fmt::format(
-          "its name was reused; to restore the older value, add --revision {}", plan->revision);
+      item.skip_reason = fmt::format("its name was reused; to restore the older value, add --at {}",
+                                     plan->revision);
     }
   }
   plan->notes.push_back(fmt::format(
@@ -451,7 +444,7 @@ Command UndeleteCommand() {
            "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
            "  undelete deploy/web -n shop          one Kubernetes object\n"
            "  undelete --namespace shop            a Kubernetes namespace with its objects",
-       .group = "Cluster maintenance commands",
+       .group = kEverydayGroup,
        .flags = WithBackupFlags(
            {{"prefix", 0, kBool, "false", "select all keys that start with <key>"},
             {"namespace", 'n', kString, "",
@@ -459,8 +452,8 @@ Command UndeleteCommand() {
             {"etcd-prefix", 0, kString, kube::kDefaultPrefix, "the API server's --etcd-prefix"},
             {"dry-run", 0, kBool, "false", "show the plan and write nothing"},
             {"yes", 'y', kBool, "false", "write without asking, unless the plan has a warning"},
-            {"at", 0, kString, "", "restore the state at this time, such as -10m"},
-            {"revision", 0, kInt, "0", "restore the state at this revision"},
+            {"at", 0, kString, "", "restore the state at this revision or time, such as -10m",
+             /*hidden=*/false, /*former_names=*/"revision"},
             {"from", 0, kString, "", "backup URL or snapshot file (default: the members' target)"},
             {"drop-leases", 0, kBool, "false",
              "restore keys whose lease has ended, without a lease"},

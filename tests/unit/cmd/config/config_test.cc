@@ -362,7 +362,8 @@ peer-transport-security:
 }
 
 TEST_F(ConfigFileTest, SettingWithoutEffectCausesAWarning) {
-  EXPECT_THAT(Parse({"--help"}).to_stdout, HasSubstr("--backend-batch-limit '0'\n    No effect"));
+  EXPECT_THAT(Parse({"--help=all"}).to_stdout,
+              HasSubstr("--backend-batch-limit '0'\n    No effect"));
   EXPECT_FALSE(WarnsOf(Parse({}), "socket-reuse-address"));
   EXPECT_TRUE(WarnsOf(Parse({"--socket-reuse-address"}), "socket-reuse-address"));
   EXPECT_TRUE(
@@ -463,6 +464,8 @@ TEST(UsageTest, HelpAndVersion) {
   const ParseOutcome help = Parse({"--help"});
   EXPECT_EQ(help.exit_code, 0);
   EXPECT_THAT(help.to_stdout, HasSubstr("--listen-client-urls"));
+  EXPECT_THAT(help.to_stdout, StartsWith("Usage:"));
+  EXPECT_THAT(help.to_stdout, testing::Not(HasSubstr("No effect")));
   const ParseOutcome version = Parse({"--version"});
   EXPECT_EQ(version.exit_code, 0);
   EXPECT_THAT(version.to_stdout, StartsWith("etcd Version: 3.7.4\nGit SHA: "));

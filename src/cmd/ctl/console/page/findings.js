@@ -1,4 +1,4 @@
-// Shows the findings of `mainstayctl doctor`. The page makes no judgments of its own.
+// Shows the findings of `mainstayctl status`. The page makes no judgments of its own.
 import {badge, element, notice, placeholder, render} from './dom.js';
 
 // From the worst verdict to the best.

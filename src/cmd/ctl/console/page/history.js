@@ -98,14 +98,16 @@ async function loadChanges(key, lineage, writes) {
 }
 
 export async function load(parameters) {
-  const key = parameters.get('key') ?? '';
+  const typed = parameters.get('key') ?? '';
   // Set the input only when the key changes, so that a refresh does not disturb typing.
-  if (key !== shownKey) {
-    byId('history-key').value = shownKey = key;
+  if (typed !== shownKey) {
+    byId('history-key').value = shownKey = typed;
   }
-  if (key === '') {
+  if (typed === '') {
     return null;
   }
+  const [, object, namespace] = typed.match(/^([\w.-]+\/[\w.:-]+) +-n +([\w-]+)$/) ?? [];
+  const key = object ? (await call('ObjectKey', {object, namespace})).key : typed;
   // A serializable read also works without a quorum.
   const response = await call('KeyHistory', {key: keyBytes(key), limit: REVISIONS_MAX,
     max_revision: parameters.get('until'), serializable: true});

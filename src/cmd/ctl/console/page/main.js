@@ -100,6 +100,11 @@ function refreshOverview() {
     show: (response) => overview.showTraffic(response.totals),
     fail: () => overview.showTraffic([]),
   });
+  refresh({
+    load: () => call('Traffic', {limit: 1, window_seconds: 10}),
+    show: (response) => overview.showLatency(response.latencies),
+    fail: () => overview.showLatency([]),
+  });
 }
 
 function showSelectedView() {

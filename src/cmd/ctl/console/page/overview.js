@@ -2,13 +2,15 @@
 import {LiveChart} from './charts.js';
 import {badge, element, meter, placeholder, render} from './dom.js';
 import {toneOf} from './findings.js';
-import {brief, count, duration, hexId, plural, size, visible} from './format.js';
+import {brief, count, duration, hexId, latency, plural, size, visible} from './format.js';
 
 const LEADER_CHANGES_SHOWN = 4;
 
 const charts = {
   requests: new LiveChart('requests', brief),
   traffic: new LiveChart('traffic', size),
+  writes: new LiveChart('writes-p99', (ms) => latency(ms / 1000)),
+  gets: new LiveChart('gets-p99', (ms) => latency(ms / 1000)),
   store: new LiveChart('store', size),
   lag: new LiveChart('lag', brief),
 };
@@ -101,7 +103,10 @@ function memberDetails(member) {
     element('div.muted', 'Runs etcd, which reports no details');
 }
 
-function memberCard(member) {
+const nameIn = (members, id) => visible(members.find((one) => one.id === id)?.name ?? hexId(id));
+const hasDetour = (from, to) => from?.detours.some((detour) => detour.peer_id === to?.id);
+
+function memberCard(member, members) {
   const tone =
     member.problem === '' ? 'good' : member.version === '' || member.faulty ? 'bad' : 'warn';
   return element(`div.member.${tone}`,
@@ -111,22 +116,28 @@ function memberCard(member) {
       element('span.state', member.problem || 'healthy')),
     element('div.spread.muted',
       element('span', visible(member.version)), element('span.key', hexId(member.id))),
-    memberDetails(member));
+    memberDetails(member),
+    member.detours.map(({peer_id: peer}) =>
+      element('div', badge('warn', `link to ${nameIn(members, peer)} is broken`))));
 }
 
 function topology(members) {
   const leader = members.find((member) => member.role === 'leader');
   const others = members.filter((member) => member !== leader);
+  const branch = (member) => element(
+    hasDetour(leader, member) || hasDetour(member, leader) ? 'li.cut' : 'li',
+    memberCard(member, members));
   return element('div.topology',
-    element('div.source', leader ? memberCard(leader) : element('div.member.vacant', 'No leader')),
-    others.length > 0 && element('ul', others.map((member) => element('li', memberCard(member)))));
+    element('div.source',
+      leader ? memberCard(leader, members) : element('div.member.vacant', 'No leader')),
+    others.length > 0 && element('ul', others.map(branch)));
 }
 
 function leaderChanges({leader_changes: changes, members, time}) {
   if (changes.length === 0) {
     return placeholder('No member remembers a leader change.');
   }
-  const nameOf = (id) => visible(members.find((member) => member.id === id)?.name ?? hexId(id));
+  const nameOf = (id) => nameIn(members, id);
   return element('ol.timeline', changes.slice(0, LEADER_CHANGES_SHOWN).map((change) => element('li',
     element('div.spread',
       element('span', element('strong', nameOf(change.leader_id)), ` in term ${change.term}`),
@@ -156,6 +167,14 @@ export function showStatus(status) {
 export function showStatusGap() {
   charts.lag.add(new Map());
   charts.store.add(new Map());
+}
+
+/** Adds the `latencies` of a TrafficResponse to the charts. */
+export function showLatency(latencies) {
+  for (const kind of ['writes', 'gets']) {
+    charts[kind].add(byMember(latencies.filter((one) => one[kind]?.count > 0)
+      .map((one) => [one.member, 1000 * one[kind].p99_seconds])));
+  }
 }
 
 /** Adds the rates since the previous call to the charts. `totals` is from a ClientsResponse. */
