@@ -63,10 +63,21 @@ def upgrade(store):
     store.upgrade('--set image.tag=next')
     assert store.check() == members and not _pod_ids(store) & pods
     store.sh('helm rollback store --wait --timeout 15m')
-    rendered = store.sh(f'helm template store {CHART} -f values.yaml -s templates/secrets.yaml')
-    assert store.sh('kubectl apply -f - 2>&1 || true', rendered).count('field is immutable') == 5
     assert 'peer URLs cannot change' in store.sh(f'helm upgrade store {CHART} -f values.yaml --set tls.peers=false 2>&1 || true')
     assert store.check() == members
+
+
+def credentials(store):
+    """Changes the password of root, renews the certificates, and rolls back. The pods must still shrink and grow the cluster."""
+    store.sh('echo changed >password.txt\n' + section_blocks(OPERATE, 'Change or reset the password of root')[0])
+    (store.files / 'password').write_text('changed')
+    store.sh(*section_blocks(OPERATE, 'Renew the certificates'))
+    store.check()
+    assert len({store.get(f'secret store-mainstay-peer-tls{suffix}')['data']['tls.crt'] for suffix in ('', '-1')}) == 2
+    store.sh('helm rollback store --wait --timeout 15m')
+    for replicas in (1, 3):
+        store.scale(replicas)
+        store.check(replicas)
 
 
 def lost_volume(store):
@@ -77,7 +88,7 @@ def lost_volume(store):
     store.scale(0)
     store.sh('kubectl delete pvc data-store-mainstay-0')
     store.scale(1)
-    eventually(lambda: require('no new cluster is created' in store.sh('kubectl logs store-mainstay-0'), 'pod 0 does not wait'))
+    eventually(lambda: require('no new cluster is created' in store.sh('kubectl describe pod store-mainstay-0'), 'pod 0 does not wait'))
     store.scale(3)
     assert store.check() == members
 
@@ -118,7 +129,7 @@ def restore(store):
     store.stop_writer()
     time = datetime.datetime.now(datetime.timezone.utc).isoformat()
     late = store.ctl(0, 'put too-late value')['header']['revision']
-    eventually(lambda: store.sh(f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --revision {late}'))
+    eventually(lambda: store.sh(f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --at {late}'))
     store.sh(f'URL={BACKUPS} TIME={time}\n' + section_blocks(OPERATE, 'Restore from backups')[0])
     store.cluster_id = None
     store.start_writer()
@@ -132,15 +143,17 @@ def restore(store):
 
 def copy(store):
     """Restores a second release with one member and its own Secrets, from the output of `helm template`."""
-    render = f'helm template copy {CHART} -f values.yaml --set replicas=1,tls.clients=false,auth.existingSecret=store-mainstay-root'
-    store.sh(f'{render} -s templates/secrets.yaml | kubectl create -f -')
-    render += f',tls.source=secret,tls.peerSecret=copy-mainstay-peer-tls,backup.to=,restore.from={BACKUPS}'
+    arguments = f'copy {CHART} -f values.yaml --set replicas=1'
+    store.sh(f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | kubectl create -f -')
+    render = f'helm template {arguments},auth.existingSecret=copy-mainstay-root,tls.source=secret,backup.to=,restore.from={BACKUPS}'
+    render += ''.join(f',tls.{role}Secret=copy-mainstay-{role}-tls' for role in ('peer', 'server', 'admin'))
     second = Release(store.node, 'copy', 'copy-mainstay')
     second.files.mkdir()
     (second.files / 'acknowledged').write_text(''.join(' '.join(write) + '\n' for write in store.acknowledged()))
     eventually(lambda: store.ctl(0, 'backup now'))
-    second.start_writer('store-mainstay-root')
-    for replicas in (1, 2):
+    (second.files / 'password').write_bytes((store.files / 'password').read_bytes())
+    second.start_writer('copy-mainstay-client-tls')
+    for replicas in (1, 1, 2):
         store.sh(f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | kubectl apply -f -')
         second.check(replicas)
     (second.files / 'stop').touch()
@@ -170,4 +183,4 @@ def bitnami(store):
 
 
 STAGES = {stage.__name__.replace('_', '-'): stage
-          for stage in (install, access, scale, upgrade, lost_volume, lost_quorum, restore, copy, bitnami)}
+          for stage in (install, access, scale, upgrade, credentials, lost_volume, lost_quorum, restore, copy, bitnami)}

@@ -13,7 +13,7 @@ from tests.harness import ROOT
 
 from tests.helm.kubernetes_cluster import CHART, HELM_VERSIONS, TAG, helm
 
-OWN_SECRETS = {'tls': {'source': 'secret', 'serverSecret': 'a', 'peerSecret': 'b'}, 'auth': {'existingSecret': 'c'}}
+OWN_SECRETS = {'tls': {'source': 'secret', 'serverSecret': 'a', 'peerSecret': 'b', 'adminSecret': 'd'}, 'auth': {'existingSecret': 'c'}}
 EVERYTHING = {
     'tls': {'source': 'certManager', 'issuerRef': {'name': 'ca'}, 'extraDnsNames': ['*.example.com']},
     'backup': {'to': 's3://b/p?region=r&x=y', 'existingClaim': 'c', 'keySecret': 'k', 'credentialsSecret': 's'},
@@ -27,7 +27,12 @@ VARIANTS = [{}, OWN_SECRETS, EVERYTHING, {'replicas': 1, 'tls': {'clients': Fals
 
 class Helm3Test(unittest.TestCase):
     version = HELM_VERSIONS[0]
-    chart = ROOT / CHART
+
+    def setUp(self):
+        # This copy of the chart takes itself for connected to a cluster.
+        self.chart = shutil.copytree(ROOT / CHART, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart')
+        helpers = self.chart / 'templates/_helpers.tpl'
+        helpers.write_text(helpers.read_text().replace('if not (lookup', 'if (lookup'))
 
     def helm(self, values, *command):
         return subprocess.run([helm(self.version), *command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-'], text=True,
@@ -51,7 +56,7 @@ class Helm3Test(unittest.TestCase):
 
     def test_wrong_values_are_refused(self):
         for values, error in (({'replicaCount': 5}, 'replicaCount'), ({'replicas': -1}, 'replicas'), ({'image': {}}, 'image.repository'),
-                              ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'), ({'tls': {'source': 'secret'}}, 'peerSecret'),
+                              ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'), ({'tls': {'source': 'secret'}}, 'adminSecret'),
                               ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
                               ({'tls': {'source': 'certManager'}}, 'issuerRef')):
             done = self.helm(values, 'template')
@@ -60,15 +65,11 @@ class Helm3Test(unittest.TestCase):
 
     def test_upgrades_that_would_stall_are_refused(self):
         installed = self.render({})
-        # In this copy of the chart, `lookup` reads the installed objects from the values.
-        self.chart = shutil.copytree(self.chart, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart')
+        # From here on, `lookup` reads the installed objects from the values.
         for file in self.chart.glob('templates/*.yaml'):
             file.write_text(re.sub(r'lookup \S+ "(\w+)" \S+ (\$\w+)', r'get $.Values.global (print "\1/" \2)', file.read_text()))
-        new_password = {'auth': {'existingSecret': 'new'}}
-        for values in ({'replicas': 1}, new_password, new_password | {'replicas': 0}):
-            self.render(values | {'global': installed})
-        for values, error in (({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'), (EVERYTHING, 'immutable Secret'),
-                              (new_password | {'replicas': 1}, 'new root password')):
+        self.render({'replicas': 1, 'global': installed})
+        for values, error in (({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'), (EVERYTHING, 'immutable Secret')):
             self.assertIn(error, self.helm(values | {'global': installed}, 'template').stderr)
 
     def test_the_network_policy_admits_only_the_members_and_the_listed_peers(self):
@@ -82,14 +83,17 @@ class Helm3Test(unittest.TestCase):
         for replicas, evictions in ((2, 0), (3, 1)):
             self.assertEqual(self.render({'replicas': replicas})['PodDisruptionBudget/s']['spec']['maxUnavailable'], evictions)
 
-    def test_with_own_secrets_scaling_changes_only_one_number(self):
+    def test_without_a_cluster_the_output_is_repeatable_or_refused(self):
+        self.chart = ROOT / CHART
+        for values in ({}, {'auth': OWN_SECRETS['auth']}, {'tls': OWN_SECRETS['tls']}):
+            self.assertIn('would generate other secrets', self.helm(values, 'template').stderr)
         objects = self.render(OWN_SECRETS)
         objects['StatefulSet/s']['spec']['replicas'] = 5
         self.assertEqual(self.render(OWN_SECRETS | {'replicas': 5}), objects)
 
-    def test_only_the_peer_certificate_has_a_common_name(self):
+    def test_only_the_peer_and_admin_certificates_have_a_common_name(self):
         generated, requested = self.render({}), self.render(EVERYTHING)
-        for role, name in (('peer', 'peer.s.ns'), ('server', ''), ('client', '')):
+        for role, name in (('peer', 'peer.s.ns'), ('admin', 'root'), ('server', ''), ('client', '')):
             subject = subprocess.check_output(['openssl', 'x509', '-noout', '-subject'],
                                               input=base64.b64decode(generated[f'Secret/s-{role}-tls']['data']['tls.crt']))
             self.assertEqual(subject.decode().rpartition('=')[2].strip(), name)

@@ -26,9 +26,10 @@ def main(name, directory):
         with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers), timeout=3, context=tls) as response:
             return json.load(response)
 
-    login, tokens = {'name': 'root', 'password': (directory / 'password').read_text()}, {}
+    tokens = {}
     while not (directory / 'stop').exists():
         pod, pair = random.randrange(5), {'key': f'/written/{uuid.uuid4().hex}', 'value': uuid.uuid4().hex}
+        login = {'name': 'root', 'password': (directory / 'password').read_text()}
         try:
             token = tokens.pop(pod, None) or call(pod, 'auth/authenticate', login, {})['token']
             request = {field: base64.b64encode(text.encode()).decode() for field, text in pair.items()}

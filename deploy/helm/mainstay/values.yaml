@@ -31,9 +31,13 @@ tls:
   peers: true
   # Where the certificates come from: generated, secret or certManager.
   source: generated
+  # With the source "generated", raise this number to get new certificates from the same CA.
+  renewal: 0
   # With the source "secret", the Secrets that have tls.crt, tls.key and ca.crt.
   serverSecret: ""
   peerSecret: ""
+  # The certificate with which the pods manage the cluster. Its common name must be root.
+  adminSecret: ""
   # With the source "certManager", the issuer. For example: {kind: Issuer, name: my-ca}
   issuerRef: {}
   # The only common name that the peer port accepts. The default is peer.FULLNAME.NAMESPACE.
@@ -45,9 +49,12 @@ tls:
 auth:
   # Creates the user root and enables authentication.
   enabled: true
-  # A Secret with the password of root, which must contain no line break. If this is empty, the chart generates one.
+  # A Secret with the first password of root. If this is empty, the chart generates one.
   existingSecret: ""
   passwordKey: password
+  # Without tls.clients, the pods log in as the user mainstay-pods. This Secret has the entry "password" for it. If this is
+  # empty, the chart generates one.
+  podsSecret: ""
 
 backup:
   # The backup target, such as s3://my-bucket/etcd?region=eu-west-1. Empty turns backups off.

@@ -5,37 +5,44 @@
 #include "base/common/http_status.h"
 #include "base/common/json_writer.h"
 #include "base/common/text.h"
+#include "base/common/time_text.h"
+#include "base/env/clock.h"
 #include "base/env/file_system.h"
 #include "base/fetch/http_client.h"
 
 namespace mainstay::cmd {
+namespace {
+
+StatusOr<std::string> ReadAccountFile(const std::string& path) {
+  constexpr uint64_t kFileBytesMax = 64 << 10;
+  const auto text = ReadWholeFile(PosixFileSystem(), path, kFileBytesMax);
+  if (!text.ok()) {
+    // A missing file must not look like a missing object.
+    return Annotate(absl::StatusCode::kUnavailable, text.status(), "service account: ");
+  }
+  return std::string(Trim(*text));
+}
+
+}  // namespace
 
 StatusOr<Json> KubernetesApi::Call(const std::string& api,
                                    const std::string& object,
-                                   const std::string& patch_type,
-                                   const std::string& patch) const {
-  const auto read = [this](const char* file) -> StatusOr<std::string> {
-    constexpr uint64_t kFileBytesMax = 64 << 10;
-    const auto text = ReadWholeFile(PosixFileSystem(), account_dir + file, kFileBytesMax);
-    if (!text.ok()) {
-      // A missing file must not look like a missing object.
-      return Annotate(absl::StatusCode::kUnavailable, text.status(), "service account: ");
-    }
-    return std::string(Trim(*text));
-  };
-  MS_ASSIGN_OR_RETURN(const std::string token, read("/token"));
-  MS_ASSIGN_OR_RETURN(const std::string space, read("/namespace"));
+                                   const std::string& content_type,
+                                   const std::string& body,
+                                   const char* method) const {
+  MS_ASSIGN_OR_RETURN(const std::string token, ReadAccountFile(account_dir + "/token"));
+  MS_ASSIGN_OR_RETURN(const std::string space, ReadAccountFile(account_dir + "/namespace"));
   const auto client = fetch::HttpClient::Create({.ca_file = account_dir + "/ca.crt"});
   if (!client.ok()) {
     return Annotate(absl::StatusCode::kUnavailable, client.status(), "service account: ");
   }
   fetch::HttpRequest request{.url = fmt::format("{}/{}/namespaces/{}/{}", url, api, space, object),
                              .headers = {{"authorization", "Bearer " + token}},
-                             .body = patch,
+                             .body = body,
                              .timeout = timeout};
-  if (!patch.empty()) {
-    request.method = "PATCH";
-    request.headers["content-type"] = patch_type;
+  if (!body.empty()) {
+    request.method = method;
+    request.headers["content-type"] = content_type;
   }
   MS_ASSIGN_OR_RETURN(const fetch::HttpResponse response, (*client)->Call(request));
   Json json(response.body);
@@ -88,6 +95,21 @@ Status KubernetesApi::ClearForcedPod() const {
   return Call("api/v1", "configmaps/" + RecordName(), "application/merge-patch+json",
               R"({"metadata":{"annotations":{"force-new-cluster":null}}})")
       .status();
+}
+
+Status KubernetesApi::CreateEvent(const std::string& pod,
+                                  const std::string& uid,
+                                  const std::string& text) const {
+  MS_ASSIGN_OR_RETURN(const std::string space, ReadAccountFile(account_dir + "/namespace"));
+  const std::string now = TimeText(SystemClock().WallNow());
+  JsonWriter event = JsonObject();
+  event.Add("type", "Warning").Add("reason", "MemberBlocked").Add("message", text);
+  event.Add("firstTimestamp", now).Add("lastTimestamp", now);
+  event.Key("metadata").BeginObject().Add("generateName", pod + "-").End();
+  event.Key("source").BeginObject().Add("component", "mainstay").End();
+  event.Key("involvedObject").BeginObject().Add("apiVersion", "v1").Add("kind", "Pod");
+  event.Add("namespace", space).Add("name", pod).Add("uid", uid).End();
+  return Call("api/v1", "events", "application/json", event.Finish(), "POST").status();
 }
 
 }  // namespace mainstay::cmd

@@ -38,13 +38,16 @@ struct KubernetesApi {
   Status CreateRecord(uint64_t cluster_id) const;
   // Removes ClusterRecord::forced_pod from the record.
   Status ClearForcedPod() const;
+  // Creates a warning Event for the pod with this name and UID.
+  Status CreateEvent(const std::string& pod, const std::string& uid, const std::string& text) const;
 
  private:
-  // Sends a GET request for `object` in the pod's namespace, or a PATCH request if there is a `patch`.
+  // Sends a GET request for `object` in the pod's namespace, or `method` if there is a `body`.
   StatusOr<Json> Call(const std::string& api,
                       const std::string& object,
-                      const std::string& patch_type = "",
-                      const std::string& patch = "") const;
+                      const std::string& content_type = "",
+                      const std::string& body = "",
+                      const char* method = "PATCH") const;
 };
 
 }  // namespace mainstay::cmd

@@ -1,6 +1,5 @@
 #include "cmd/pod/pod_command.h"
 
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -39,10 +38,13 @@ constexpr int kPodsMax = 100;
 constexpr std::chrono::milliseconds kSignalPoll(100);
 constexpr std::chrono::seconds kRetryPause(1);
 constexpr std::chrono::seconds kRepeatedWarningWindow(30);
+constexpr std::chrono::minutes kRepeatedEventWindow(10);  // Kubernetes keeps an Event for an hour.
+constexpr uint64_t kPasswordFileBytesMax = 4096;
 // How long a terminating pod tries to learn the StatefulSet's size, and to remove surplus members.
 constexpr std::chrono::seconds kSizeWaitMax(10), kShrinkWaitMax(60);
 
 constexpr char kRunbook[] = "docs/kubernetes/helm-operations.md";
+constexpr char kExistingCluster[] = "--initial-cluster-state=existing";
 
 std::atomic<bool> g_terminating{false};
 
@@ -65,6 +67,20 @@ StatusOr<member::LogIdentity> IdentityIn(const std::string& data_dir) {
 Status RenameDurably(const std::string& from, const std::string& to) {
   MS_RETURN_IF_ERROR(PosixFileSystem().Rename(from, to));
   return PosixFileSystem().SyncDir(std::filesystem::path(to).parent_path());
+}
+
+// Creates or changes the user `name`, so that it has `password` and the root role.
+Status PutAdministrator(client::Client& client,
+                        const std::string& name,
+                        const std::string& password) {
+  pb::AuthUserAddRequest user;
+  user.set_name(name);
+  user.set_password(password);
+  const Status added = client.UserAdd(user).status();
+  MS_RETURN_IF_ERROR(client.UserGrantRole(name, "root").status());
+  return EtcdErrorOf(added) == Error::kUserAlreadyExist
+             ? client.UserChangePassword(name, password).status()
+             : added;
 }
 
 class Pod {
@@ -106,6 +122,9 @@ class Pod {
       if (absl::IsAborted(status)) {
         return status;
       }
+      if (own_client_ == nullptr && !g_terminating.load() && PromoteIfLearner()) {
+        continue;
+      }
       Warn("cannot compare the cluster with its StatefulSet", status);
       removed = own_client_ == nullptr && !g_terminating.load() && WasRemoved();
     }
@@ -119,6 +138,20 @@ class Pod {
       MS_RETURN_IF_ERROR(MoveDataAside(".removed"));
     }
     return code;
+  }
+
+  // Tells the operator in a Kubernetes Event why the pod cannot go on.
+  void Report(const std::string& text) {
+    const MonoTime now = SystemClock().Now();
+    if (text == reported_ && now < reported_at_ + kRepeatedEventWindow) {
+      return;
+    }
+    if (const Status status = api_.CreateEvent(name_, flags_.String("uid"), text); !status.ok()) {
+      MS_LOG(kWarn, "failed to create an Event").Error(Message(status));
+      return;
+    }
+    reported_ = text;
+    reported_at_ = now;
   }
 
  private:
@@ -170,11 +203,37 @@ class Pod {
     return list;
   }
 
+  StatusOr<std::string> InitialRootPassword() const {
+    return ReadWholeFile(PosixFileSystem(), flags_.String("root-password-file"),
+                         kPasswordFileBytesMax);
+  }
+
+  // Like ListMembers(). Without TLS, the pods log in as a user of their own. If the cluster lacks
+  // that user, as after a takeover or a restore, this function adds it in the name of root.
+  StatusOr<MemberList> ListOrRegister(const client::Options& options,
+                                      std::unique_ptr<client::Client>& client) const {
+    StatusOr<MemberList> list = ListMembers(options, client);
+    if (EtcdErrorOf(list.status()) != Error::kAuthFailed) {
+      return list;
+    }
+    client::Options as_root = options;
+    as_root.user = "root";
+    MS_ASSIGN_OR_RETURN(as_root.password, InitialRootPassword());
+    const auto root = client::Client::Create(as_root, options.command_timeout);
+    if (const Status added =
+            root.ok() ? PutAdministrator(**root, options.user, options.password) : root.status();
+        !added.ok()) {
+      return Annotate(absl::StatusCode::kUnavailable, added, "cannot add the pods' user: ",
+                      "; auth.existingSecret must have the current password of root");
+    }
+    return ListMembers(options, client);
+  }
+
   // Returns the member list as this pod's own member reports it.
   StatusOr<MemberList> ListOwnCluster() {
     MS_ASSIGN_OR_RETURN(const member::LogIdentity ids, IdentityIn(data_dir_));
     const std::string url = Url("client-url", ordinal_);
-    MS_ASSIGN_OR_RETURN(MemberList list, ListMembers(OptionsFor({url}), own_client_));
+    MS_ASSIGN_OR_RETURN(MemberList list, ListOrRegister(OptionsFor({url}), own_client_));
     if (list.header().member_id() != ids.member.value()) {
       own_client_.reset();
       return Unavailable(url + " leads to another member; DNS may be out of date");
@@ -191,6 +250,7 @@ class Pod {
   void Warn(const char* message, const Status& status) {
     if (!status.ok() && warnings_.Allow(SystemClock().Now())) {
       MS_LOG(kWarn, message).Error(Message(status));
+      Report(fmt::format("{}: {}", message, Message(status)));
     }
   }
 
@@ -206,21 +266,6 @@ class Pod {
     return Concat(Concat(command_, IdentityFlags(dir)), flags);
   }
 
-  // Returns the flags that make the server join at `endpoints`, or finish an interrupted join.
-  StatusOr<Words> JoinFlags(const Words& endpoints) const {
-    Words out = {"--join=" + Join(endpoints, ",")};
-    if (const client::Options& login = session_.options(); !login.user.empty()) {
-      // The server inherits this file, which keeps the password off the disk.
-      const int file = ::memfd_create("credentials", 0);
-      const std::string text = login.user + ":" + login.password;
-      if (file < 0 || ::write(file, text.data(), text.size()) != std::ssize(text)) {
-        return Annotate(absl::StatusCode::kAborted, ErrnoStatus("store the credentials", errno));
-      }
-      out.push_back(fmt::format("--join-credentials-file=/proc/self/fd/{}", file));
-    }
-    return out;
-  }
-
   // Returns the flags with which the server starts. First creates the cluster if there is none.
   StatusOr<Words> ChooseFlags() {
     const StatusOr<ClusterRecord> record = api_.ReadRecord();
@@ -232,7 +277,9 @@ class Pod {
     }
     if (has_data) {
       MS_RETURN_IF_ERROR(CheckNoRestoreIsPending(record));
-      Warn("starting without the cluster record", record.status());
+      if (!record.ok()) {
+        MS_LOG(kWarn, "starting without the cluster record").Error(Message(record.status()));
+      }
       return FlagsWithData(record.value_or(ClusterRecord()));
     }
     MS_RETURN_IF_ERROR(record.status());
@@ -258,7 +305,7 @@ class Pod {
       MS_RETURN_IF_ERROR(MoveDataAside(".before"));
     }
     MS_RETURN_IF_ERROR(RenameDurably(new_dir_, data_dir_));
-    return JoinFlags(OtherEndpoints(ordinal_));
+    return Words{kExistingCluster};
   }
 
   // Returns Unavailable unless a majority of the pods, including pod 0 itself, say that they are
@@ -335,7 +382,7 @@ class Pod {
     // An interrupted recovery leaves a copy that has never served. No later start may use it.
     MS_RETURN_IF_ERROR(PosixFileSystem().RemoveTree(new_dir_));
     if (record.forced_pod != name_ || ListOtherPods().ok()) {
-      return JoinFlags(OtherEndpoints(ordinal_));
+      return Words{kExistingCluster};
     }
     if (const Status status = RecoverQuorum(record); !status.ok()) {
       return Annotate(absl::StatusCode::kAborted, status, "cannot recover from this volume: ");
@@ -377,22 +424,25 @@ class Pod {
     if (record.cluster_id != 0 && record.cluster_id != list->header().cluster_id()) {
       return Unavailable("a member of another cluster has responded; DNS may be out of date");
     }
+    // The server's --join is of no use, because the JSON gateway accepts no certificate as a login.
+    auto members = list->members();
+    const auto is_own = [this](const pb::Member& member) { return OrdinalOf(member) == ordinal_; };
+    if (const auto own = std::ranges::find_if(members, is_own);
+        own == members.end() || own->islearner()) {
+      if (own != members.end()) {
+        MS_RETURN_IF_ERROR(client->MemberRemove(own->id()).status());
+      }
+      MS_ASSIGN_OR_RETURN(const auto added,
+                          client->MemberAdd({Url("peer-url", ordinal_)}, /*learner=*/true));
+      members = added.members();
+    }
     Words cluster;
-    bool is_voter = false;
-    for (const pb::Member& member : list->members()) {
-      const bool is_own = OrdinalOf(member) == ordinal_;
-      if (is_own && member.islearner()) {
-        MS_RETURN_IF_ERROR(client->MemberRemove(member.id()).status());
-      }
-      is_voter = is_voter || (is_own && !member.islearner());
+    for (const pb::Member& member : members) {
       for (const std::string& url : member.peerurls()) {
-        cluster.push_back((is_own ? name_ : fmt::format("{:x}", member.id())) + "=" + url);
+        cluster.push_back((is_own(member) ? name_ : fmt::format("{:x}", member.id())) + "=" + url);
       }
     }
-    if (is_voter) {
-      return Words{"--initial-cluster-state=existing", "--initial-cluster=" + Join(cluster, ",")};
-    }
-    return JoinFlags(OtherEndpoints(replicas));
+    return Words{kExistingCluster, "--initial-cluster=" + Join(cluster, ",")};
   }
 
   // Returns true if another pod runs a member, even one without a quorum.
@@ -430,34 +480,31 @@ class Pod {
     while (child.IsRunning()) {
       std::this_thread::sleep_for(kRetryPause);
       std::unique_ptr<client::Client> client;
-      const StatusOr<MemberList> list = ListMembers(options, client);
+      const StatusOr<MemberList> list = ListOrRegister(options, client);
       const Status status = list.ok() ? EnableAuthentication(*client) : list.status();
       if (status.ok()) {
         child.Stop();
         return api_.CreateRecord(list->header().cluster_id());
       }
-      Warn("cannot use the new cluster yet; a restored one needs its old root password", status);
+      Warn("cannot use the new cluster yet", status);
     }
     return Unavailable(fmt::format("the server has exited with code {}", child.Wait()));
   }
 
-  // Enables authentication if the session has a user. After one success it does nothing, so that it
-  // does not undo an operator's `auth disable`.
+  // Enables authentication if there is a password for root. After one success it does nothing, so
+  // that it does not undo an operator's `auth disable`.
   Status EnableAuthentication(client::Client& client) {
     const client::Options& login = session_.options();
-    if (login.user.empty() || authentication_checked_) {
+    if (!flags_.Changed("root-password-file") || authentication_checked_) {
       return absl::OkStatus();
     }
     MS_ASSIGN_OR_RETURN(const pb::AuthStatusResponse state, client.AuthStatus());
     if (!state.enabled()) {
-      pb::AuthUserAddRequest user;
-      user.set_name(login.user);
-      user.set_password(login.password);
-      const Status added = client.UserAdd(user).status();
-      MS_RETURN_IF_ERROR(EtcdErrorOf(added) == Error::kUserAlreadyExist
-                             ? client.UserChangePassword(login.user, login.password).status()
-                             : added);
-      MS_RETURN_IF_ERROR(client.UserGrantRole(login.user, "root").status());
+      MS_ASSIGN_OR_RETURN(const std::string password, InitialRootPassword());
+      MS_RETURN_IF_ERROR(PutAdministrator(client, "root", password));
+      if (!login.user.empty()) {
+        MS_RETURN_IF_ERROR(PutAdministrator(client, login.user, login.password));
+      }
       MS_RETURN_IF_ERROR(client.AuthEnable().status());
     }
     authentication_checked_ = true;
@@ -542,6 +589,24 @@ class Pod {
         .Str("advice", "if it loses its quorum, scale the StatefulSet back to its earlier size");
   }
 
+  // Returns true if the pod's member is a learner, and then asks for its promotion. The leader
+  // refuses that until the learner has caught up.
+  bool PromoteIfLearner() {
+    const auto ids = IdentityIn(data_dir_);
+    std::unique_ptr<client::Client> client;
+    const StatusOr<MemberList> list =
+        ListMembers(OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), client);
+    if (!ids.ok() || !list.ok()) {
+      return false;
+    }
+    const auto own = std::ranges::find(list->members(), ids->member.value(), &pb::Member::id);
+    if (own == list->members().end() || !own->islearner() || !server_.IsRunning()) {
+      return false;
+    }
+    Warn("cannot promote this pod's member yet", client->MemberPromote(own->id()).status());
+    return true;
+  }
+
   // Returns true if a quorum of the member's cluster no longer lists it, and false if unsure.
   bool WasRemoved() const {
     const auto ids = IdentityIn(data_dir_);
@@ -577,6 +642,8 @@ class Pod {
   ChildProcess server_;
   bool authentication_checked_ = false;
   LogLimit warnings_{kRepeatedWarningWindow};
+  std::string reported_;  // The text of the last Event.
+  MonoTime reported_at_{0};
 };
 
 int RunPod(Invocation& in) {
@@ -598,14 +665,15 @@ int RunPod(Invocation& in) {
   auto scratch = ScratchDir::Make("");  // This forks, so it must precede gRPC's threads.
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
-  // The server reads only one line of --join-credentials-file, so no pod could join the first one.
-  if (session.options().password.find_first_of("\r\n") != std::string::npos) {
-    return Fail(kExitBadArguments,
-                "the password contains a line break; create its Secret again without one");
-  }
   SetLogFormat(LogFormat::kJson);
-  const StatusOr<int> code =
-      Pod(in, session, name.substr(0, dash), ordinal, std::move(scratch)).Run();
+  Pod pod(in, session, name.substr(0, dash), ordinal, std::move(scratch));
+  const StatusOr<int> code = pod.Run();
+  if (!code.ok()) {
+    pod.Report(std::string(Message(code.status())));
+  } else if (*code != kExitOk) {
+    pod.Report(
+        fmt::format("the server has exited with code {}; see `kubectl logs --previous`", *code));
+  }
   return code.ok() ? *code : Fail(kExitError, Message(code.status()));
 }
 
@@ -619,11 +687,12 @@ Command RunPodCommand() {
       .summary = "Runs a member in a pod of the Helm chart",
       .description =
           "Runs the server in a pod of a StatefulSet. It creates, joins or rejoins the\n"
-          "cluster, and removes members when the StatefulSet shrinks. With --user root, it\n"
-          "also enables authentication. The Helm chart runs this command in every pod.",
-      .group = "Cluster maintenance commands",
+          "cluster, and removes members when the StatefulSet shrinks.",
       .flags =
           {{"name", 0, kString, "", "name of the pod, which ends with its ordinal"},
+           {"uid", 0, kString, "", "UID of the pod, for its Events"},
+           {"root-password-file", 0, kString, "",
+            "enable authentication, with this first password for root"},
            {"volume", 0, kString, "", "directory whose subdirectory data holds the member"},
            {"client-url", 0, kString, "", "client URL of each pod, with {} for the ordinal"},
            {"peer-url", 0, kString, "", "peer URL of each pod, with {} for the ordinal"},

@@ -32,6 +32,10 @@ class KubernetesApi(http.server.BaseHTTPRequestHandler):
         else:
             self.respond(404, {'reason': 'NotFound'})
 
+    def do_POST(self):
+        self.server.events.append(json.loads(self.rfile.read(int(self.headers['Content-Length'])))['message'])
+        self.respond(201, {})
+
     def do_PATCH(self):
         patch = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
         status = 504 if self.server.loses_responses else 200
@@ -54,7 +58,7 @@ class ApiServer(Background, http.server.ThreadingHTTPServer):
 
     def __init__(self, tls):
         super().__init__(('127.0.0.1', 0), KubernetesApi)
-        self.lock = threading.Lock()
+        self.lock, self.events = threading.Lock(), []
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.start()
 
@@ -67,7 +71,7 @@ class PodTest(TestCase):
         self.client_url, self.peer_url = (f'http://127.0.0.1{{}}:{cluster.reserve_port()}' for _ in range(2))
         self.pods = [cluster.close_later(Process(self.work / f'{n}.log')) for n in range(3)]
         self.addCleanup(self.stop_all)
-        for name in ('token', 'namespace'):
+        for name in ('token', 'namespace', 'password'):
             (self.work / name).write_text('test')
         tls = server_context(self_signed_certificate(self.work, 'api').rename(self.work / 'ca.crt'))
         self.api = cluster.close_later(ApiServer(tls))
@@ -78,7 +82,8 @@ class PodTest(TestCase):
         return self.pods[n].spawn(
             binary('mainstayctl'), 'run-pod', f'--name=store-{n}', f'--volume={self.work}/{n}', '--client-url', self.client_url,
             '--peer-url', self.peer_url, f'--kubernetes-url=https://127.0.0.1:{self.api.server_port}', '--service-account-dir', self.work,
-            '--user=root:secret', '--check-every=1s', '--command-timeout=2s', *self.flags, '--', binary('mainstay'), '--unsafe-no-fsync',
+            '--root-password-file', self.work / 'password',
+            '--user=pods:secret', '--check-every=1s', '--command-timeout=2s', *self.flags, '--', binary('mainstay'), '--unsafe-no-fsync',
             '--bcrypt-cost=4', '--socket-reuse-address', '--listen-client-urls', self.client_url.format(n),
             '--listen-peer-urls', self.peer_url.format(n), env=os.environ | self.variables)
 
@@ -95,7 +100,7 @@ class PodTest(TestCase):
         self.wait(lambda: text in self.pods[n].log(), [n])
 
     def try_ctl(self, n, *arguments):
-        done = run('mainstayctl', '--endpoints', self.client_url.format(n), '--user=root:secret', *arguments)
+        done = run('mainstayctl', '--endpoints', self.client_url.format(n), '--user=pods:secret', *arguments)
         return done.stdout if done.returncode == 0 else ''
 
     def ctl(self, n, *arguments):
@@ -128,12 +133,14 @@ class PodTest(TestCase):
     def test_scaling_and_lost_volumes_keep_one_cluster(self):
         members = self.scale(3)
         self.ctl(0, 'put', 'key', 'kept')
+        (self.work / 'password').write_text('outdated')
 
         # Pod 0 has lost its volume, and is alone. The record is then lost too.
         self.stop_all()
         self.erase(0)
         self.api.replicas = 3
         self.wait_for_log(0, 'no new cluster is created while the ConfigMap store-cluster exists')
+        self.wait(lambda: 'no new cluster is created' in str(self.api.events))
         self.stop_all()
         self.api.record, self.api.replicas = None, 3
         self.launch(0).expect_log('only 1 of 3 pods say that they are empty')
@@ -188,10 +195,11 @@ class PodTest(TestCase):
         self.wait(lambda: self.api.record == record)
         self.wait_for_log(0, 'removing the force-new-cluster annotation')
 
-    def test_a_password_with_a_line_break_creates_no_cluster(self):
-        self.flags = ['--user=root:secret\n']
-        self.launch(0).expect_log('the password contains a line break')
-        self.assertEqual(list((self.work / '0').iterdir()), [])
+    def test_the_pods_add_their_user_to_a_cluster_that_lacks_it(self):
+        self.scale(1)
+        self.stop_all()
+        self.flags = ['--user=other:secret']
+        self.wait(lambda: 'root' in self.try_ctl(0, 'user', 'get', 'other'), [0])
 
     def test_a_restore_happens_once_and_shuts_out_old_volumes(self):
         (self.work / 'backups').mkdir()

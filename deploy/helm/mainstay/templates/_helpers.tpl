@@ -36,8 +36,8 @@ labels: {{- toYaml $labels | nindent 2 }}
 {{- end }}
 
 {{/*
-The certificates to issue, by role. Only the peer certificate has a common name. The others can therefore neither connect
-to the peer port nor act as a user.
+The certificates to issue, by role. A common name gives access to the peer port or acts as a user, so the certificates
+of the server and the applications have none. The pods manage the cluster with the role "admin".
 */}}
 {{- define "mainstay.certificates" -}}
 {{- $name := include "mainstay.fullname" . }}
@@ -60,7 +60,17 @@ server:
   {{- end }}
 client:
   dnsNames: [client.invalid]
+{{- if .Values.auth.enabled }}
+admin:
+  commonName: root
+  dnsNames: [admin.invalid]
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Each renewal has its own Secrets, so the pods restart one at a time, and a rollback finds the earlier ones. */}}
+{{- define "mainstay.renewalSuffix" -}}
+{{- if and (eq .Values.tls.source "generated") .Values.tls.renewal }}-{{ int .Values.tls.renewal }}{{ end }}
 {{- end }}
 
 {{/* The name of a certificate's Secret. Takes a list of the context and the role. */}}
@@ -70,16 +80,20 @@ client:
 {{- $key := printf "%sSecret" (last .) }}
 {{- get $top.Values.tls $key | required (printf "tls.source is secret, so set tls.%s" $key) }}
 {{- else }}
-{{- include "mainstay.fullname" $top }}-{{ last . }}-tls
+{{- include "mainstay.fullname" $top }}-{{ last . }}-tls{{ include "mainstay.renewalSuffix" $top }}
 {{- end }}
 {{- end }}
 
 {{/*
 A Secret with generated data. Takes a list of the context, a suffix for the name, and the data to use if the Secret does
-not exist. `helm template` cannot see an existing Secret. The Secret is immutable, so that such output cannot replace it.
+not exist. With a cluster, `lookup` returns a list even if that list has no items.
 */}}
 {{- define "mainstay.generatedSecret" -}}
 {{- $top := first . }}
+{{- if not (lookup "v1" "Secret" $top.Release.Namespace "") }}
+{{- fail (print "this tool cannot read the cluster, so each run would generate other secrets; set auth.existingSecret, and "
+  "tls.source to certManager or secret; with tls.clients=false, also set auth.podsSecret") }}
+{{- end }}
 {{- $existing := lookup "v1" "Secret" $top.Release.Namespace (print (include "mainstay.fullname" $top) (index . 1)) }}
 ---
 apiVersion: v1

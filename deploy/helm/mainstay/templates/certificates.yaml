@@ -14,6 +14,6 @@ spec:
   secretName: {{ $secret }}
   issuerRef: {{ toJson $.Values.tls.issuerRef }}
   privateKey: {algorithm: ECDSA, size: 256}
-  usages: [digital signature, client auth{{ if ne $role "client" }}, server auth{{ end }}]
+  usages: [digital signature, client auth{{ if has $role (list "peer" "server") }}, server auth{{ end }}]
 {{- end }}
 {{- end }}

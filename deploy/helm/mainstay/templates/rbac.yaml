@@ -18,6 +18,9 @@ rules:
   resources: [configmaps]
   resourceNames: [{{ $name }}-cluster]
   verbs: [get, create, patch]
+- apiGroups: [""]
+  resources: [events]
+  verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -13,15 +13,6 @@
 {{- if and (contains $flag (toJson $container.command)) (not (has (print $flag (include "mainstay.peerCommonName" $)) $container.command)) }}
 {{- fail "tls.peerCommonName cannot change, because old and new pods would reject each other; keep it as it is in the running StatefulSet" }}
 {{- end }}
-{{- if and $.Values.auth.enabled (gt (int $.Values.replicas) 0) (lt (int $.Values.replicas) (int .spec.replicas)) }}
-{{- $password := dict }}
-{{- range $container.env }}
-{{- if eq .name "ETCDCTL_PASSWORD" }}{{ $password = dig "valueFrom" "secretKeyRef" dict . }}{{ end }}
-{{- end }}
-{{- if or (ne (get $password "name") $rootSecret) (ne (get $password "key") $.Values.auth.passwordKey) }}
-{{- fail "surplus pods cannot leave the cluster without the new root password; roll it out first, and scale down in a second upgrade" }}
-{{- end }}
-{{- end }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -84,6 +75,10 @@ spec:
         - mainstayctl
         - run-pod
         - --name=$(POD_NAME)
+        - --uid=$(POD_UID)
+        {{- if .Values.auth.enabled }}
+        - --root-password-file=/etc/mainstay/root/{{ .Values.auth.passwordKey }}
+        {{- end }}
         - --volume=/var/lib/mainstay
         - --client-url={{ $clientScheme }}://{{ $name }}-{}.{{ $domain }}:2379
         - --peer-url={{ $peerScheme }}://{{ $name }}-{}.{{ $domain }}:2380
@@ -95,7 +90,7 @@ spec:
         - --listen-client-urls={{ $clientScheme }}://0.0.0.0:2379
         - --listen-peer-urls={{ $peerScheme }}://0.0.0.0:2380
         - --listen-metrics-urls=http://0.0.0.0:2381
-        {{- range $role := $roles }}
+        {{- range $role := without $roles "admin" }}
         {{- $prefix := eq $role "peer" | ternary "--peer-" "--" }}
         - {{ $prefix }}cert-file=/etc/mainstay/{{ $role }}/tls.crt
         - {{ $prefix }}key-file=/etc/mainstay/{{ $role }}/tls.key
@@ -112,20 +107,19 @@ spec:
         {{- end }}
         env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
         - {name: TMPDIR, value: /tmp}
         - {name: ETCDCTL_ENDPOINTS, value: "{{ $clientScheme }}://$(POD_NAME).{{ $domain }}:2379"}
         {{- if .Values.tls.clients }}
         - {name: ETCDCTL_CACERT, value: /etc/mainstay/server/ca.crt}
-        - {name: ETCDCTL_CERT, value: /etc/mainstay/server/tls.crt}
-        - {name: ETCDCTL_KEY, value: /etc/mainstay/server/tls.key}
-        {{- end }}
-        {{- if .Values.auth.enabled }}
-        - {name: ETCDCTL_USER, value: root}
+        {{- $identity := .Values.auth.enabled | ternary "admin" "server" }}
+        - {name: ETCDCTL_CERT, value: /etc/mainstay/{{ $identity }}/tls.crt}
+        - {name: ETCDCTL_KEY, value: /etc/mainstay/{{ $identity }}/tls.key}
+        {{- else if .Values.auth.enabled }}
+        - {name: ETCDCTL_USER, value: mainstay-pods}
         - name: ETCDCTL_PASSWORD
           valueFrom:
-            secretKeyRef:
-              name: {{ $rootSecret }}
-              key: {{ .Values.auth.passwordKey }}
+            secretKeyRef: {name: {{ .Values.auth.podsSecret | default (print $name "-pods") }}, key: password}
         {{- end }}
         {{- with .Values.backup.to }}
         - {name: MAINSTAY_BACKUP_TO, value: {{ quote . }}}
@@ -164,6 +158,9 @@ spec:
         volumeMounts:
         - {name: data, mountPath: /var/lib/mainstay}
         - {name: tmp, mountPath: /tmp}
+        {{- if .Values.auth.enabled }}
+        - {name: root-password, mountPath: /etc/mainstay/root, readOnly: true}
+        {{- end }}
         {{- range $roles }}
         - {name: {{ . }}-tls, mountPath: /etc/mainstay/{{ . }}, readOnly: true}
         {{- end }}
@@ -178,6 +175,10 @@ spec:
         {{- end }}
       volumes:
       - {name: tmp, emptyDir: {}}
+      {{- if .Values.auth.enabled }}
+      - name: root-password
+        secret: {secretName: {{ $rootSecret }}, defaultMode: 0440, optional: true}
+      {{- end }}
       {{- range $roles }}
       - name: {{ . }}-tls
         secret: {secretName: {{ include "mainstay.tlsSecret" (list $ .) }}, defaultMode: 0440}
