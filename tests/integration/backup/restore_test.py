@@ -102,7 +102,8 @@ class SourceTest(RestoreTestCase):
         wait_until(lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs)
         wait_until(lambda: self.attempt('snapshot', 'get', 'k', '--at', ago(written)).stdout == 'k\nv\n', self.c.logs)
         self.assertIn('the oldest backup is', self.error('snapshot', 'get', 'k', '--at', '-24h'))
-        self.assertIn('a negative duration such as -10m', self.error('snapshot', 'get', 'k', '--at', '10m'))
+        self.assertIn('the oldest backup is of', self.error('snapshot', 'get', 'k', '--at', '10h'))
+        self.assertIn('an age such as 10m', self.error('snapshot', 'get', 'k', '--at', 'soon'))
 
     def test_an_env_file_overrides_the_environment_and_a_bad_line_is_not_shown(self):
         self.save({'k': 'v'})

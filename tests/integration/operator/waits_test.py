@@ -1,5 +1,5 @@
 """Tests, through mainstayctl, that the waits of the client library end."""
-from tests.harness import TIMEOUT_S, FastTestCase, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, main, run, wait_until
 
 
 class WaitsTest(FastTestCase):
@@ -17,8 +17,12 @@ class WaitsTest(FastTestCase):
         keeper = member.spawn_ctl('--keepalive-time=1h', 'lease', 'keep-alive', member.ctl('lease', 'grant', '8').split()[1])
         keeper.expect_log('keepalived')
         member.pause()
-        keeper.expect_log('cannot renew the lease')
-        self.assertEqual(keeper.process.wait(TIMEOUT_S), 2)
+        keeper.expect_log('expired or revoked')
+
+    def test_a_lease_keeper_that_reaches_no_member_claims_no_expiry(self):
+        done = run('mainstayctl', f'--endpoints={self.cluster(1).members[0].address}', '--command-timeout=1s', 'lease', 'keep-alive', '1')
+        self.assertEqual((done.returncode, done.stdout), (2, ''))
+        self.assertIn('cannot renew the lease', done.stderr)
 
     def test_a_waiter_whose_lease_has_ended_does_not_get_the_lock(self):
         member = self.member()

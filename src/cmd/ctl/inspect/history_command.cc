@@ -253,8 +253,9 @@ struct WriteDescriber {
     const std::string& after = write.kv().value();
     const bool filters = !flags.Bool("all") && selection.kind != SelectionKind::kKey;
     const std::string resource = filters ? selection.layout.ResourceOf(row.key()) : "";
-    if (std::ranges::count(kBusyResources, resource) > 0 ||
-        (filters && row.key() == "compact_rev_key")) {
+    const bool is_compaction_key =
+        selection.layout.Owns(row.key()) && !row.key().starts_with(selection.layout.root());
+    if (std::ranges::count(kBusyResources, resource) > 0 || (filters && is_compaction_key)) {
       return Hide(resource.empty() ? row.key() : resource);
     }
     const ValueView view = ValueViewOf(flags, row.key());

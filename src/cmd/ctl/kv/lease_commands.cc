@@ -86,14 +86,17 @@ int RunKeepAlive(Invocation& in) {
                          : Fail(kExitBadConnection, ErrorText(response.status()));
   }
   const std::unique_ptr<client::LeaseKeeper> keeper = to.client->KeepAlive(id);
+  bool renewed = false;
   while (const auto response = keeper->Next()) {
+    renewed = true;
     MS_RETURN_IF_FAILED(Print(printer.LeaseKeepAlive(*response)));
   }
   if (!keeper->status().ok()) {
     Err(fmt::format("failed to keep the lease alive ({})\n", ErrorText(keeper->status())));
   }
-  // etcdctl reports an expiry even if no member has responded.
-  if (!ActsAsEtcdTool(in.program)) {
+  // etcdctl reports an expiry even if no member has ever responded. After a renewal the holder must
+  // learn of a possible expiry at once, so no further request is made.
+  if (!renewed && !ActsAsEtcdTool(in.program)) {
     if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false);
         !left.ok() || left->ttl() > 0) {
       return Fail(kExitBadConnection, "cannot renew the lease: " +

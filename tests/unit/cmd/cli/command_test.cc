@@ -68,7 +68,7 @@ TEST(CommandTreeTest, EveryCommandHasSummaryAndGroup) {
   };
   check(root);
   for (const Command& command : root.subcommands) {
-    EXPECT_FALSE(command.group.empty()) << command.name;
+    EXPECT_EQ(command.group.empty(), command.hidden) << command.name;
     EXPECT_TRUE(names.insert(command.name).second) << command.name;
   }
 }
