@@ -97,7 +97,7 @@ int RunKeepAlive(Invocation& in) {
   // etcdctl reports an expiry even if no member has ever responded. After a renewal the holder must
   // learn of a possible expiry at once, so no further request is made.
   if (!renewed && !ActsAsEtcdTool(in.program)) {
-    if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false);
+    if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false, to.session.Timed());
         !left.ok() || left->ttl() > 0) {
       return Fail(kExitBadConnection, "cannot renew the lease: " +
                                           (left.ok() ? "it still exists, so run the command again"
