@@ -112,6 +112,25 @@ TEST_F(DiskSpaceTest, ASmallStoreTakesMoreWritesThanItsDisksHold) {
   }
 }
 
+// The logical size of these keys is twice their size in the value log.
+TEST_F(DiskSpaceTest, SmallValuesDoNotHideGarbage) {
+  Start({kLarge});
+  std::vector<std::pair<std::string, std::string>> puts(100);
+  for (int count = 0; count < 10'000;) {
+    for (auto& put : puts) {
+      put.first = std::to_string(count++);
+    }
+    ASSERT_EQ(Send(0, RequestKind::kTxn, PutAllBytes(puts)), Error::kOk);
+  }
+  for (int i = 0; i < 8; ++i) {
+    ASSERT_EQ(Put(0, i), Error::kOk);
+  }
+  Pass(10);
+  const uint64_t before = At(0).disk().FreeBytes("/").value();
+  DeleteAllAndCompact();
+  EXPECT_GT(At(0).disk().FreeBytes("/").value(), before + (128 << 10));
+}
+
 TEST_F(DiskSpaceTest, RequestsThatStoreNothingCostNoHistory) {
   Start({kSmall}, /*compacts=*/true);
   for (int i = 0; i < 120; ++i) {

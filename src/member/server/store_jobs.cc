@@ -150,7 +150,7 @@ void StoreJobs::Tick(MonoTime now) {
   // compaction, raise the threshold to three quarters. Collecting earlier would needlessly copy
   // values that the compaction is about to delete.
   const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
-  const int64_t live = store_.published_logical_bytes();
+  const int64_t live = store_.published_record_bytes();
   if (stored - live >=
       std::max(c_.options.garbage_bytes_min, live / 4 * (store_.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",

@@ -164,12 +164,15 @@ struct KeyRecord {
                                     absl::FunctionRef<KeyVersion(size_t)> version);
 };
 
+// etcd stores each key-value with an element header of bbolt and a revision key.
+inline constexpr int64_t kEtcdVersionOverheadBytes = 16 + 17;
+
 // Returns the bytes that a version would occupy in a leaf page of etcd's bbolt database: the
 // element header, the revision key and the key-value. Summed over all versions, this gives the
 // store's "logical size".
 template <class Version>
 int64_t LogicalBytes(const Version& v) {
-  return 16 + (v.tombstone ? 18 : 17) + int64_t{v.bytes};
+  return kEtcdVersionOverheadBytes + (v.tombstone ? 1 : 0) + int64_t{v.bytes};
 }
 inline Usage KeyRecord::usage() const {
   int64_t older_bytes = 0;

@@ -544,6 +544,12 @@ int64_t Store::published_logical_bytes() const {
   return current_->totals.logical_bytes;
 }
 
+int64_t Store::published_record_bytes() const {
+  constexpr int64_t kSavedBytes = kEtcdVersionOverheadBytes - int64_t{backend::kRecordHeaderBytes};
+  MutexLock lock(mu_);
+  return current_->totals.logical_bytes - kSavedBytes * current_->totals.versions;
+}
+
 int64_t Store::open_views() const {
   MutexLock lock(mu_);
   // Read the number of views first, and the number of background jobs (`workers`) second. A job

@@ -562,6 +562,9 @@ class Store {
   ReadView View() const;
   // Returns the value that logical_bytes() had at the last Publish(). Any thread may call this.
   int64_t published_logical_bytes() const;
+  // Returns the uncompressed size of the published versions in the value log, plus one byte for
+  // each tombstone. The rest of the value log is garbage.
+  int64_t published_record_bytes() const;
   // Returns true if a compaction still had old versions to delete at the last Publish(). This is
   // the thread-safe counterpart of compacting().
   bool published_compacting() const;

@@ -600,6 +600,8 @@ class Pair {
       bytes += backend::kRecordHeaderBytes + EncodeModelKv(entry.kv, entry.tombstone).size();
     }
     ASSERT_EQ(backend_->ValueLogBytes(), engine_ == Engine::kRocks ? bytes : 0);
+    ASSERT_EQ(store_->published_record_bytes(),
+              static_cast<int64_t>(bytes) + std::ranges::count_if(entries, &ModelEntry::tombstone));
   }
 
   void FinishCompaction() {
