@@ -1,7 +1,9 @@
 """Usage: MAINSTAY_ETCD=BINARY shadow_test.py BIN_DIR [TEST...]
 
 Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. etcdutl must be beside etcd.
+One test needs user namespaces.
 """
+import base64
 import concurrent.futures
 import contextlib
 import json
@@ -9,7 +11,7 @@ import os
 import pathlib
 import threading
 
-from tests.harness import Member, TestCase, check_output, encode, main, paused, start_together, wait_until
+from tests.harness import Member, TestCase, binary, check_output, encode, main, paused, start_together, wait_until
 from tests.harness.backups import BackupCluster, moment
 from tests.harness.member_state import cluster_version, files, revision
 
@@ -119,6 +121,22 @@ class ShadowTest(TestCase):
             self.expect_equal()
         self.assertEqual(self.verdict()['first_equal_time'], since)
         self.assertRegex(self.status(), r'Shadow: +equal for \w+ and \d{3,} revisions')
+
+    def test_its_full_disk_fails_no_request(self):
+        self.etcd.ctl(ROOT_USER, 'member', 'remove', 'shadow')
+        small = self.c.close_later(Member(self.c, 'small'))
+        small.dir.mkdir()
+        small.flags, small.binary = self.shadow.flags, self.c.work / 'on-small-disk'
+        small.binary.write_text('#!/usr/bin/env -S unshare --map-root-user --mount sh -e\n'
+                                f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\nexec {binary("mainstay")} "$@"\n')
+        small.binary.chmod(0o755)
+        small.start()
+        with self.load() as advance:
+            self.etcd.put({f'large{i}': base64.b64encode(os.urandom(750_000)).decode() for i in range(100)})
+            small.expect_log('the disk is full')
+            advance()
+        self.assertNotIn('alarms', self.etcd.call('maintenance/alarm', {}))
+        self.etcd.call('kv/range', {'key': encode('old'), 'revision': 2})  # Nothing was compacted.
 
     def test_it_changes_nothing_in_the_cluster(self):
         self.assertIn('kubeadm join', self.shadow.log())
