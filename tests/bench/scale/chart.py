@@ -40,7 +40,7 @@ def draw(runs):
     figures, parts = {name: _figures(run) for name, run in runs.items()}, []
     for column, (name, run) in enumerate(runs.items()):
         plan, left = Plan(**run['start'][0]['plan']), LEFT + column * COLUMN
-        parts += [text(left, 58, f'{name}, {plan.keys / 1e6:.3g} million keys', 'bold')]
+        parts += [text(left, 58, f'{name}, {figures[name]["Keys, millions"][0][1]:.3g} million keys', 'bold')]
         factors = plan.factors().split(', ')
         parts += [text(left, 76, ', '.join(factors[:3]), 'quiet'), text(left, 92, ', '.join(factors[3:]), 'quiet')]
         for row, (title, points) in enumerate(figures[name].items()):
