@@ -1,4 +1,4 @@
-// Says when a certificate should have been renewed. The checks of `status --checks` and the metrics behind
+// Says when a certificate should have been renewed. The checks of `status` and the metrics behind
 // the alerts share these rules. All times are in seconds since the Unix epoch. A certificate is
 // valid from `start` until `expiry`, and `start` is 0 if it is unknown.
 //

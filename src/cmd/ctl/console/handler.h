@@ -3,8 +3,8 @@
 //   GET  /, /NAME      A file of the page. The files contain no data, so they need no session.
 //   POST /session      Exchanges the one-time token for a session secret.
 //   POST /api/METHOD   Calls a read-only method of mainstay.Admin. It needs a session secret.
-//                      The method KeyChange is the console's own. See key_change.h.
-//   POST /api/Findings Returns the DoctorReport of `status --checks`. It needs a session secret too.
+//                      The methods ObjectKey and KeyChange (key_change.h) are the console's own.
+//   POST /api/Findings Returns the DoctorReport of `status`. It needs a session secret too.
 //
 // The POST requests carry their secret in the header "Authorization: Bearer SECRET". The bodies of
 // /api/ use protobuf's standard JSON mapping. That mapping writes 64-bit integers as strings, so
