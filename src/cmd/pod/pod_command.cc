@@ -69,7 +69,8 @@ Status RenameDurably(const std::string& from, const std::string& to) {
   return PosixFileSystem().SyncDir(std::filesystem::path(to).parent_path());
 }
 
-// Creates or changes the user `name`, so that it has `password` and the root role.
+// Creates or changes the user `name`, so that it has `password` and the root role. An existing root
+// keeps its password, because the operator may have replaced the first one.
 Status PutAdministrator(client::Client& client,
                         const std::string& name,
                         const std::string& password) {
@@ -78,9 +79,10 @@ Status PutAdministrator(client::Client& client,
   user.set_password(password);
   const Status added = client.UserAdd(user).status();
   MS_RETURN_IF_ERROR(client.UserGrantRole(name, "root").status());
-  return EtcdErrorOf(added) == Error::kUserAlreadyExist
-             ? client.UserChangePassword(name, password).status()
-             : added;
+  if (EtcdErrorOf(added) != Error::kUserAlreadyExist) {
+    return added;
+  }
+  return name == "root" ? absl::OkStatus() : client.UserChangePassword(name, password).status();
 }
 
 class Pod {
@@ -204,8 +206,14 @@ class Pod {
   }
 
   StatusOr<std::string> InitialRootPassword() const {
-    return ReadWholeFile(PosixFileSystem(), flags_.String("root-password-file"),
-                         kPasswordFileBytesMax);
+    MS_ASSIGN_OR_RETURN(std::string password,
+                        ReadWholeFile(PosixFileSystem(), flags_.String("root-password-file"),
+                                      kPasswordFileBytesMax));
+    if (password.empty() || password.find_first_of("\r\n") != std::string::npos) {
+      return FailedPrecondition(
+          "root's password is empty or contains a line break; create its Secret again");
+    }
+    return password;
   }
 
   // Like ListMembers(). Without TLS, the pods log in as a user of their own. If the cluster lacks
@@ -411,7 +419,7 @@ class Pod {
 
   StatusOr<Words> FlagsWithoutData(const ClusterRecord& record, int replicas) const {
     std::unique_ptr<client::Client> client;
-    const StatusOr<MemberList> list = ListMembers(OptionsFor(OtherEndpoints(replicas)), client);
+    const StatusOr<MemberList> list = ListOrRegister(OptionsFor(OtherEndpoints(replicas)), client);
     if (!list.ok()) {
       return Unavailable(fmt::format(
           "this pod has no data, and no other pod reports a quorum ({}); {}",
@@ -595,7 +603,7 @@ class Pod {
     const auto ids = IdentityIn(data_dir_);
     std::unique_ptr<client::Client> client;
     const StatusOr<MemberList> list =
-        ListMembers(OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), client);
+        ListOrRegister(OptionsFor(OtherEndpoints(api_.Replicas().value_or(ordinal_))), client);
     if (!ids.ok() || !list.ok()) {
       return false;
     }
@@ -665,6 +673,11 @@ int RunPod(Invocation& in) {
   auto scratch = ScratchDir::Make("");  // This forks, so it must precede gRPC's threads.
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
+  // The server reads only one line of --join-credentials-file, so no pod could join the first one.
+  if (session.options().password.find_first_of("\r\n") != std::string::npos) {
+    return Fail(kExitBadArguments,
+                "the password contains a line break; create its Secret again without one");
+  }
   SetLogFormat(LogFormat::kJson);
   Pod pod(in, session, name.substr(0, dash), ordinal, std::move(scratch));
   const StatusOr<int> code = pod.Run();
