@@ -20,6 +20,7 @@
 #include "base/env/name_service.h"
 #include "base/env/systemd.h"
 #include "cmd/cli/discovery.h"
+#include "cmd/cli/standard_commands.h"
 #include "net/client/client.h"
 
 namespace mainstay::proxy {
@@ -301,6 +302,8 @@ cmd::Command ProxyCommand(const char* name,
 }  // namespace
 
 cmd::Command ProxyRoot() {
+  cmd::Command version = cmd::VersionCommand();
+  version.hidden = true;  // It serves --version.
   return {.name = "mainstay",
           .summary = "Proxies in front of a Mainstay or etcd cluster",
           .examples =
@@ -310,7 +313,8 @@ cmd::Command ProxyRoot() {
               ProxyCommand("gateway", "Forwards TCP connections to the members", kGatewayFlags,
                            RunTcpGateway),
               ProxyCommand("grpc-proxy", "Forwards gRPC calls, sharing watches and caching reads",
-                           kGrpcProxyFlags, RunGrpcProxy)}};
+                           kGrpcProxyFlags, RunGrpcProxy),
+              version}};
 }
 
 }  // namespace mainstay::proxy

@@ -60,13 +60,15 @@ Status CheckEncryptedRevert(PastReader& past,
     if (examined == kExaminedVersionsMax) {
       return refuse(fmt::format("has changed more than {} times since", kExaminedVersionsMax));
     }
+    if (IsPipedCopy(earlier.value(), version.value())) {
+      return refuse("the earlier value is damaged");
+    }
     MS_ASSIGN_OR_RETURN(version, VersionBefore(past, version));
     if (kube::EncryptionKeyOf(version.value()) != key) {
       return refuse("its encryption key has changed since");
     }
   }
-  return IsPipedCopy(earlier.value(), current.value()) ? refuse("the earlier value is damaged")
-                                                       : absl::OkStatus();
+  return absl::OkStatus();
 }
 
 // Succeeds if `earlier` is the last version before the damage. No API server can have updated the

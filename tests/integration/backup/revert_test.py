@@ -86,6 +86,10 @@ class RevertTest(UndeleteTestCase):
             self.delete(key)
             self.put({key: seal('k1', 'new')})
             self.assertIn('created again', self.revert(*target, '--yes', code=1))
+        good = 'k8s:enc:aesgcm:v1:k1:good'
+        damaged = self.edit(key, good + '\n', good)
+        self.put({key: good.replace('good', 'edited')})
+        self.assertIn('is damaged', self.revert(*damaged, '--yes', code=1))
         self.assertIn('does not name', self.revert(*self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1))
 
     def test_a_piped_value_is_repaired(self):

@@ -52,6 +52,9 @@ constexpr std::string_view kBusyResources[] = {"ciliumendpoints.cilium.io",
 // Controllers rewrite these resources in response to almost any other change.
 constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoints",
                                                   "endpointslices", "pods", "replicasets"};
+// These resources change in normal operation, and `revert` refuses them.
+constexpr std::string_view kUnrevertedResources[] = {"jobs", "nodes", "persistentvolumeclaims",
+                                                     "persistentvolumes"};
 constexpr std::string_view kControllerManagers[] = {
     "calico", "k3s", "kube-controller-manager", "kube-scheduler", "kubelet", "kubelite", "multus"};
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
@@ -166,7 +169,7 @@ std::string RenderObjectWrites(const Session& session,
     const std::string time =
         write.time_ms() == 0
             ? "unknown"
-            : absl::FormatTime(names_objects && recent ? "%H:%M:%SZ" : "%Y-%m-%dT%H:%M:%SZ",
+            : absl::FormatTime(names_objects && recent ? "%H:%M:%E3SZ" : "%Y-%m-%dT%H:%M:%E3SZ",
                                absl::FromUnixMillis(write.time_ms()), absl::UTCTimeZone());
     rows.push_back({std::to_string(write.revision()), time,
                     write.manager().empty() ? "-" : Shortened(write.manager(), kManagerColumns),
@@ -369,29 +372,44 @@ StatusOr<KeyDiff> DiffLastChange(const undelete::PastReader& past,
   return diff;
 }
 
+// Returns true if an operator may want to undo `write`, and a command line can name its key.
+bool DeservesUndoLine(const KeyRevision& write, const std::string& resource) {
+  const std::string& key = write.key();
+  // Helm writes its record last. A revert of that record would only block the next upgrade.
+  const bool is_helm_record = key.find("/sh.helm.release.") != std::string::npos;
+  const bool is_routine = is_helm_record || write.cause().starts_with("lease") ||
+                          std::ranges::count(kDerivedResources, resource) > 0 ||
+                          std::ranges::count(kUnrevertedResources, resource) > 0;
+  return !is_routine && write.version() != 1 && !key.starts_with('-') &&
+         std::ranges::all_of(key, absl::ascii_isprint);
+}
+
 // Returns a line with the command that undoes the newest listed change, or "" if there is none.
 std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& describer) {
   const kube::Layout& layout = describer.selection.layout;
+  const bool ends_early = describer.flags.Changed("until") || describer.flags.Changed("lineage");
   std::set<std::string> seen;
   for (const KeyRevision& write : history.revisions()) {
     const std::string& key = write.key();
     const std::string resource = layout.ResourceOf(key);
-    if (!seen.insert(key).second || write.version() == 1 || key.starts_with('-') ||
-        !std::ranges::all_of(key, absl::ascii_isprint) ||
-        std::ranges::count(kDerivedResources, resource) > 0) {
+    if (!seen.insert(key).second || !DeservesUndoLine(write, resource)) {
       continue;
     }
-    std::string command =
-        !write.deleted()
-            ? fmt::format("revert {} --at {}", ArgumentsFor(layout, key), write.revision() - 1)
-        : resource == "namespaces" ? "undelete -n " + ShellWord(key.substr(key.rfind('/') + 1))
-                                   : "undelete " + ArgumentsFor(layout, key);
+    const std::string at = fmt::format(" --at {}", write.revision() - 1);
+    std::string command = !write.deleted() ? "revert " + ArgumentsFor(layout, key) + at
+                          : resource == "namespaces"
+                              ? "undelete -n " + ShellWord(key.substr(key.rfind('/') + 1))
+                              : "undelete " + ArgumentsFor(layout, key) + (ends_early ? at : "");
     for (const char* name : {"etcd-prefix", "from", "lineage"}) {
       if (describer.flags.Changed(name)) {
         command += fmt::format(" --{} {}", name, ShellWord(describer.flags.String(name)));
       }
     }
-    return fmt::format("To undo revision {}: mainstayctl {}\n", write.revision(), command);
+    std::string scope = ends_early && !write.deleted() ? " and all later changes" : "";
+    if (write.changes() > 1) {
+      scope += fmt::format(" for 1 of {} keys", write.changes());
+    }
+    return fmt::format("To undo revision {}{}: mainstayctl {}\n", write.revision(), scope, command);
   }
   return "";
 }
@@ -581,9 +599,12 @@ int RunHistory(Invocation& in) {
       list->history.add_notes(fmt::format("Note: {}.", Message(exists)));
     }
   }
-  return !in.args.empty() && !in.flags.Changed("since") && in.flags.Bool("diff")
-             ? PrintKeyDiff(to.session, DiffLastChange(past, *list, describer))
-             : PrintWriteList(to.session, *std::move(list), describer);
+  if (in.args.empty() || in.flags.Changed("since") || !in.flags.Bool("diff")) {
+    return PrintWriteList(to.session, *std::move(list), describer);
+  }
+  MS_RETURN_IF_FAILED(PrintKeyDiff(to.session, DiffLastChange(past, *list, describer)));
+  Err(UndoLine(list->history, describer));  // Standard output holds only the diff.
+  return kExitOk;
 }
 
 }  // namespace
