@@ -673,11 +673,6 @@ int RunPod(Invocation& in) {
   auto scratch = ScratchDir::Make("");  // This forks, so it must precede gRPC's threads.
   Session session;
   MS_RETURN_IF_FAILED(session.Open(in));
-  // The server reads only one line of --join-credentials-file, so no pod could join the first one.
-  if (session.options().password.find_first_of("\r\n") != std::string::npos) {
-    return Fail(kExitBadArguments,
-                "the password contains a line break; create its Secret again without one");
-  }
   SetLogFormat(LogFormat::kJson);
   Pod pod(in, session, name.substr(0, dash), ordinal, std::move(scratch));
   const StatusOr<int> code = pod.Run();

@@ -196,13 +196,10 @@ class PodTest(TestCase):
         self.wait_for_log(0, 'removing the force-new-cluster annotation')
 
     def test_a_password_with_a_line_break_creates_no_cluster(self):
-        self.flags = ['--user=root:secret\n']
-        self.launch(0).expect_log('the password contains a line break')
-        self.assertEqual(list((self.work / '0').iterdir()), [])
-        self.stop_all()
-        self.flags, self.api.replicas = [], 1
+        self.api.replicas = 1
         (self.work / 'password').write_text('test\n')
         self.wait_for_log(0, 'is empty or contains a line break')
+        self.assertIsNone(self.api.record)
 
     def test_the_pods_add_their_user_to_a_cluster_that_lacks_it(self):
         self.scale(1)
