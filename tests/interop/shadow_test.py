@@ -1,7 +1,6 @@
 """Usage: MAINSTAY_ETCD=BINARY shadow_test.py BIN_DIR [TEST...]
 
-Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. etcdutl must be beside etcd.
-One test needs user namespaces.
+Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. It needs user namespaces, and etcdutl beside etcd.
 """
 import base64
 import concurrent.futures

@@ -86,9 +86,8 @@ class RevertTest(UndeleteTestCase):
             self.delete(key)
             self.put({key: seal('k1', 'new')})
             self.assertIn('created again', self.revert(*target, '--yes', code=1))
-        good = 'k8s:enc:aesgcm:v1:k1:good'
-        damaged = self.edit(key, good + '\n', good)
-        self.put({key: good.replace('good', 'edited')})
+        damaged = self.edit(key, 'k8s:enc:aesgcm:v1:k1:good\n', 'k8s:enc:aesgcm:v1:k1:good')
+        self.put({key: 'k8s:enc:aesgcm:v1:k1:edited'})
         self.assertIn('is damaged', self.revert(*damaged, '--yes', code=1))
         self.assertIn('does not name', self.revert(*self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1))
 
