@@ -125,10 +125,12 @@ TEST_F(DiskSpaceTest, SmallValuesDoNotHideGarbage) {
   for (int i = 0; i < 8; ++i) {
     ASSERT_EQ(Put(0, i), Error::kOk);
   }
-  Pass(10);
-  const uint64_t before = At(0).disk().FreeBytes("/").value();
   DeleteAllAndCompact();
-  EXPECT_GT(At(0).disk().FreeBytes("/").value(), before + (128 << 10));
+  size_t value_log_bytes = 0;
+  for (const auto& [path, content] : At(0).CopyDataDir()) {
+    value_log_bytes += path.ends_with(".rec") ? content.size() : 0;
+  }
+  EXPECT_NEAR(static_cast<double>(value_log_bytes), 200'000, 50'000);  // The garbage adds 262,000.
 }
 
 TEST_F(DiskSpaceTest, RequestsThatStoreNothingCostNoHistory) {
