@@ -149,8 +149,8 @@ class PastTest(TestCase):
         self.assertIn('web:1', self.ctl('get', 'deploy/web', '-n', 'shop', '--at', then).stdout)
         self.assertIn('needs --at', self.ctl('get', 'deploy/web', '-n', 'shop', code=128).stderr)
         self.assertIn('revision 3 and all later changes:', self.ctl('history', 'deploy/web', '-n', 'shop', '--until=3').stdout)
-        for state in 'pending', 'deployed':
-            self.m.put({'/registry/secrets/shop/sh.helm.release.v1.web.v2': state})
+        for phase in 'pending', 'deployed':
+            self.m.put({'/registry/secrets/shop/sh.helm.release.v1.web.v2': phase})
         self.assertIn('revert deploy/web', self.ctl('history', '-n', 'shop', '--since', then).stdout)
         self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
         self.m.ctl('del', WEB)
