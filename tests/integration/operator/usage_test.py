@@ -7,6 +7,7 @@ import signal
 import termios
 
 from tests.harness import TIMEOUT_S, FastTestCase, encode, main, post_on, wait_until
+from tests.harness.backups import moment
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
 HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})
@@ -81,7 +82,7 @@ class UsageTest(FastTestCase):
         self.assertRegex(top, r'NAMESPACE\n7 .* team-b\n')
         self.assertRegex(top, rf' {leader.name} +127.0.0.2:{connection.sock.getsockname()[1]} ')
         self.assertIn(f'Not included: {third.name} ', top)
-        self.assertEqual(json.loads(follower.ctl('top', '--since=10m', '-w', 'json'))['writes']['total']['writes'], 7)
+        self.assertEqual(json.loads(follower.ctl('top', '--since=-10m', '-w', 'json'))['writes']['total']['writes'], 7)
         self.assertLessEqual(max(map(len, (du + top).splitlines())), 100)
 
     def test_top_sums_up_the_reads_of_all_members_and_shows_their_latency(self):
@@ -145,6 +146,8 @@ class UsageTest(FastTestCase):
 
     def test_both_commands_check_their_arguments(self):
         member = self.member()
+        member.ctl('du', '--since', moment())
+        self.assertIn('within the last 10 minutes', member.try_ctl('top', '--since=2026-01-01T00:00:00Z').stderr)
         for arguments in ['du', '--since=2h'], ['du', '--sort-by=name'], ['du', '-d9'], ['top', 'a', 'b'], ['top', '--interval=0']:
             self.assertEqual(member.try_ctl(*arguments).returncode, 128, arguments)
         self.assertIn('at most 512 bytes', member.try_ctl('du', 'k' * 513).stderr)

@@ -6,12 +6,15 @@
 #include <future>
 #include <utility>
 
+#include "absl/time/clock.h"
+
 #include "base/common/key_schema.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/inspect/screen.h"
 #include "cmd/ctl/inspect/top_view.h"
+#include "cmd/utl/snapshot_source.h"
 #include "proto/mainstay/usage.pb.h"
 
 namespace mainstay::cmd {
@@ -29,15 +32,26 @@ int CheckIntegerFlag(const FlagSet& flags, std::string_view name, int64_t lowest
                     fmt::format("--{} must be between {} and {}", name, lowest, highest));
 }
 
-// Checks what `du` and `top` have in common, which is an optional prefix, --limit and --since.
-int CheckUsageArguments(const Invocation& in, int64_t limit_max, std::chrono::minutes since_max) {
+// Returns the time from --since until now, rounded up, or zero if --since is not a time or an age.
+std::chrono::seconds PeriodOf(const FlagSet& flags) {
+  const int64_t since_ms = ParseTimeOrAge(flags.String("since")).value_or(0);
+  const int64_t age_ms = since_ms > 0 ? absl::ToUnixMillis(absl::Now()) - since_ms : -since_ms;
+  return std::chrono::ceil<std::chrono::seconds>(std::chrono::milliseconds(age_ms));
+}
+
+// Checks what `du` and `top` have in common, which is an optional prefix, --limit and the period.
+int CheckUsageArguments(const Invocation& in,
+                        int64_t limit_max,
+                        std::chrono::seconds period,
+                        std::chrono::minutes period_max) {
   if (in.args.size() > 1) {
     return Fail(kExitBadArguments, in.command->name + " accepts at most one prefix");
   }
-  if (in.flags.Duration("since") < std::chrono::seconds(1) ||
-      in.flags.Duration("since") > since_max) {
+  if (period < std::chrono::seconds(1) || period > period_max) {
     return Fail(kExitBadArguments,
-                fmt::format("--since must be between 1s and {}m", since_max.count()));
+                fmt::format("--since must be an age such as 30s or a time such as 09:30:00Z, "
+                            "within the last {} minutes",
+                            period_max.count()));
   }
   return CheckIntegerFlag(in.flags, "limit", 1, limit_max);
 }
@@ -155,7 +169,8 @@ std::string DuText(const Session& session,
 }
 
 int RunDu(Invocation& in) {
-  MS_RETURN_IF_FAILED(CheckUsageArguments(in, kDuRowsMax, std::chrono::hours(1)));
+  const std::chrono::seconds period = PeriodOf(in.flags);
+  MS_RETURN_IF_FAILED(CheckUsageArguments(in, kDuRowsMax, period, std::chrono::hours(1)));
   MS_RETURN_IF_FAILED(CheckIntegerFlag(in.flags, "depth", 1, kDuDepthMax));
   MS_RETURN_IF_FAILED(CheckIntegerFlag(in.flags, "values", 0, kDuRowsMax));
   const std::string& order = in.flags.String("sort-by");
@@ -170,7 +185,7 @@ int RunDu(Invocation& in) {
   request.set_sort_by_growth(order == "growth");
   request.set_depth(static_cast<int32_t>(in.flags.Int("depth")));
   request.set_limit(static_cast<int32_t>(in.flags.Int("limit")));
-  request.set_growth_seconds(in.flags.Duration("since") / std::chrono::seconds(1));
+  request.set_growth_seconds(period.count());
   request.set_largest_values(static_cast<int32_t>(in.flags.Int("values")));
   UsageResponse usage;
   MS_RETURN_IF_FAILED(CallAdmin(to, request, usage));
@@ -239,7 +254,8 @@ void RunLiveTop(std::unique_ptr<Screen> screen,
 }
 
 int RunTop(Invocation& in) {
-  MS_RETURN_IF_FAILED(CheckUsageArguments(in, kTopRowsMax, std::chrono::minutes(10)));
+  const std::chrono::seconds period = PeriodOf(in.flags);
+  MS_RETURN_IF_FAILED(CheckUsageArguments(in, kTopRowsMax, period, std::chrono::minutes(10)));
   const std::chrono::nanoseconds interval = in.flags.Duration("interval");
   if (interval < std::chrono::milliseconds(100) || interval > std::chrono::hours(1)) {
     return Fail(kExitBadArguments, "--interval must be between 100ms and 1h");
@@ -248,7 +264,7 @@ int RunTop(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   HotKeysRequest request;
   request.set_prefix(in.args.empty() ? "" : in.args[0]);
-  request.set_window_seconds(in.flags.Duration("since") / std::chrono::seconds(1));
+  request.set_window_seconds(period.count());
   request.set_limit(static_cast<int32_t>(in.flags.Int("limit")));
   StatusOr<TopSample> sample = FetchTopSample(to, request);
   if (!sample.ok()) {
@@ -286,7 +302,8 @@ Command DuCommand() {
                  "Group by Kubernetes namespace, across all resources"},
                 {"depth", 'd', FlagType::kInt, "1", "Number of levels of groups"},
                 {"limit", 0, FlagType::kInt, "15", "Maximum number of groups in each group"},
-                {"since", 0, FlagType::kDuration, "1h", "Period of the growth, at most 1h"},
+                {"since", 0, FlagType::kString, "1h",
+                 "Show the growth since this time, at most 1h ago"},
                 {"sort-by", 0, FlagType::kString, "size", "Order of the groups: size or growth"},
                 {"values", 0, FlagType::kInt, "5", "Number of largest values"}},
       .run = RunDu};
@@ -309,8 +326,8 @@ Command TopCommand() {
                 {"limit", 0, FlagType::kInt, "10",
                  "Rows in each table; a live view fills the terminal"},
                 {"once", 0, FlagType::kBool, "false", "Print one sample, even on a terminal"},
-                {"since", 0, FlagType::kDuration, "1m",
-                 "Period to count: at most 10m of writes, 1m of reads"}},
+                {"since", 0, FlagType::kString, "1m",
+                 "Count since this time: at most 10m of writes, 1m of reads"}},
       .run = RunTop};
 }
 
