@@ -13,7 +13,6 @@ from tests.harness.steps import Step, exit_on_sigterm, run_steps
 # These checks have found faults, or test what only a release ships. Together they must stay below 100 minutes on two
 # cores with a warm compiler cache. The step kubeadm uses the artifacts of the step packages.
 COMMANDS = {
-    'ci': '.ci/run',
     'packages': 'tools/dev suite packages_quick',
     'kubeadm': 'tools/dev kubeadm --package build/package quorum-loss',
     'chart': 'tools/dev chart_tests --quick',
@@ -21,6 +20,7 @@ COMMANDS = {
     'scale': 'tools/dev scale --quick',
     'tsan': 'tools/dev sanitize thread --quick',
     'fuzz': 'tools/dev fuzz --seconds 10',
+    'ci': '.ci/run',  # It comes last, because it takes longest and is the least likely to fail.
 }
 STEP_LIMIT_S = 2 * 3600  # This is enough for a build without a compiler cache.
 
