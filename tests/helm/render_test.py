@@ -58,7 +58,8 @@ class Helm3Test(unittest.TestCase):
         for values, error in (({'replicaCount': 5}, 'replicaCount'), ({'replicas': -1}, 'replicas'), ({'image': {}}, 'image.repository'),
                               ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'), ({'tls': {'source': 'secret'}}, 'adminSecret'),
                               ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
-                              ({'tls': {'source': 'certManager'}}, 'issuerRef')):
+                              ({'tls': {'source': 'certManager'}}, 'issuerRef'),
+                              ({'image': {'repository': 'r', 'tag': '3.7.4-mainstay.0.3.0'}}, 'needs Mainstay 0.4.0')):
             done = self.helm(values, 'template')
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(error, done.stderr)

@@ -53,6 +53,7 @@ class PastTest(TestCase):
         self.m.put({WEB: 'two'})
         self.back_up()
         self.m.ctl('del', '--prefix', '')
+        self.assertIn('revision 5 for 1 of 2 keys: mainstayctl undelete other', self.ctl('history', 'other').stdout)
         self.m.put({WEB: 'three'})
         self.m.put({WEB: 'four'})
 
@@ -144,8 +145,9 @@ class PastTest(TestCase):
                          r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2\n$')
         self.assertIn('Reading the backup of ', done.stderr)
         self.assertEqual(len(self.history('-n', 'shop', '--since', then, '--all')[0]), 6)
-        diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff').stdout
-        self.assertRegex(diff, r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$')
+        diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff')
+        self.assertIn('revert deploy/web -n shop --at 2', diff.stderr)
+        self.assertRegex(diff.stdout, r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$')
         self.assertIn('web:1', self.ctl('get', 'deploy/web', '-n', 'shop', '--at', then).stdout)
         self.assertIn('needs --at', self.ctl('get', 'deploy/web', '-n', 'shop', code=128).stderr)
         self.assertIn('revision 3 and all later changes:', self.ctl('history', 'deploy/web', '-n', 'shop', '--until=3').stdout)

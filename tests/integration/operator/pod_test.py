@@ -206,6 +206,17 @@ class PodTest(TestCase):
         self.stop_all()
         self.flags = ['--user=other:secret']
         self.wait(lambda: 'root' in self.try_ctl(0, 'user', 'get', 'other'), [0])
+        self.flags = ['--user=empty:secret']  # A pod without data does it too.
+        self.scale(2)
+        self.assertIn('root', self.ctl(0, 'user', 'get', 'empty'))
+
+    def test_an_existing_root_keeps_its_password(self):
+        self.scale(1)
+        self.ctl(0, 'auth', 'disable')
+        self.stop_all()
+        (self.work / 'password').write_text('outdated')
+        self.wait(lambda: 'Status: true' in self.try_ctl(0, 'auth', 'status'), [0])
+        self.ctl(0, '--user=root:test', 'user', 'list')
 
     def test_a_restore_happens_once_and_shuts_out_old_volumes(self):
         (self.work / 'backups').mkdir()

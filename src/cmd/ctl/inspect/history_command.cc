@@ -52,9 +52,9 @@ constexpr std::string_view kBusyResources[] = {"ciliumendpoints.cilium.io",
 // Controllers rewrite these resources in response to almost any other change.
 constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoints",
                                                   "endpointslices", "pods", "replicasets"};
-// These resources change in normal operation, and `revert` refuses them.
-constexpr std::string_view kUnrevertedResources[] = {"jobs", "nodes", "persistentvolumeclaims",
-                                                     "persistentvolumes"};
+// These resources change in normal operation, so their last change is rarely the one to undo.
+constexpr std::string_view kRoutineResources[] = {"jobs", "nodes", "persistentvolumeclaims",
+                                                  "persistentvolumes"};
 constexpr std::string_view kControllerManagers[] = {
     "calico", "k3s", "kube-controller-manager", "kube-scheduler", "kubelet", "kubelite", "multus"};
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
@@ -379,7 +379,7 @@ bool DeservesUndoLine(const KeyRevision& write, const std::string& resource) {
   const bool is_helm_record = key.find("/sh.helm.release.") != std::string::npos;
   const bool is_routine = is_helm_record || write.cause().starts_with("lease") ||
                           std::ranges::count(kDerivedResources, resource) > 0 ||
-                          std::ranges::count(kUnrevertedResources, resource) > 0;
+                          std::ranges::count(kRoutineResources, resource) > 0;
   return !is_routine && write.version() != 1 && !key.starts_with('-') &&
          std::ranges::all_of(key, absl::ascii_isprint);
 }
