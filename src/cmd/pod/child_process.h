@@ -1,6 +1,7 @@
 // Runs a program as a child process that does not outlive its parent.
 //
-// Threads     Only the main thread may use a ChildProcess.
+// Threads     Only the main thread may use a ChildProcess. A second thread copies the child's
+//             standard error to that of the parent.
 #pragma once
 
 #include <sys/types.h>
@@ -8,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <vector>
 
 #include "base/common/status.h"
@@ -31,12 +33,17 @@ class ChildProcess {
   int Wait();
   // Sends SIGTERM to the child if it runs, and returns Wait().
   int Stop();
+  // Calls Wait(), and returns "has exited with code N" and the last line of standard error.
+  std::string DescribeExit();
 
  private:
   void Reap(int options);
+  void CopyErrors(int pipe);
 
   std::optional<pid_t> pid_;
   int exit_code_ = 0;
+  std::thread copier_;
+  std::string last_errors_;  // The end of standard error. It belongs to `copier_` while that runs.
 };
 
 }  // namespace mainstay::cmd

@@ -136,6 +136,9 @@ class Pod {
       return code == 128 + SIGTERM ? kExitOk : code;
     }
     const int code = server_.Stop();
+    if (code != kExitOk) {
+      Report("the server " + server_.DescribeExit());
+    }
     if (removed || (code <= kExitError && WasRemoved())) {
       MS_RETURN_IF_ERROR(MoveDataAside(".removed"));
     }
@@ -473,8 +476,8 @@ class Pod {
     ChildProcess child;
     if (const Words& restore = flags_.Strings("restore-command"); !restore.empty()) {
       MS_RETURN_IF_ERROR(child.Start(Concat(Concat(restore, IdentityFlags(new_dir_)), first)));
-      if (const int code = child.Wait(); code != kExitOk) {
-        return Unavailable(fmt::format("the restore has exited with code {}", code));
+      if (child.Wait() != kExitOk) {
+        return Unavailable("the restore " + child.DescribeExit());
       }
     }
     // This run is hidden from clients, from the probes and from the backup target.
@@ -496,7 +499,7 @@ class Pod {
       }
       Warn("cannot use the new cluster yet", status);
     }
-    return Unavailable(fmt::format("the server has exited with code {}", child.Wait()));
+    return Unavailable("the server " + child.DescribeExit());
   }
 
   // Enables authentication if there is a password for root. After one success it does nothing, so
@@ -678,9 +681,6 @@ int RunPod(Invocation& in) {
   const StatusOr<int> code = pod.Run();
   if (!code.ok()) {
     pod.Report(std::string(Message(code.status())));
-  } else if (*code != kExitOk) {
-    pod.Report(
-        fmt::format("the server has exited with code {}; see `kubectl logs --previous`", *code));
   }
   return code.ok() ? *code : Fail(kExitError, Message(code.status()));
 }

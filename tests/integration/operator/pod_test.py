@@ -2,6 +2,7 @@
 import http.server
 import json
 import os
+import re
 import shutil
 import signal
 import threading
@@ -209,6 +210,16 @@ class PodTest(TestCase):
         self.flags = ['--user=empty:secret']  # A pod without data does it too.
         self.scale(2)
         self.assertIn('root', self.ctl(0, 'user', 'get', 'empty'))
+
+    def test_an_event_says_why_the_restore_or_the_server_has_failed(self):
+        self.flags = [f'--restore-command={binary("mainstayutl")},restore,--from=file:///missing']
+        self.wait(lambda: re.search('the restore has exited.*/missing', str(self.api.events)), [0])
+        self.stop_all()
+        self.flags = []
+        self.scale(1)
+        self.stop_all()
+        self.api.replicas, self.variables = 1, {'ETCD_LOGGER': 'none'}
+        self.wait(lambda: re.search('the server has exited.*unknown logger', str(self.api.events)), [0])
 
     def test_an_existing_root_keeps_its_password(self):
         self.scale(1)
