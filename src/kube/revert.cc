@@ -385,6 +385,11 @@ bool IsUndecodable(std::string_view value) {
          (value.ends_with('\n') && OpenObject(value.substr(0, value.size() - 1), "").ok());
 }
 
+bool HasRefusedKind(std::string_view value) {
+  const StatusOr<EditedObject> object = OpenObject(value, "the value");
+  return object.ok() && !FindRevertRule(*object, /*has_definition=*/true).ok();
+}
+
 StatusOr<std::string> RevertObject(const RevertInput& input) {
   if (input.current == input.earlier) {
     return std::string(input.current);

@@ -26,6 +26,9 @@ struct RevertInput {
 // Returns true if it is certain that no API server can decode `value`.
 bool IsUndecodable(std::string_view value);
 
+// Returns true if `value` is a readable object of a kind that RevertObject() always refuses.
+bool HasRefusedKind(std::string_view value);
+
 // Returns an object with the earlier content, labels and annotations, the current status and
 // remaining metadata, and the next generation. It has no frame. Returns the current value if that
 // already has the earlier content.

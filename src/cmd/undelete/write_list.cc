@@ -22,6 +22,7 @@ namespace {
 
 constexpr int kListAttemptsMax = 4;
 constexpr size_t kSamplesMax = 3;
+constexpr int kCappedRowsMax = 10;
 
 class WriteSearch {
  public:
@@ -90,8 +91,22 @@ class WriteSearch {
       rows_.erase(samples_.extract(samples_.begin()).value());
       out_.has_more_samples = true;
     }
+    if (listing == Listing::kCapped) {
+      CapRowsLike(rows_[position]);
+    }
     if (rows_.size() > query_.limit + 1) {
       rows_.erase(rows_.begin());
+    }
+  }
+
+  // Drops the oldest row with the key and the manager of `added`, if there are too many of them.
+  void CapRowsLike(const KeyRevision& added) {
+    const auto is_alike = [&](const auto& listed) {
+      return listed.second.key() == added.key() && listed.second.manager() == added.manager();
+    };
+    if (std::ranges::count_if(rows_, is_alike) > kCappedRowsMax) {
+      rows_.erase(std::ranges::find_if(rows_, is_alike));
+      out_.has_busy_keys = true;
     }
   }
 

@@ -16,8 +16,13 @@
 
 namespace mainstay::undelete {
 
-// Says whether a write is listed. Of the sampled writes, only the newest three are.
-enum class Listing : uint8_t { kHidden, kSampled, kListed };
+// Says whether a write is listed.
+enum class Listing : uint8_t {
+  kHidden,
+  kSampled,  // Only the newest three of these writes are listed.
+  kCapped,   // Only the newest ten writes with the same key and manager are listed.
+  kListed,
+};
 
 struct WriteQuery {
   Selection selection{};
@@ -44,6 +49,7 @@ struct WriteList {
   Status failure{};               // Why the search could not continue in the backups.
   bool has_gap = false;           // True if the backups lack revisions. A note says which.
   bool has_more_samples = false;  // True if sampled writes were left out.
+  bool has_busy_keys = false;     // True if capped writes were left out.
 };
 
 // Runs `query`. Returns the errors of the cluster, but reports those of the backups in the result.

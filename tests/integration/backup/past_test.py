@@ -107,6 +107,19 @@ class PastTest(TestCase):
         self.ctl(*listed.partition('mainstayctl')[2].split(), '-y')
         self.assertIn('good', self.m.ctl('get', key))
 
+    def test_controllers_bury_neither_an_edit_nor_the_command_that_undoes_it(self):
+        self.start()
+        for n, manager in enumerate(['helm', 'kubectl'] + ['kube-controller-manager'] * 120):
+            self.m.put({WEB: stored('Deployment', manager, {'replicas': n})})
+        for n in range(2):  # `revert` refuses this kind.
+            self.m.put({f'/registry/kubeovn.io/ips/{"x" * 60}': stored('IP', 'ovn', {'n': n}).replace('"v1"', '"kubeovn.io/v1"')})
+        self.assertRegex(self.ctl('history').stdout, '(?s)-w table.*busy keys.*revision 3 and all later changes: .* deploy/web')
+        self.assertIn('x' * 60, self.ctl('history', '-w=table').stdout)
+        self.assertEqual([len(self.history('--limit=200', *flags)[0]) for flags in ((), ('--all',))], [14, 124])
+        self.m.put({WEB: 'edited'})
+        self.compact()
+        self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
+
     def test_a_secret_inside_a_string_is_hidden(self):
         self.start()
         manifest = json.dumps({'kind': 'Secret', 'data': {'p': 'hunter'}})

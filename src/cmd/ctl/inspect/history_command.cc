@@ -28,6 +28,7 @@
 #include "cmd/undelete/write_list.h"
 #include "cmd/utl/snapshot_source.h"
 #include "kube/objects.h"
+#include "kube/revert.h"
 #include "proto/mainstay/history.pb.h"
 
 namespace mainstay::cmd {
@@ -56,7 +57,9 @@ constexpr std::string_view kDerivedResources[] = {"controllerrevisions", "endpoi
 constexpr std::string_view kRoutineResources[] = {"jobs", "nodes", "persistentvolumeclaims",
                                                   "persistentvolumes"};
 constexpr std::string_view kControllerManagers[] = {
-    "calico", "k3s", "kube-controller-manager", "kube-scheduler", "kubelet", "kubelite", "multus"};
+    "calico",  "cluster-autoscaler", "k3s",   "kube-controller-manager", "kube-scheduler",
+    "kubelet", "kubelite",           "multus"};
+constexpr char kUnknownChange[] = "(the version before it is unknown)";
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
 
 std::string WriteTimeText(const KeyRevision& write) {
@@ -164,6 +167,8 @@ std::string RenderObjectWrites(const Session& session,
   if (names_objects) {
     head.insert(head.begin() + 2, "object");
   }
+  const bool is_table = session.printer().format() == Format::kTable;
+  bool has_long_names = false;
   TableRows rows;
   for (const KeyRevision& write : history.revisions()) {
     const std::string time =
@@ -175,11 +180,13 @@ std::string RenderObjectWrites(const Session& session,
                     write.manager().empty() ? "-" : Shortened(write.manager(), kManagerColumns),
                     write.summary()});
     if (names_objects) {
+      const std::string name = absl::CHexEscape(ListedName(selection, write.key()));
+      has_long_names = has_long_names || name.size() > kObjectColumns;
       rows.back().insert(rows.back().begin() + 2,
-                         HistoryCell(ListedName(selection, write.key()), kObjectColumns));
+                         is_table ? name : Shortened(name, kObjectColumns));
     }
   }
-  if (session.printer().format() == Format::kTable) {
+  if (is_table) {
     return RenderRows(session, head, rows);
   }
   // The change matters most, so it moves to a line of its own instead of being shortened.
@@ -190,7 +197,7 @@ std::string RenderObjectWrites(const Session& session,
                          kOutputColumns - kChangeColumns, rows[i].back());
     }
   }
-  return Join(lines, "\n");
+  return Join(lines, "\n") + (has_long_names ? "Add -w table for the full names.\n" : "");
 }
 
 std::string RenderHistoryNotes(const KeyHistoryResponse& history) {
@@ -227,6 +234,13 @@ std::string DiffHeader(std::string_view mark, const KeyRevision& write) {
   return (line.size() > kOutputColumns ? line.substr(0, kOutputColumns - 2) + ".." : line) + "\n";
 }
 
+// Returns true if the comma-separated list `managers` is not empty, and names only controllers.
+bool AreControllers(const std::string& managers) {
+  return !managers.empty() && std::ranges::all_of(Split(managers, ','), [](const auto& manager) {
+    return std::ranges::count(kControllerManagers, manager) > 0;
+  });
+}
+
 // Returns true if a controller is known to have made `write`. A delete records no manager.
 bool IsByController(const mvccpb::Event& write,
                     std::string_view resource,
@@ -235,9 +249,7 @@ bool IsByController(const mvccpb::Event& write,
     return false;
   }
   if (!managers.empty()) {
-    return std::ranges::all_of(Split(managers, ','), [](const std::string& manager) {
-      return std::ranges::count(kControllerManagers, manager) > 0;
-    });
+    return AreControllers(managers);
   }
   // Neither does the scheduler's binding, or the kubelet's end of a grace period.
   const auto node_of = [](const mvccpb::KeyValue& pod) {
@@ -280,7 +292,7 @@ struct WriteDescriber {
     }
     row.set_manager(change.manager);
     row.set_summary(row.deleted()          ? "deleted"
-                    : !known               ? "(the version before it is unknown)"
+                    : !known               ? kUnknownChange
                     : !write.has_prev_kv() ? "created"
                     : change.what.empty()  ? "written"
                                            : change.what);
@@ -290,7 +302,17 @@ struct WriteDescriber {
         newest = write;
       }
     }
-    return buries ? Listing::kSampled : Listing::kListed;
+    if (metadata.is_object && !metadata.opaque && !row.deleted()) {
+      NoteKind(row.key(), after);
+    }
+    return buries ? Listing::kSampled : filters ? Listing::kCapped : Listing::kListed;
+  }
+
+  void NoteKind(const std::string& key, const std::string& value) {
+    const std::string resource = selection.layout.ResourceOf(key);
+    if (examined.insert(resource).second && kube::HasRefusedKind(value)) {
+      refused.insert(resource);
+    }
   }
 
   Listing Hide(const std::string& what) {
@@ -300,7 +322,9 @@ struct WriteDescriber {
 
   const FlagSet& flags;
   const undelete::Selection& selection;
-  std::set<std::string> hidden{};  // The kinds of writes that were left out.
+  std::set<std::string> hidden{};    // The kinds of writes that were left out.
+  std::set<std::string> examined{};  // The resources of the listed objects.
+  std::set<std::string> refused{};   // Those among them that `revert` refuses.
   bool has_objects = false;
   mvccpb::Event newest{};  // The newest write that has a diff.
 };
@@ -380,19 +404,24 @@ bool DeservesUndoLine(const KeyRevision& write, const std::string& resource) {
   const bool is_routine = is_helm_record || write.cause().starts_with("lease") ||
                           std::ranges::count(kDerivedResources, resource) > 0 ||
                           std::ranges::count(kRoutineResources, resource) > 0;
-  return !is_routine && write.version() != 1 && !key.starts_with('-') &&
-         std::ranges::all_of(key, absl::ascii_isprint);
+  return !is_routine && write.version() != 1 && write.summary() != kUnknownChange &&
+         !key.starts_with('-') && std::ranges::all_of(key, absl::ascii_isprint);
 }
 
 // Returns a line with the command that undoes the newest listed change, or "" if there is none.
 std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& describer) {
   const kube::Layout& layout = describer.selection.layout;
   const bool ends_early = describer.flags.Changed("until") || describer.flags.Changed("lineage");
-  std::set<std::string> seen;
+  std::set<std::string> seen, overwritten;
   for (const KeyRevision& write : history.revisions()) {
     const std::string& key = write.key();
     const std::string resource = layout.ResourceOf(key);
-    if (!seen.insert(key).second || !DeservesUndoLine(write, resource)) {
+    if (write.version() > 1 && AreControllers(write.manager())) {
+      overwritten.insert(key);  // For example, an autoscaler has reacted to the bad edit.
+      continue;
+    }
+    if (!seen.insert(key).second || !DeservesUndoLine(write, resource) ||
+        (!write.deleted() && describer.refused.contains(resource))) {
       continue;
     }
     const std::string at = fmt::format(" --at {}", write.revision() - 1);
@@ -405,7 +434,8 @@ std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& de
         command += fmt::format(" --{} {}", name, ShellWord(describer.flags.String(name)));
       }
     }
-    std::string scope = ends_early && !write.deleted() ? " and all later changes" : "";
+    const bool has_later = ends_early || overwritten.contains(key);
+    std::string scope = has_later && !write.deleted() ? " and all later changes" : "";
     if (write.changes() > 1) {
       scope += fmt::format(" for 1 of {} keys", write.changes());
     }
@@ -590,6 +620,9 @@ int RunHistory(Invocation& in) {
   if (list->has_more_samples) {
     describer.Hide("older deletes of controlled objects");
   }
+  if (list->has_busy_keys) {
+    describer.Hide("older writes to busy keys");
+  }
   if (!is_plain_key && query.selection.kind != SelectionKind::kPrefix &&
       list->history.revisions().empty() && describer.hidden.empty()) {
     const Status exists = CheckSelectionExists(cluster, query.selection);
@@ -681,7 +714,7 @@ Command HistoryCommand() {
                  "also list status updates, Events, Leases and controlled Pods"},
                 {"diff", 0, kBool, "false",
                  "show the last change of a key, or each change in a namespace"},
-                {"since", 0, kString, "", "show what changed since this revision or time"},
+                {"since", 0, kString, "", "show what changed after this revision or time"},
                 {"search-for", 0, kDuration, "20s",
                  "begin no further backup after this time; 0 reads none"},
                 {"consistency", 0, kString, "l",
