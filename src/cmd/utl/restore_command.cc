@@ -342,7 +342,7 @@ Command SnapshotRestoreCommand() {
                  "do not verify the file's SHA-256 digest; required for a database file copied "
                  "from etcd's data directory"},
                 {"initial-memory-map-size", 0, FlagType::kUint, "10737418240",
-                 "has no effect; accepted for compatibility with etcdutl"},
+                 "has no effect; accepted for compatibility with etcdutl", /*hidden=*/true},
                 {"bump-revision", 0, FlagType::kUint, "0",
                  "number to add to the snapshot's revision (requires --mark-compacted)"},
                 {"mark-compacted", 0, FlagType::kBool, "false",

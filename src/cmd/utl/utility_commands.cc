@@ -25,7 +25,8 @@ const std::vector<FlagSpec>& UtilityFlags() {
        "output format: simple, table, json or fields; not every command supports all of them"},
       {"timeout", 0, FlagType::kDuration, "10s",
        "has no effect, because snapshot files are read without a lock; accepted for compatibility "
-       "with etcdutl"},
+       "with etcdutl",
+       /*hidden=*/true},
   };
   return flags;
 }

@@ -364,14 +364,11 @@ StatusOr<LocalBackups> ReadLocalBackups(const FlagSet& flags) {
     return SystemClock().Now() - began < timeout ? absl::OkStatus()
                                                  : Unavailable("--timeout has passed");
   };
+  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
   const backup::Settings settings{
-      .url = FlagOrServerVariable(flags, "backup-to"),
+      .url = url,
       .key_file = FlagOrServerVariable(flags, "backup-key-file"),
       .credentials_file = FlagOrServerVariable(flags, "backup-credentials-file")};
-  if (settings.url.empty()) {
-    return InvalidArgument(
-        "the backup target is unknown; give --backup-to URL or MAINSTAY_BACKUP_TO");
-  }
   MS_ASSIGN_OR_RETURN(backup::FrameCodec codec, backup::FrameCodec::Load(settings.key_file));
   return LocalBackups{settings, std::move(codec), WorkControl(in_time)};
 }
@@ -396,16 +393,16 @@ int RunLocalBackupCheck(const Session& session, const LocalBackups& local) {
 // Returns true if the command uses the target from this machine. kLocalBackupsHelp states the rule.
 // REQUIRES: Session::Open() has applied the ETCDCTL_* variables to `flags`.
 bool WorksLocally(const FlagSet& flags) {
-  return flags.Changed("backup-to") || flags.Changed("env-file") ||
+  return flags.Changed("from") || flags.Changed("env-file") ||
          (!flags.Changed("endpoints") && !flags.Changed("discovery-srv") &&
-          !FlagOrServerVariable(flags, "backup-to").empty());
+          FindBackupUrl(flags).ok());
 }
 
 // ---- The command tree
 
 constexpr char kLocalBackupsHelp[] =
     "\n\n"
-    "With --backup-to or --env-file, the command uses the target from this machine\n"
+    "With --from or --env-file, the command uses the target from this machine\n"
     "and needs no cluster. $MAINSTAY_BACKUP_TO has the same effect, unless --endpoints or\n"
     "$ETCDCTL_ENDPOINTS names a cluster. The output says who has used the target.";
 
@@ -430,9 +427,8 @@ int RunBackupCommand(Invocation& in, ClusterBackupRun in_cluster, LocalBackupRun
   }
   if (locally != nullptr &&
       (in.flags.Changed("backup-key-file") || in.flags.Changed("backup-credentials-file"))) {
-    return Fail(
-        kExitBadArguments,
-        "the members use their own key and credentials; add --backup-to to use these files");
+    return Fail(kExitBadArguments,
+                "the members use their own key and credentials; add --from to use these files");
   }
   BackupPoller poller;
   MS_RETURN_IF_FAILED(poller.Open(in, std::move(session)));
@@ -449,7 +445,8 @@ Command WithBackupRun(Command command,
   command.flags = {{"timeout", 0, kDuration, timeout, "how long to wait for the result"}};
   if (locally != nullptr) {
     command.description += kLocalBackupsHelp;
-    command.flags.push_back({"backup-to", 0, kString, "", "URL of the backup target"});
+    command.flags.push_back({"from", 0, kString, "", "URL of the backup target", /*hidden=*/false,
+                             /*former_names=*/"backup-to"});
     std::ranges::copy_if(WithBackupFlags({}), std::back_inserter(command.flags),
                          [](const FlagSpec& flag) { return flag.name.starts_with("backup-"); });
   }

@@ -42,8 +42,8 @@ export const latency = (seconds) =>
 /** Formats milliseconds since the Unix epoch as a local time, such as "14:05:09". */
 export const timeOfDay = (ms) => new Date(Number(ms)).toLocaleTimeString('en-GB');
 
-/** Formats milliseconds since the Unix epoch as a local date and time. */
-export const dateAndTime = (ms) => new Date(Number(ms)).toLocaleString('sv-SE');
+/** Formats milliseconds since the Unix epoch in UTC, in the form that `--at` accepts. */
+export const dateAndTime = (ms) => new Date(Number(ms)).toISOString();
 
 const byteString = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
 const utf8Of = (text) => byteString(new TextEncoder().encode(text));
