@@ -12,6 +12,7 @@ import unittest
 
 from tests.harness import FastTestCase, Member, encode, main, wait_until
 from tests.harness.console import Browser, Console, Tab
+from tests.integration.operator.verdict_test import Firewall
 
 VERDICT = 'Warning'  # The members of these tests make no backups.
 MARKUP = '<img src=x onerror=alert(1)>"\'&amp;'
@@ -106,6 +107,14 @@ class ConsolePageTest(FastTestCase):
         self.assertEqual(tab.text('#health'), 'No data')
         third.cluster.start()
         wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == (VERDICT, ''), tab.text)
+
+    def test_the_overview_shows_a_broken_link(self):
+        first, second, third = self.cluster(3).members
+        firewalls = Firewall(first), Firewall(second)
+        first.cluster.start()
+        firewalls[0].block(second)
+        firewalls[1].block(first)
+        self.open_console(third).wait_for_text(f'link to ({first.name}|{second.name}) is broken', '#topology')
 
     def test_a_shadow_shows_its_verdict(self):
         cluster = self.cluster(1)

@@ -40,6 +40,11 @@ class AdviceTest(FastTestCase):
         self.expect(1, 'unknown command', etcdctl, 'backup', 'staus')
         self.expect(1, 'unknown flag', etcdctl, 'get', '--help', '--bogus')
 
+    def test_each_program_leads_with_examples_and_has_a_version(self):
+        for program in 'mainstay', 'mainstayctl', 'mainstayutl':
+            self.assertRegex(run(program, '--help').stdout[:500], '(?s)Usage:.*Examples:')
+            self.assertIn('Git SHA', run(program, '--version').stdout)
+
     def test_a_flag_beside_its_variable_is_explained(self):
         done = self.expect(1, 'unset ETCDCTL_ENDPOINTS', 'mainstayctl', '--endpoints=a:1', 'get', 'k', ETCDCTL_ENDPOINTS='b:1')
         self.assertNotIn('{', done.stderr)

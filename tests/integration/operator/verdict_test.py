@@ -121,6 +121,7 @@ class VerdictTest(TestCase):
         self.expect('warning prefix-quotas /a/ uses 100% of its quota')
         m1.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': member_id(m2)})
         self.expect('failure alarms NOSPACE on m2')
+        self.assertRegex(''.join(re.findall('(?mi)^(failure|warning) ', m1.try_ctl('status').stdout)), '(?i)^(failure)+(warning)+$')
 
         firewalls[0].block(m2)
         firewalls[1].block(m1)

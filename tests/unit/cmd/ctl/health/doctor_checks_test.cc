@@ -210,6 +210,7 @@ TEST_F(DoctorTest, JudgesTheSyncLatencyOfEachMember) {
   syncs.set_p99_seconds(0.011);
   EXPECT_THAT(Check("disk-speed"), ::testing::ContainsRegex("ok: m1.*\nwarning: m2.*\nok: m3"));
   syncs.set_count(50);
+  EXPECT_THAT(Check("disk-speed"), Has("m2: 50 WAL syncs in 45s: median 1.0ms, slowest"));
   EXPECT_THAT(Check("disk-speed"), Has("unknown: m2"));
   syncs.set_count(19);
   EXPECT_THAT(Check("disk-speed"), Has("unknown: m2"));
