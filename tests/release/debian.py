@@ -75,7 +75,7 @@ def _console_check(markdown):
     for command, output in examples:
         _, omission, shown = output.rpartition('...\n')  # Only the lines after an omission are compared.
         lines = len(shown.splitlines()) if omission else '+1'
-        script += f'{command} >/tmp/output\ndiff - <(tail -n {lines} /tmp/output) <<"END"\n{shown}END\n'
+        script += f'{command} >/tmp/output\ntail -n {lines} /tmp/output >/tmp/shown\ndiff - /tmp/shown <<"END"\n{shown}END\n'
     return script
 
 
