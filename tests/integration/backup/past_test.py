@@ -8,7 +8,7 @@ import subprocess
 import threading
 import unittest
 
-from tests.harness import TIMEOUT_S, TestCase, binary, main, wait_until
+from tests.harness import TIMEOUT_S, TestCase, binary, main, run, wait_until
 from tests.harness.backups import BackupCluster, enable_auth, moment, state
 from tests.integration.backup.s3_servers import KEYS, FaultyLink, S3Server
 
@@ -120,6 +120,21 @@ class PastTest(TestCase):
         self.compact()
         self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
 
+    def test_the_suggested_command_reaches_the_same_cluster_and_shows_no_password(self):
+        self.start('--backup-key-file', self.c.key_file)
+        for value in 'good', 'bad':
+            self.m.put({'k': value})
+        self.compact()
+        enable_auth(self.m)
+        flags = '--user=root:hunter2', f'--from={self.c.url}', f'--backup-key-file={self.c.key_file}'
+        variables = {'ETCDCTL_INSECURE_DISCOVERY': 'false'}  # The same flag would conflict with it.
+        for undo in 'revert', 'undelete':
+            suggested = self.ctl('history', 'k', *flags, **variables).stdout.partition('mainstayctl')[2]
+            self.assertRegex(suggested, f'^ {undo} k .*--user=root ')
+            done = run('mainstayctl', *suggested.split(), '--yes', '--password=hunter2', f'--command-timeout={TIMEOUT_S}s',
+                       f'--dial-timeout={TIMEOUT_S}s', env=os.environ | {'TMPDIR': str(self.c.work)} | variables)
+            self.assertEqual(self.m.ctl('del', 'k', '--prev-kv', flags[0]), '1\nk\ngood\n', done)
+
     def test_a_secret_inside_a_string_is_hidden(self):
         self.start()
         manifest = json.dumps({'kind': 'Secret', 'data': {'p': 'hunter'}})
@@ -155,7 +170,7 @@ class PastTest(TestCase):
         self.assertRegex(done.stdout, r'^REVISION.*\n4 .* widgets.example.com/w\\x1b +argo +created\n'
                          r'3 .* deploy/web +kubectl-set +image: web:1 -> web:2\n\n'
                          r'Hidden without --all: controlled pods, events, leases, status updates.\n'
-                         r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2\n$')
+                         r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2 --endpoints=\S+\n$')
         self.assertIn('Reading the backup of ', done.stderr)
         self.assertEqual(len(self.history('-n', 'shop', '--since', then, '--all')[0]), 6)
         diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff')

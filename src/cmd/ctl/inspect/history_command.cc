@@ -59,6 +59,11 @@ constexpr std::string_view kRoutineResources[] = {"jobs", "nodes", "persistentvo
 constexpr std::string_view kControllerManagers[] = {
     "calico",  "cluster-autoscaler", "k3s",   "kube-controller-manager", "kube-scheduler",
     "kubelet", "kubelite",           "multus"};
+// These flags select the cluster and its backups, so a suggested command needs them too.
+constexpr std::string_view kRepeatedFlags =
+    "endpoints discovery-srv discovery-srv-name insecure-discovery insecure-transport "
+    "insecure-skip-tls-verify certs-dir cacert cert key user etcd-prefix from lineage cluster-id "
+    "env-file backup-key-file backup-credentials-file scratch-dir";
 constexpr char kUnknownChange[] = "(the version before it is unknown)";
 constexpr size_t kHistorySummaryColumns = kOutputColumns - 10;  // The rest is for the line's name.
 
@@ -322,6 +327,7 @@ struct WriteDescriber {
 
   const FlagSet& flags;
   const undelete::Selection& selection;
+  std::string repeated_flags;        // The end of a suggested command.
   std::set<std::string> hidden{};    // The kinds of writes that were left out.
   std::set<std::string> examined{};  // The resources of the listed objects.
   std::set<std::string> refused{};   // Those among them that `revert` refuses.
@@ -408,6 +414,19 @@ bool DeservesUndoLine(const KeyRevision& write, const std::string& resource) {
          !key.starts_with('-') && std::ranges::all_of(key, absl::ascii_isprint);
 }
 
+// Returns those of kRepeatedFlags that are set, each after a space. It leaves out the password.
+std::string RepeatedFlagsText(const FlagSet& flags) {
+  std::string text;
+  for (const std::string& name : Split(kRepeatedFlags, ' ')) {
+    if (flags.Changed(name)) {
+      const std::string& value = flags.String(name);
+      text += fmt::format(" --{}={}", name,
+                          ShellWord(name == "user" ? value.substr(0, value.find(':')) : value));
+    }
+  }
+  return text;
+}
+
 // Returns a line with the command that undoes the newest listed change, or "" if there is none.
 std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& describer) {
   const kube::Layout& layout = describer.selection.layout;
@@ -429,11 +448,7 @@ std::string UndoLine(const KeyHistoryResponse& history, const WriteDescriber& de
                           : resource == "namespaces"
                               ? "undelete -n " + ShellWord(key.substr(key.rfind('/') + 1))
                               : "undelete " + ArgumentsFor(layout, key) + (ends_early ? at : "");
-    for (const char* name : {"etcd-prefix", "from", "lineage"}) {
-      if (describer.flags.Changed(name)) {
-        command += fmt::format(" --{} {}", name, ShellWord(describer.flags.String(name)));
-      }
-    }
+    command += describer.repeated_flags;
     const bool has_later = ends_early || overwritten.contains(key);
     std::string scope = has_later && !write.deleted() ? " and all later changes" : "";
     if (write.changes() > 1) {
@@ -602,6 +617,8 @@ int RunHistory(Invocation& in) {
   MS_RETURN_IF_FAILED(ReadWriteQuery(in, query));
   bool serializable = false;
   MS_RETURN_IF_FAILED(ParseConsistency(in.flags.String("consistency"), serializable));
+  // Open() adds the flags from the environment. A command that repeated those would be refused.
+  const std::string repeated_flags = RepeatedFlagsText(in.flags);
   const auto scratch = undelete::PrepareToReadPast(in.flags);
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
@@ -613,7 +630,7 @@ int RunHistory(Invocation& in) {
   if (is_plain_key && in.flags.Changed("since")) {
     return PrintKeyDiff(to.session, DiffMoments(past, query, in.flags));
   }
-  WriteDescriber describer{in.flags, query.selection};
+  WriteDescriber describer{in.flags, query.selection, repeated_flags};
   query.describe = std::ref(describer);
   StatusOr<undelete::WriteList> list = undelete::ListWrites(past, query);
   MS_RETURN_IF_FAILED(ExitAfterReadingPast(list.status()));
@@ -697,7 +714,7 @@ Command HistoryCommand() {
       .description =
           "Lists the writes to all keys, a Kubernetes namespace or one key, newest first. Where\n"
           "the cluster has compacted its history, the search continues in the backups.\n\n"
-          "  history --since 15m                  what changed anywhere\n"
+          "  history --since 5m                   what changed anywhere\n"
           "  history -n shop                      what changed in a namespace\n"
           "  history deploy/web -n shop --diff    the last change of an object\n"
           "  history KEY --since 17 --until 42    what changed between two revisions\n"
