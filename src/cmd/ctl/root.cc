@@ -12,9 +12,9 @@ Command MainstayctlRoot() {
   Command root{.name = "mainstayctl",
                .summary = "Command-line client for Mainstay and etcd",
                .examples =
-                   "  mainstayctl status                              is the cluster healthy?\n"
-                   "  mainstayctl history --since 15m                 what changed?\n"
-                   "  mainstayctl revert deploy/web -n shop --at 15m  undo an edit\n"
+                   "  mainstayctl status                             is the cluster healthy?\n"
+                   "  mainstayctl history --since 5m                 what changed?\n"
+                   "  mainstayctl revert deploy/web -n shop --at 5m  undo an edit\n"
                    "  mainstayctl --certs-dir /etc/kubernetes/pki/etcd status    under kubeadm\n",
                .inherited_flags = GlobalFlags(),
                .subcommands = {

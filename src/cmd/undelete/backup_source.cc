@@ -33,8 +33,8 @@ StatusOr<cmd::OpenedBackups> OpenReported(const BackupResponse& response,
       response.members(), [](const MemberBackups& one) { return !one.target().empty(); });
   if (member == response.members().end()) {
     return NotFound(fmt::format(
-        "backups would have had the answer, but no {}member makes any; start the members with "
-        "--backup-to, or name existing backups with --from URL",
+        "backups would have had the answer, but no {}member makes any; name existing backups with "
+        "--from URL, or start the members with --backup-to to keep future history",
         response.missing().empty() ? "" : "responding "));
   }
   const std::string& url = member->target();

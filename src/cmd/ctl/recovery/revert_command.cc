@@ -182,7 +182,9 @@ Command RevertCommand() {
        .description =
            "Reads the earlier value from the store's history, or else from the backups. It shows\n"
            "the diff, asks, and writes only if the key has not changed meanwhile. A Kubernetes\n"
-           "object keeps its status and gets a new generation, so its controllers act on it.\n\n"
+           "object keeps its status and gets a new generation, so its controllers act on it.\n"
+           "All later changes to the key are undone. To undo only one of them, read it with\n"
+           "`history --diff`, and correct it with `kubectl edit` or `put`.\n\n"
            "  revert /app/config --at -10m         as it was ten minutes ago\n"
            "  revert deploy/web -n shop --at 4711  as it was at a revision",
        .group = kEverydayGroup,
