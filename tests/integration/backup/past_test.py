@@ -120,6 +120,13 @@ class PastTest(TestCase):
         self.compact()
         self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
 
+    def test_removed_addresses_are_listed_only_if_no_controller_manages_them(self):
+        self.start()
+        for resource, manager in ('services/endpoints', 'kubectl'), *((r, 'k3s') for r in ('services/endpoints', 'endpointslices')):
+            for spec in {'a': 1, 'b': 2}, {'a': 1}:
+                self.m.put({f'/registry/{resource}/shop/{manager}': stored('Endpoints', manager, spec)})
+        self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [3, 2])
+
     def test_the_suggested_command_reaches_the_same_cluster_and_shows_no_password(self):
         self.start('--backup-key-file', self.c.key_file)
         for value in 'good', 'bad':

@@ -256,7 +256,11 @@ bool IsByController(const mvccpb::Event& write,
   if (!managers.empty()) {
     return AreControllers(managers);
   }
-  // Neither does the scheduler's binding, or the kubelet's end of a grace period.
+  // Neither does the removal of an address, if the previous write was in the same second.
+  if (resource == "endpoints" || resource == "endpointslices") {
+    return AreControllers(kube::LastManagerOf(write.kv().value()));
+  }
+  // The scheduler's binding and the kubelet's end of a grace period record no manager either.
   const auto node_of = [](const mvccpb::KeyValue& pod) {
     return kube::ObjectFieldAt(pod.value(), {2, 10});
   };
