@@ -282,7 +282,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     (effects.awaits_removal ? physical_waiting_ : pending_replies_)
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
-  return effects.corruption_cleared || effects.touched_private_alarm;
+  return effects.corruption_cleared;
 }
 
 // Notes whether the store has a compaction to finish. If it had none before, one has begun `now`.

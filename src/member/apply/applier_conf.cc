@@ -51,16 +51,11 @@ bool Applier::FinishConf() {
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
   if (state.ok() && *state != conf_state_) {
-    // The places stay out of the hash, because a member that ran etcd or 0.3.0 may lack them.
     if (state->places != conf_state_.places) {
       backend::PutBucketEntry(batch_, kMetaBucket, kPlacesKey, raft::PlacesToJson(state->places));
     }
     conf_state_ = *state;
     conf_state_changed_ = true;
-  }
-  if (wait.change.type == membership::ChangeType::kRemoveNode) {
-    // The removal drops the member's private alarm, which only some members may have (D149).
-    hash_.Forget();
   }
   if (wait.item.waiter) {
     Reply reply;

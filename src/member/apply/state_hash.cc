@@ -1,6 +1,7 @@
 #include "member/apply/state_hash.h"
 
 #include <algorithm>
+#include <iterator>
 #include <map>
 #include <set>
 #include <utility>
@@ -52,15 +53,28 @@ uint64_t Finish(uint64_t hash) {
   return hash ^ (hash >> 33);
 }
 
-bool IsQuotaTable(std::string_view entry_key) {
-  static const std::string key =
-      backend::StateKey(membership::kClusterBucket, membership::kQuotaTableKey);
-  return entry_key == key;
-}
+// How much of a change to one of etcd's buckets is hashed.
+enum class Coverage : uint8_t { kNothing, kKey, kKeyAndValue };
 
-bool IsLease(std::string_view entry_key) {
-  static const std::string prefix = backend::StateKey("lease", "");
-  return entry_key.starts_with(prefix);
+// Returns the coverage of the bucket entry with the backend key `entry_key`. A bucket is covered
+// only if it is listed here, so that a new kind of local state cannot make members look diverged.
+Coverage CoverageOf(std::string_view entry_key) {
+  static const std::pair<std::string, Coverage> buckets[] = {
+      // Each member raises the TTL of a lease to its own minimum.
+      {backend::StateKey("lease", ""), Coverage::kKey},
+      // Each initial member writes the first Raft entries from its own --initial-cluster. The names
+      // in them differ after discovery by DNS, which numbers the other members.
+      {backend::StateKey(membership::kMembersBucket, ""), Coverage::kKey},
+      {backend::StateKey("auth", ""), Coverage::kKeyAndValue},
+      {backend::StateKey("authRoles", ""), Coverage::kKeyAndValue},
+      {backend::StateKey("authUsers", ""), Coverage::kKeyAndValue},
+  };
+  for (const auto& [prefix, coverage] : buckets) {
+    if (entry_key.starts_with(prefix)) {
+      return coverage;
+    }
+  }
+  return Coverage::kNothing;
 }
 
 }  // namespace
@@ -90,16 +104,17 @@ void StateHash::AddStep(raft::EntryId id, const backend::WriteBatch& batch, size
   uint64_t digest = steps_digest_.value_or(Mix(id.index.value(), id.term.value()));
   for (size_t i = from; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
-    const char space = change.key.front();
-    if (space != kRevisionSpace && IsQuotaTable(change.key)) {
+    const bool is_revision = change.key.front() == kRevisionSpace;
+    const Coverage coverage = is_revision ? Coverage::kKeyAndValue : CoverageOf(change.key);
+    if (coverage == Coverage::kNothing) {
       continue;
     }
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
-    if (space == kRevisionSpace) {
+    if (is_revision) {
       digest =
           Mix(digest,
               mvcc::CommonPartOfRevisionEntry(change.value).substr(0, kRevisionEntryHeaderBytes));
-    } else if (!IsLease(change.key)) {
+    } else if (coverage == Coverage::kKeyAndValue) {
       digest = Mix(digest, change.value);
     }
   }
@@ -269,6 +284,12 @@ bool HasQuorum(const std::vector<const HashReport*>& members, size_t quorum) {
   return std::cmp_greater_equal(std::ranges::count(members, true, &HashReport::votes), quorum);
 }
 
+bool VotersAgree(std::span<const HashReport> reports) {
+  std::vector<HashReport> voters;
+  std::ranges::copy_if(reports, std::back_inserter(voters), &HashReport::votes);
+  return Table(voters).AllGrewAlike();
+}
+
 }  // namespace
 
 HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quorum) {
@@ -277,7 +298,8 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   if (table.AllGrewAlike()) {
     return out;
   }
-  out.kind = HashVerdict::Kind::kUndecided;
+  out.kind =
+      VotersAgree(reports) ? HashVerdict::Kind::kLearnerDiffers : HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;
   // Find the members that diverged, and the Raft indexes between which they did. A checksum is a
   // sum over the applied entries, so it grows by the same amount on members that made the same
@@ -308,7 +330,12 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
       }
     }
   }
-  if (!wrong.empty()) {
+  // Suppose that A differs from B and C at one entry, B at a second entry, and C at a third. Each
+  // is outvoted once. If all three gave up their stores, no store would be left to copy.
+  const bool one_voter_is_right = std::ranges::any_of(reports, [&wrong](const HashReport& report) {
+    return report.votes && !wrong.contains(report.member);
+  });
+  if (!wrong.empty() && one_voter_is_right) {
     out.kind = HashVerdict::Kind::kFound;
     out.wrong.assign(wrong.begin(), wrong.end());
   }

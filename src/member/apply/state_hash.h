@@ -1,7 +1,7 @@
 // StateHash is a running checksum of all changes made by applied Raft entries. By comparing it,
 // members detect within about a second that their states have diverged, and which member is wrong.
 //
-// Each applied Raft entry is hashed: its index, its term and its writes to RocksDB. These hashes
+// Each applied Raft entry is hashed: its index, its term and its changes to the data. These hashes
 // are added up in a 64-bit sum. A sample is the value of that sum at one Raft index. All members
 // take samples at the same indexes: the most recent multiples of 1, 64, 4096 and so on.
 //
@@ -11,9 +11,9 @@
 //
 // Invariants  I1 If members apply the same entries to the same state, their sums grow by the same
 //                amount. Batch boundaries, restarts and installed snapshots do not affect this.
-//             I2 The digest omits what may legitimately differ between members: when compacted
-//                revisions are removed, the quota table, and lease TTLs, which each member raises
-//                to its own minimum.
+//             I2 The digest covers only what must be equal on all members: the key-values, the
+//                users and roles, and the IDs of leases and members. A difference can stop writes,
+//                so nothing that a member takes from its own flags or its own past is covered.
 // Threads     StateHash is not thread-safe. The apply thread owns it and gives copies to other
 //             threads.
 // Limits      It holds at most kLevels x kSlots samples.
@@ -51,7 +51,7 @@ class StateHash {
   // The version of the hash. Members with different hash versions are not compared. Increment it
   // after changing how the hash is computed, or what a request writes to RocksDB. Otherwise old and
   // new members would appear to have diverged.
-  static constexpr uint64_t kVersion = 1;
+  static constexpr uint64_t kVersion = 2;
 
   StateHash() : StateHash(backend::AppliedPosition{}) {}
   // Restores the hash after a restart from `found.metadata`, which the backend saved from an
@@ -122,8 +122,11 @@ struct HashVerdict {
   enum class Kind : uint8_t {
     kSame,   // No difference was found at the Raft indexes that could be compared.
     kFound,  // A quorum of voters agrees, and the members in `wrong` differ from that quorum.
-    // The members differ, but no quorum of voters agrees, so it is unknown which members are wrong.
+    // The voters differ, and it is unknown which are wrong. Either no quorum agrees, or each voter
+    // is outvoted at some entry.
     kUndecided,
+    // The voters that reported agree with each other, but are too few to outvote a learner.
+    kLearnerDiffers,
   };
   Kind kind = Kind::kSame;
   std::vector<MemberId> wrong{};

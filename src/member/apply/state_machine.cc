@@ -262,7 +262,6 @@ class Execution : private mvcc::LeaseLookup {
     // See DisguisePrivateAlarm().
     const bool disguised = request.action() == etcdserverpb::AlarmRequest::GET &&
                            alarm.type == kPrivateAlarm && entry_.header.proposer != 0;
-    effects_.touched_private_alarm = alarm.type == kPrivateAlarm;
     switch (disguised ? etcdserverpb::AlarmRequest::ACTIVATE : request.action()) {
       case etcdserverpb::AlarmRequest::GET:
         result.alarms = s_.alarms.Get(alarm.type);

@@ -36,8 +36,6 @@ struct ApplyEffects {
   // (StateHash) that members compare to detect corruption. Otherwise the mismatch that raised the
   // alarm would be detected again.
   bool corruption_cleared = false;
-  // True if the entry's writes depend on the private alarm, which a member may have lost.
-  bool touched_private_alarm = false;
   // True for a Compact request with `physical` set, whose reply must wait until the compacted
   // revisions are removed.
   bool awaits_removal = false;

@@ -254,6 +254,14 @@ void StoreRepair::Decide(const HashVerdict& verdict, const membership::View& clu
     }
     return;
   }
+  if (verdict.kind == HashVerdict::Kind::kLearnerDiffers) {
+    // The alarm would stop the writes of voters against which there is no evidence.
+    undecided_ = 0;
+    MS_LOG(kError, "the state of a learner differs, and too few voters report a hash to decide")
+        .Str("since", where)
+        .Str("advice", "compare `mainstayctl endpoint hashkv --cluster` before you promote it");
+    return;
+  }
   MS_LOG(kError, "members hold different states, and there is no majority that agrees")
       .Unsigned("members", cluster.members.size())
       .Str("since", where);

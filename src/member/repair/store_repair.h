@@ -21,9 +21,9 @@
 //
 // Role        The class reacts to periodic Tick() calls, to errors of the store and to responses
 //             from peers.
-// Invariants  I1 A member is fenced for divergence only if a quorum contradicts it. Without a
-//                quorum, the CORRUPT alarm is raised instead, which stops writes until the operator
-//                intervenes.
+// Invariants  I1 A member is fenced for divergence only if a quorum contradicts it, and another
+//                voter's store remains. If voters differ without such a result, the CORRUPT alarm
+//                is raised instead, which stops writes until the operator intervenes.
 //             I2 A faulty store is marked on disk (member/datadir/data_dir.h). A diverged store is
 //                still faulty after a restart. For any other fault, the next startup verifies all
 //                files again.

@@ -76,16 +76,36 @@ TEST(StateHashTest, DependsOnlyOnWhatEachEntryWrote) {
   }
 }
 
+// Returns the samples after one Raft entry that puts `key` into `bucket`.
+HashSamples AfterPut(const std::string& bucket, const std::string& key, const std::string& value) {
+  backend::WriteBatch batch;
+  backend::PutBucketEntry(batch, bucket, key, value);
+  StateHash hash;
+  hash.Add({Term(1), Index(1)}, batch, 0);
+  return hash.samples();
+}
+
 TEST(StateHashTest, TtlsOfLeasesMayDiffer) {
-  const auto grant = [](const std::string& id, const std::string& ttl) {
-    backend::WriteBatch batch;
-    backend::PutBucketEntry(batch, "lease", id, ttl);
-    StateHash hash;
-    hash.Add({Term(1), Index(1)}, batch, 0);
-    return hash.samples();
-  };
-  EXPECT_EQ(grant("1", "2 s"), grant("1", "5 s"));
-  EXPECT_NE(grant("1", "2 s"), grant("2", "2 s"));
+  EXPECT_EQ(AfterPut("lease", "1", "2 s"), AfterPut("lease", "1", "5 s"));
+  EXPECT_NE(AfterPut("lease", "1", "2 s"), AfterPut("lease", "2", "2 s"));
+}
+
+TEST(StateHashTest, NamesOfMembersMayDiffer) {
+  EXPECT_EQ(AfterPut("members", "a1", R"({"name":"m1"})"),
+            AfterPut("members", "a1", R"({"name":"0"})"));
+  EXPECT_NE(AfterPut("members", "a1", "{}"), AfterPut("members", "b2", "{}"));
+}
+
+TEST(StateHashTest, UsersAndRolesMustBeEqual) {
+  for (const char* bucket : {"auth", "authRoles", "authUsers"}) {
+    EXPECT_NE(AfterPut(bucket, "key", "one"), AfterPut(bucket, "key", "two")) << bucket;
+  }
+}
+
+TEST(StateHashTest, OtherBucketsMayDiffer) {
+  for (const char* bucket : {"alarm", "cluster", "meta", "a future bucket"}) {
+    EXPECT_EQ(AfterPut(bucket, "one", "1"), AfterPut(bucket, "two", "2")) << bucket;
+  }
 }
 
 TEST(StateHashTest, SamplesGetRarerWithAge) {
@@ -236,6 +256,23 @@ TEST_F(CompareStateHashesTest, NoMemberIsDeclaredWrongWithoutAQuorum) {
   // No quorum exists if all three members differ.
   const HashReport apart[] = {two[0], two[1], Report(3, At(100, 60))};
   EXPECT_EQ(CompareStateHashes(apart, 2).kind, Kind::kUndecided);
+}
+
+TEST_F(CompareStateHashesTest, TheLastStoreIsNeverDeclaredWrong) {
+  const HashReport two_wrong[] = {Report(1, At(5, 1)), Report(2, At(5, 2)), Report(3, At(5))};
+  EXPECT_EQ(CompareStateHashes(two_wrong, 2).wrong,
+            (std::vector<MemberId>{MemberId(1), MemberId(2)}));
+
+  const HashReport all_wrong[] = {two_wrong[0], two_wrong[1], Report(3, At(5, 3))};
+  const HashVerdict verdict = CompareStateHashes(all_wrong, 2);
+  EXPECT_EQ(verdict.kind, Kind::kUndecided);
+  EXPECT_TRUE(verdict.wrong.empty());
+}
+
+// The other two voters run etcd or another release, and report no hash.
+TEST_F(CompareStateHashesTest, ALearnerIsNoEvidenceAgainstTheVoters) {
+  const HashReport reports[] = {Report(1, At(100)), Report(4, At(100, 99), /*votes=*/false)};
+  EXPECT_EQ(CompareStateHashes(reports, 2).kind, Kind::kLearnerDiffers);
 }
 
 TEST_F(CompareStateHashesTest, DivergedLearnerIsDetected) {
