@@ -461,8 +461,7 @@ Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
 }
 
 // Sets `out.log_fault` if a marker file says that the WAL has lost entries. That field keeps the
-// member from voting. Also fills `out.expected_peers`, the peers to connect to, if the store's own
-// member list may be empty or out of date.
+// member from voting.
 Status DecideStanding(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && boot.options.force_new_cluster) {
     MS_LOG(kWarn, "forcing a cluster from an incomplete log; acknowledged writes may be lost");
@@ -470,12 +469,23 @@ Status DecideStanding(const BootContext& boot, BootResult& out) {
   } else if (out.dir.log_incomplete && out.log_fault.ok()) {
     out.log_fault = DataLoss("the data directory was emptied, rolled back or repaired");
   }
+  return absl::OkStatus();
+}
+
+// Fills `out.expected_peers`. Peers begin to dial before the applier has replayed the WAL, so the
+// store's own member list may be empty or out of date when they do.
+Status FindExpectedPeers(const BootContext& boot, BootResult& out) {
   if (boot.options.join) {
     out.expected_peers = boot.options.join->members;
-  } else if (!out.log_fault.ok() || out.dir.log_incomplete) {
-    MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
-    for (const auto& [id, member] : known->members) {
-      out.expected_peers.push_back({id, member.peer_urls});
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(boot.env.files, out.dir, *out.backend));
+  for (const auto& [id, member] : known->members) {
+    out.expected_peers.push_back({id, member.peer_urls});
+  }
+  if (known->members.empty()) {
+    for (const membership::Member& member : InitialMembersIn(out.initial.entries)) {
+      out.expected_peers.push_back({member.id, member.peer_urls});
     }
   }
   return absl::OkStatus();
@@ -626,6 +636,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
   MS_RETURN_IF_ERROR(LoadDirectoryId(boot, out));
   MS_RETURN_IF_ERROR(DecideStanding(boot, out));
+  MS_RETURN_IF_ERROR(FindExpectedPeers(boot, out));
   MS_LOG(kInfo, out.dir.is_new ? "starting local member" : "restarting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())
       .Hex("local-member-id", out.self.value())

@@ -51,7 +51,7 @@ struct BootResult {
   // A member with an incomplete log does not count until it has taken its place again.
   Status log_fault;
   // Peers to connect to in addition to the members listed in the store. The store's list may be
-  // empty or out of date if this member is joining or has lost part of its Raft log.
+  // empty or out of date until this member has applied its WAL or has caught up with the leader.
   std::vector<JoinedCluster::Peer> expected_peers;
   // The members that --force-new-cluster removed. The store lists them until their removal entries
   // are applied, but they may still be running and must not be allowed to connect.

@@ -63,6 +63,11 @@ Status FreeFaultySegment(FileSystem& files, const std::string& path) {
   return (*file)->DataSync();  // Some file systems free the blocks only after a sync.
 }
 
+bool IsEmptyDirectory(FileSystem& files, const std::string& path) {
+  const StatusOr<Names> names = files.List(path);
+  return names.ok() && names->empty();
+}
+
 bool HasFile(const Names& names, std::string_view path) {
   return std::binary_search(names.begin(), names.end(), path.substr(path.rfind('/') + 1));
 }
@@ -377,7 +382,10 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
     is_ours = is_ours || HasFile(names, trace);
   }
-  dir.made_by_etcd = HasFile(names, kSnapDir) && !is_ours;
+  // Installers create etcd's directories in advance, and operators empty them to reset a member.
+  const bool has_snap_dir = HasFile(names, kSnapDir) && !is_ours;
+  dir.made_by_etcd =
+      has_snap_dir && (dir.has_log || !IsEmptyDirectory(files, dir.member + kSnapDir));
   dir.in_takeover = HasFile(names, kTakeoverDir);
   dir.is_new = !dir.has_log && !is_ours && !dir.made_by_etcd && !dir.in_takeover;
   return dir;
@@ -413,6 +421,10 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   MS_RETURN_IF_ERROR(FindStore(files, &dir));
   if (dir.is_new) {
     MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
+    // Beside the WAL that comes next, an empty `snap` would look like a damaged directory of etcd.
+    if (const std::string snap = dir.member + kSnapDir; files.Exists(snap)) {
+      MS_RETURN_IF_ERROR(files.Remove(snap));
+    }
   }
   MS_RETURN_IF_ERROR(LockLog(files, &dir));
   MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));

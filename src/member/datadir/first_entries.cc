@@ -198,7 +198,7 @@ std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index c
   return out;
 }
 
-std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& entries) {
+std::vector<membership::Member> MembersNamedIn(std::span<const raft::Entry> entries) {
   std::vector<membership::Member> out;
   for (const raft::Entry& entry : entries) {
     if (entry.type != raft::EntryType::kConfChange) {
@@ -213,6 +213,11 @@ std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& e
     }
   }
   return out;
+}
+
+std::vector<membership::Member> InitialMembersIn(std::span<const raft::Entry> entries) {
+  const auto from_leader = [](const raft::Entry& entry) { return entry.term > Term(1); };
+  return MembersNamedIn({entries.begin(), std::ranges::find_if(entries, from_leader)});
 }
 
 }  // namespace mainstay::member

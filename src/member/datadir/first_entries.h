@@ -8,6 +8,7 @@
 // Sources     etcd, server/etcdserver/bootstrap.go.
 #pragma once
 
+#include <span>
 #include <string>
 #include <vector>
 
@@ -47,6 +48,9 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
 // Returns the members that `entries` add or give new peer URLs, in the order of the entries.
-std::vector<membership::Member> MembersNamedIn(const std::vector<raft::Entry>& entries);
+std::vector<membership::Member> MembersNamedIn(std::span<const raft::Entry> entries);
+// Returns the members that the entries of FirstEntries() add, if `entries` begins with any of them.
+// Unlike a later configuration change, such an entry is never refused when it is applied.
+std::vector<membership::Member> InitialMembersIn(std::span<const raft::Entry> entries);
 
 }  // namespace mainstay::member
