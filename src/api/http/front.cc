@@ -208,7 +208,7 @@ bool HttpFront::ServeEndpoint(api::Loop& loop, const ExchangePtr& exchange) {
     ServeMetrics(loop, exchange);
     return true;
   }
-  if (ServeHealth(loop, health_metrics_, options_.certificate_check, exchange)) {
+  if (ServeHealth(loop, health_metrics_, exchange)) {
     return true;
   }
   if (path == "/can-stop") {

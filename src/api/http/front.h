@@ -34,7 +34,6 @@ struct FrontOptions {
   std::vector<std::string> cors = {"*"};            // Set by --cors.
   std::vector<std::string> host_whitelist = {"*"};  // Set by --host-whitelist.
   std::vector<std::string> command_line;            // Reported by /debug/vars.
-  CertificateCheck certificate_check{};             // Run by /readyz and /health.
 };
 
 class HttpFront : public net::Handler {

@@ -86,10 +86,7 @@ void RespondHealth(HealthMetrics& metrics, Exchange& exchange, std::string_view 
   exchange.Respond(kHttpOk, {{"content-type", "text/plain; charset=utf-8"}}, body);
 }
 
-void ServeHealthEndpoint(api::Loop& loop,
-                         HealthMetrics& metrics,
-                         const CertificateCheck& certificate,
-                         const ExchangePtr& exchange) {
+void ServeHealthEndpoint(api::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange) {
   const Query query(exchange->head().query);
   const std::vector<std::string> excluded = query.All("exclude");
   const member::HealthInfo health = loop.services().server().GetHealth();
@@ -103,9 +100,6 @@ void ServeHealthEndpoint(api::Loop& loop,
     const std::string error = SerializableRead(health);
     return RespondHealth(metrics, *exchange, error.empty() ? "" : "RANGE ERROR:" + error);
   }
-  if (const std::string problem = certificate ? certificate() : ""; !problem.empty()) {
-    return RespondHealth(metrics, *exchange, "TLS CERTIFICATE:" + problem);
-  }
   if (!health.has_leader) {
     return RespondHealth(metrics, *exchange, "RAFT NO LEADER");
   }
@@ -116,7 +110,6 @@ void ServeHealthEndpoint(api::Loop& loop,
 
 // ---- The /livez and /readyz endpoints.
 constexpr std::string_view kLinearizable = "linearizable_read";
-constexpr std::string_view kCertificate = "tls_certificate";
 
 struct Check {
   std::string_view name;
@@ -163,7 +156,6 @@ void RespondChecks(HealthMetrics& metrics,
 
 void RunChecks(api::Loop& loop,
                HealthMetrics& metrics,
-               const CertificateCheck& certificate,
                const ExchangePtr& exchange,
                std::string_view type,
                const std::vector<std::string_view>& names) {
@@ -172,11 +164,10 @@ void RunChecks(api::Loop& loop,
   std::vector<Check> checks;
   bool linearizable = false;
   for (std::string_view name : names) {
-    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end() ||
-        (name == kCertificate && !certificate)) {
+    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end()) {
       continue;
     }
-    checks.push_back({name, name == kCertificate ? certificate() : SyncCheck(name, health)});
+    checks.push_back({name, SyncCheck(name, health)});
     linearizable = linearizable || (name == kLinearizable && checks.back().error.empty());
   }
   if (!linearizable) {
@@ -231,17 +222,14 @@ void HealthMetrics::Count(std::string_view type, std::string_view name, bool ok)
       .Add();
 }
 
-bool ServeHealth(api::Loop& loop,
-                 HealthMetrics& metrics,
-                 const CertificateCheck& certificate,
-                 const ExchangePtr& exchange) {
+bool ServeHealth(api::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange) {
   static const std::vector<std::string_view> kLive = {"serializable_read"};
   static const std::vector<std::string_view> kReady = {"data_corruption", "serializable_read",
-                                                       kLinearizable, "non_learner", kCertificate};
+                                                       kLinearizable, "non_learner"};
   const std::string path = exchange->head().path;
   if (path == "/health") {
     if (exchange->RequireGet()) {
-      ServeHealthEndpoint(loop, metrics, certificate, exchange);
+      ServeHealthEndpoint(loop, metrics, exchange);
     }
     return true;
   }
@@ -252,7 +240,7 @@ bool ServeHealth(api::Loop& loop,
       continue;
     }
     if (exchange->RequireGet()) {
-      RunChecks(loop, metrics, certificate, exchange, type, names);
+      RunChecks(loop, metrics, exchange, type, names);
     }
     return true;
   }

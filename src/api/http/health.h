@@ -4,8 +4,6 @@
 // Sources     etcd: server/etcdserver/api/etcdhttp/health.go.
 #pragma once
 
-#include <functional>
-#include <string>
 #include <string_view>
 
 #include "api/http/exchange.h"
@@ -26,17 +24,9 @@ struct HealthMetrics {
   Counter& failures;
 };
 
-// Returns the reason why clients or peers would reject this member's certificate, or an empty
-// string if the certificate is valid. The function must be thread-safe. It is null on a member
-// without TLS.
-using CertificateCheck = std::function<std::string()>;
-
 // Handles a request for /health, /livez or /readyz and returns true. The response may be sent
 // later, if a check has to wait for a read barrier. For any other path, does nothing and returns
 // false.
-bool ServeHealth(api::Loop& loop,
-                 HealthMetrics& metrics,
-                 const CertificateCheck& certificate,
-                 const ExchangePtr& exchange);
+bool ServeHealth(api::Loop& loop, HealthMetrics& metrics, const ExchangePtr& exchange);
 
 }  // namespace mainstay::http

@@ -210,11 +210,6 @@ class Process {
     front.mainstay_version = release::kVersion;
     front.commit = release::kCommit;
     front.command_line = command_line_;
-    if (!tls_monitor_->empty()) {
-      front.certificate_check = [this] {
-        return CertificateProblem(/*with_peers=*/server_->Members()->members.size() > 1);
-      };
-    }
     http_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), front);
     front.metrics_only = true;
     metrics_front_ = std::make_unique<http::HttpFront>(*services_, admin_->status(), front);
@@ -401,16 +396,14 @@ class Process {
     return ListenMetrics(config_, tls_.get(), metrics_net_.get());
   }
 
-  // Returns why clients would reject this member's certificate, or an empty string. With
-  // `with_peers`, also checks the peer certificates.
-  std::string CertificateProblem(bool with_peers) const {
-    std::string problem = tls_monitor_->CertificateProblem(kClientRole);
-    for (const char* role : {kPeerRole, kPeerDialRole}) {
-      if (problem.empty() && with_peers) {
-        problem = tls_monitor_->CertificateProblem(role);
+  // Returns why clients or peers would reject one of this member's certificates, or an empty string.
+  std::string CertificateProblem() const {
+    for (const char* role : {kClientRole, kPeerRole, kPeerDialRole}) {
+      if (std::string problem = tls_monitor_->CertificateProblem(role); !problem.empty()) {
+        return problem;
       }
     }
-    return problem;
+    return "";
   }
 
   // If the member is about to convert an etcd data directory to Mainstay's format, checks for
@@ -427,7 +420,7 @@ class Process {
       return absl::OkStatus();
     }
     step_ = kTakeOver;
-    const std::string problem = CertificateProblem(/*with_peers=*/true);
+    const std::string problem = CertificateProblem();
     return problem.empty() ? absl::OkStatus()
                            : takeover::RefuseTakeover(
                                  options, FailedPrecondition(problem + "; renew the certificate"));

@@ -148,8 +148,10 @@ class TlsFileTest(FastTestCase):
 
         bundle(ca, client)
         member.wait_for_entry("this member's certificate is not valid; TLS handshakes will fail")
-        self.assertIn('[-]tls_certificate failed', member.get('/readyz')[1])
-        self.assertEqual([member.get(path)[0] for path in ('/health', '/livez', '/health?serializable=true')], [503, 200, 200])
+        self.assertEqual(member.metric('mainstay_tls_certificate_invalid'), 1)
+        # All members get the same CA file, so a failed check would take them all out of a load balancer.
+        for path in '/readyz', '/health', '/livez':
+            self.assertEqual(member.get(path)[0], 200, path)
 
     def test_a_member_whose_ca_is_removed_is_disconnected_in_both_directions(self):
         cluster = self.cluster(2)
