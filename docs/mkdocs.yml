@@ -118,6 +118,7 @@ nav:
       - concepts/compression.md
       - concepts/how-it-is-tested.md
       - concepts/failure-handling.md
+      - concepts/guards.md
       - concepts/single-faults.md
       - concepts/one-cluster.md
       - concepts/threat-model.md
