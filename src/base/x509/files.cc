@@ -3,9 +3,11 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdio>
+#include <optional>
 #include <system_error>
 
 #include "absl/strings/ascii.h"
@@ -13,6 +15,7 @@
 #include "fmt/format.h"
 
 #include "base/x509/names.h"
+#include "base/x509/parse.h"
 
 namespace mainstay::x509 {
 namespace {
@@ -55,6 +58,46 @@ std::string_view KeyError(std::string_view pem) {
                           : "failed to parse private key";
 }
 
+// Returns the error for a file that has no certificate.
+Status NoCertificate(const File& file) {
+  return BadContent(file, file.bytes.find("PRIVATE KEY-----") == std::string::npos
+                              ? "failed to find any PEM data in certificate input"
+                              : "found a private key rather than a certificate; PEM inputs may "
+                                "have been switched");
+}
+
+struct PemBlock {
+  std::string label;
+  std::string bytes;
+};
+
+// Returns an entry for each line that begins a PEM block. The entry is nullopt if the block is
+// damaged. Each block is decoded alone, so that a damaged one does not hide those after it.
+std::vector<std::optional<PemBlock>> SplitPem(const File& file) {
+  constexpr std::string_view kBegin = "\n-----BEGIN";
+  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
+  const std::string text =
+      "\n" + file.bytes.substr(file.bytes.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0);
+  std::vector<std::optional<PemBlock>> out;
+  for (size_t begin = text.find(kBegin); begin != std::string::npos;) {
+    const size_t end = text.find(kBegin, begin + 1);
+    const File part{.path = {}, .bytes = text.substr(begin, end - begin)};
+    char *label = nullptr, *headers = nullptr;
+    unsigned char* data = nullptr;
+    long size = 0;
+    out.emplace_back();
+    if (PEM_read_bio(ReaderOf(part).get(), &label, &headers, &data, &size) == 1) {
+      out.back() = PemBlock{label, {reinterpret_cast<char*>(data), static_cast<size_t>(size)}};
+      OPENSSL_free(label);
+      OPENSSL_free(headers);
+      OPENSSL_free(data);
+    }
+    begin = end;
+  }
+  ERR_clear_error();
+  return out;
+}
+
 }  // namespace
 
 StatusOr<File> ReadFile(const std::string& path) {
@@ -89,18 +132,59 @@ StatusOr<std::vector<Certificate>> ParseCertificates(const File& file) {
     return BadContent(file, fmt::format("certificate number {} is malformed", out.size() + 1));
   }
   if (out.empty()) {
-    return BadContent(file, file.bytes.find("PRIVATE KEY-----") == std::string::npos
-                                ? "failed to find any PEM data in certificate input"
-                                : "found a private key rather than a certificate; PEM inputs may "
-                                  "have been switched");
+    return NoCertificate(file);
   }
   ERR_clear_error();
   return out;
 }
 
+StatusOr<std::vector<Certificate>> ParseAuthorities(const File& file) {
+  std::vector<Certificate> out;
+  std::set<std::string> seen;
+  size_t number = 0;
+  for (const std::optional<PemBlock>& block : SplitPem(file)) {
+    ++number;
+    if (!block || !seen.insert(block->bytes).second) {
+      continue;
+    }
+    const auto* der = reinterpret_cast<const unsigned char*>(block->bytes.data());
+    const Certificate certificate(d2i_X509(nullptr, &der, std::ssize(block->bytes)), X509_free);
+    if (certificate == nullptr && !block->label.ends_with("CERTIFICATE")) {
+      continue;
+    }
+    // Bytes after the certificate, as in a TRUSTED CERTIFICATE, may say that it is not to be trusted.
+    const bool whole = reinterpret_cast<const char*>(der) == std::to_address(block->bytes.end());
+    const Status parsed = certificate != nullptr && whole
+                              ? Parse(*certificate).status()
+                              : InvalidArgument("x509: malformed certificate");
+    if (!parsed.ok()) {
+      return BadContent(
+          file, fmt::format("certificate number {} is malformed: {}", number, Message(parsed)));
+    }
+    out.push_back(certificate);
+  }
+  ERR_clear_error();
+  if (out.empty()) {
+    return NoCertificate(file);
+  }
+  return out;
+}
+
+Status CheckPemIsComplete(const File& file) {
+  const std::vector<std::optional<PemBlock>> blocks = SplitPem(file);
+  const auto damaged = std::ranges::find_if(blocks, [](const auto& block) { return !block; });
+  return damaged == blocks.end()
+             ? absl::OkStatus()
+             : BadContent(file, fmt::format("PEM block number {} is incomplete or damaged",
+                                            damaged - blocks.begin() + 1));
+}
+
 StatusOr<KeyPair> ParseKeyPair(const File& certificates, const File& key) {
   KeyPair out;
   MS_ASSIGN_OR_RETURN(out.chain, ParseCertificates(certificates));
+  if (const Status leaf = Parse(*out.chain[0]).status(); !leaf.ok()) {
+    return BadContent(certificates, Message(leaf));
+  }
   out.key.reset(PEM_read_bio_PrivateKey(ReaderOf(key).get(), nullptr, NoPassPhrase, nullptr),
                 EVP_PKEY_free);
   if (out.key == nullptr) {

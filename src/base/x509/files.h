@@ -30,6 +30,14 @@ StatusOr<File> ReadFile(const std::string& path);
 // Returns all certificates in a PEM file, in order. Fails if the file contains none.
 StatusOr<std::vector<Certificate>> ParseCertificates(const File& file);
 
+// Returns the distinct certificates in a CA file. As in etcd, the labels of the PEM blocks do not
+// matter, a block that is not valid PEM is skipped, and a certificate that Go would not parse is an
+// error. Private keys and revocation lists are skipped. Fails if the file has no certificate.
+StatusOr<std::vector<Certificate>> ParseAuthorities(const File& file);
+// Returns an error if ParseAuthorities() skips a block that is not valid PEM. A file that is still
+// being written usually has such a block at its end.
+Status CheckPemIsComplete(const File& file);
+
 struct KeyPair {
   std::vector<Certificate> chain;  // The certificate chain, starting with the leaf.
   std::shared_ptr<EVP_PKEY> key;   // The private key of the leaf certificate.

@@ -17,6 +17,8 @@
 
 namespace mainstay::x509 {
 
+struct Fields;
+
 struct Names {
   // The subject's common name in UTF-8. If the subject has several, this is the last one. The
   // string may contain NUL characters.
@@ -31,12 +33,18 @@ struct Names {
   bool Cover(std::string_view host) const;
 };
 
-// Returns the certificate's names. Returns InvalidArgument if a name has a string type or an
-// encoding that Go rejects.
+// Returns the certificate's names. Returns InvalidArgument if Go would not parse the certificate.
 StatusOr<Names> ReadNames(const X509& certificate);
+// Returns the names of a certificate that has been parsed already.
+Names NamesOf(const Fields& fields);
 
 // Returns the certificate's subject and issuer for a log message, with unprintable bytes escaped.
 std::string Describe(const X509& certificate);
+
+// Returns true if `bytes` starts with a binary IPv6 address that stands for an IPv4 address.
+bool IsMappedIpv4(std::string_view bytes);
+// Returns the canonical spelling of a binary IP address. REQUIRES: `bytes` is 4 or 16 bytes long.
+std::string AddressText(std::string_view bytes);
 
 // Returns the canonical spelling of an IP address. For example, "[::ffff:10.0.0.1]" becomes
 // "10.0.0.1". Returns nullopt if `text` is not an IP address.

@@ -1,209 +1,370 @@
 #include "base/x509/verify.h"
 
 #include <openssl/err.h>
-#include <openssl/x509v3.h>
+#include <openssl/evp.h>
+#include <openssl/rsa.h>
+#include <openssl/x509.h>
 
 #include <algorithm>
+#include <deque>
+#include <map>
+#include <string_view>
+#include <utility>
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
 #include "base/common/check.h"
 #include "base/common/time_text.h"
+#include "base/x509/constraints.h"
 #include "base/x509/names.h"
 
 namespace mainstay::x509 {
 namespace {
 
-// The minimum signature strength in bits that OpenSSL requires at kSecurityLevel.
-constexpr int kSecurityBits = 80;
+// Go gives up after it has considered this many issuers for one leaf.
+constexpr int kAttemptsMax = 100;
+// Go's TLS code refuses a handshake in which any certificate has a larger RSA key.
+constexpr size_t kRsaBitsMax = 8192;
+constexpr int kUnknownAuthority = X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
 
-bool IsUnknownAuthority(int error) {
-  return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
-         error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
-         error == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT ||
-         error == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
-         error == X509_V_ERR_CERT_SIGNATURE_FAILURE;
+enum class Use : uint8_t { kServer, kClient, kEither };
+
+Verdict Refusal(int error, std::string_view text) {
+  return {error, fmt::format("tls: failed to verify certificate: x509: {}", text)};
 }
 
-struct FreeStack {
-  void operator()(STACK_OF(X509) * stack) const { sk_X509_free(stack); }
-};
-// Returns an OpenSSL stack that points to `certificates` without owning them.
-std::unique_ptr<STACK_OF(X509), FreeStack> StackOf(std::span<const Certificate> certificates) {
-  std::unique_ptr<STACK_OF(X509), FreeStack> out(sk_X509_new_null());
-  for (const Certificate& certificate : certificates) {
-    MS_CHECK(sk_X509_push(out.get(), certificate.get()) > 0);
+// Checks what every certificate of a chain must satisfy by itself.
+Verdict CheckAlone(const Fields& fields, std::optional<std::time_t> now) {
+  const auto text = [](std::time_t time) {
+    return FormatWallTime("%FT%TZ", std::chrono::seconds(time));
+  };
+  if (fields.has_unknown_critical_extension) {
+    return Refusal(X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION, "unhandled critical extension");
   }
+  if (!now || fields.valid.Contains(*now)) {
+    return {};
+  }
+  const bool early = *now < fields.valid.begin;
+  return Refusal(
+      early ? X509_V_ERR_CERT_NOT_YET_VALID : X509_V_ERR_CERT_HAS_EXPIRED,
+      fmt::format("certificate has expired or is not yet valid: current time {} is {} {}",
+                  text(*now), early ? "before" : "after",
+                  text(early ? fields.valid.begin : fields.valid.end)));
+}
+
+bool HasSigned(const Fields& issuer, const Fields& subject) {
+  const SignatureScheme& scheme = subject.scheme;
+  if (!issuer.key_is_usable || issuer.key_type != scheme.key_type) {
+    return false;
+  }
+  const auto data = [](const std::string& bytes) {
+    return reinterpret_cast<const unsigned char*>(bytes.data());
+  };
+  const std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)> context(EVP_MD_CTX_new(),
+                                                                        EVP_MD_CTX_free);
+  EVP_PKEY* const key = X509_get0_pubkey(issuer.certificate);
+  EVP_PKEY_CTX* settings = nullptr;
+  bool ok = context != nullptr && key != nullptr &&
+            EVP_DigestVerifyInit(context.get(), &settings, scheme.digest, nullptr, key) == 1;
+  if (ok && scheme.pss) {
+    ok = EVP_PKEY_CTX_set_rsa_padding(settings, RSA_PKCS1_PSS_PADDING) == 1 &&
+         EVP_PKEY_CTX_set_rsa_pss_saltlen(settings, RSA_PSS_SALTLEN_DIGEST) == 1;
+  }
+  ok = ok && EVP_DigestVerify(context.get(), data(subject.signature), subject.signature.size(),
+                              data(subject.signed_bytes), subject.signed_bytes.size()) == 1;
+  ERR_clear_error();
+  return ok;
+}
+
+bool IsSameCertificate(const Fields& a, const Fields& b) {
+  return a.signature == b.signature && a.signed_bytes == b.signed_bytes;
+}
+
+bool HasSubject(const X509& certificate, std::string_view name) {
+  const unsigned char* der = nullptr;
+  size_t size = 0;
+  return X509_NAME_get0_der(X509_get_subject_name(&certificate), &der, &size) == 1 &&
+         name == std::string_view(reinterpret_cast<const char*>(der), size);
+}
+
+// Returns the system's CAs whose subject OpenSSL takes to be `name`.
+std::vector<Certificate> SystemAuthorities(X509_STORE* system, const X509_NAME* name) {
+  const std::unique_ptr<X509_STORE_CTX, decltype(&X509_STORE_CTX_free)> lookup(X509_STORE_CTX_new(),
+                                                                               X509_STORE_CTX_free);
+  MS_CHECK(lookup != nullptr && X509_STORE_CTX_init(lookup.get(), system, nullptr, nullptr) == 1);
+  STACK_OF(X509)* const found = X509_STORE_CTX_get1_certs(lookup.get(), name);
+  std::vector<Certificate> out;
+  for (int i = 0; i < sk_X509_num(found); ++i) {
+    out.emplace_back(sk_X509_value(found, i), X509_free);
+  }
+  sk_X509_free(found);
+  ERR_clear_error();
   return out;
 }
 
-std::string TimeText(std::time_t time) {
-  return FormatWallTime("%FT%TZ", std::chrono::seconds(time));
-}
-
-std::string ChainErrorText(int error, const X509& culprit, std::time_t now) {
-  if (IsUnknownAuthority(error)) {
-    return fmt::format("certificate signed by unknown authority: {}",
-                       X509_verify_cert_error_string(error));
-  }
-  switch (error) {
-    case X509_V_ERR_CERT_HAS_EXPIRED:
-    case X509_V_ERR_CERT_NOT_YET_VALID: {
-      const Period valid = ValidityOf(culprit);
-      return fmt::format(
-          "certificate has expired or is not yet valid: current time {} is {}", TimeText(now),
-          now < valid.begin ? "before " + TimeText(valid.begin) : "after " + TimeText(valid.end));
+// Searches for a valid chain from a leaf to a trust anchor.
+//
+// Any certificate whose subject is the issuer's name may be the issuer. Key identifiers only decide
+// which is tried first, because a CA that is renewed with the same key may get another identifier.
+//
+// Go verifies signatures on its way up from the leaf, and so computes with keys that a stranger has
+// chosen to be slow. This search first verifies signatures downward from the anchors, with keys
+// that a trusted key has signed. It then walks up in Go's order and counts its attempts as Go does,
+// but only looks up the signatures.
+class ChainSearch {
+ public:
+  // `presented` starts with the leaf. The arguments must outlive the search.
+  ChainSearch(const Policy& policy,
+              std::span<const Fields> presented,
+              Use use,
+              std::optional<std::time_t> now)
+      : policy_(policy), leaf_(presented[0]), use_(use), now_(now) {
+    std::set<std::pair<std::string_view, std::string_view>> seen;
+    for (const Fields& fields : presented.subspan(1)) {
+      if (seen.emplace(fields.signature, fields.signed_bytes).second) {
+        intermediates_[fields.subject].push_back(&fields);
+      }
     }
-    case X509_V_ERR_INVALID_PURPOSE:
-      return "certificate specifies an incompatible key usage for this purpose";
-    default:
-      return X509_verify_cert_error_string(error);
   }
-}
 
-// Searches for a valid chain from the presented leaf certificate to a trust anchor.
-struct ChainSearch {
-  const Policy& policy;
-  const std::span<const Certificate> presented;
-  const uint32_t usage;  // The acceptable extended key usages, as XKU_* flags.
-  const std::time_t now;
-
-  // Tries to verify the chain against each trusted CA certificate separately, and accepts the chain
-  // if any attempt succeeds. Separate attempts are needed during a CA key rotation, when two
-  // trusted certificates have the same subject. OpenSSL would try only the first of the two.
-  Verdict Run() const {
-    if (policy.authorities.empty()) {
-      return Try(presented, {});
+  Verdict Run() {
+    if (Verdict alone = CheckAlone(leaf_, now_); !alone.ok()) {
+      return alone;
     }
-    Verdict best = Refuse(X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, *presented[0]);
-    for (const Certificate& anchor : policy.authorities) {
-      const auto names_anchor = [&](const Certificate& child) {
-        return X509_NAME_cmp(X509_get_issuer_name(child.get()),
-                             X509_get_subject_name(anchor.get())) == 0;
-      };
-      const bool is_leaf = X509_cmp(anchor.get(), presented[0].get()) == 0;
-      if (!is_leaf && std::none_of(presented.begin(), presented.end(), names_anchor)) {
+    path_ = {&leaf_};
+    const auto is_leaf = [this](const Fields* anchor) { return IsSameCertificate(*anchor, leaf_); };
+    if (std::ranges::any_of(Anchors(leaf_.subject, X509_get_subject_name(leaf_.certificate)),
+                            is_leaf)) {
+      return CheckPath();
+    }
+    CollectIssuers(leaf_);
+    for (const Fields& anchor : anchors_) {
+      FindCertificatesSignedBy(anchor);
+    }
+    const bool weak = leaf_.scheme.key_type == KeyType::kOther;
+    verdict_ =
+        Refusal(kUnknownAuthority,
+                fmt::format("certificate signed by unknown authority{}",
+                            weak ? " (its signature algorithm is insecure or unknown)" : ""));
+    if (signer_.contains(&leaf_)) {
+      ExtendPath();
+    }
+    return verdict_;
+  }
+
+ private:
+  using List = std::vector<const Fields*>;
+
+  // Returns the trust anchors with the subject `name`, which is `decoded` in OpenSSL's form.
+  const List& Anchors(std::string_view name, const X509_NAME* decoded) {
+    const auto [entry, is_new] = anchors_by_name_.try_emplace(name);
+    if (!is_new) {
+      return entry->second;
+    }
+    // The store keeps the system's certificates alive.
+    const std::vector<Certificate> system = policy_.system != nullptr
+                                                ? SystemAuthorities(policy_.system.get(), decoded)
+                                                : std::vector<Certificate>();
+    for (const Certificate& authority : system.empty() ? policy_.authorities : system) {
+      if (!HasSubject(*authority, name)) {
         continue;
       }
-      Verdict verdict = Try(is_leaf ? presented.first(1) : presented, {&anchor, 1});
-      if (verdict.error == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
-        verdict = TryWithSameSubject(anchor);
-      }
-      if (verdict.ok()) {
-        return verdict;
-      }
-      if (best.error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
-          best.error == X509_V_ERR_CERT_SIGNATURE_FAILURE) {
-        best = std::move(verdict);
+      // Trust() has parsed a CA file already. Go also skips a malformed CA of the system.
+      if (StatusOr<Fields> fields = Parse(*authority); fields.ok()) {
+        entry->second.push_back(&anchors_.emplace_back(*std::move(fields)));
       }
     }
-    return best;
+    return entry->second;
   }
 
-  Verdict Try(std::span<const Certificate> links, std::span<const Certificate> anchors) const {
-    const auto untrusted = StackOf(links);
-    const auto trusted = StackOf(anchors);
-    const std::unique_ptr<X509_STORE_CTX, decltype(&X509_STORE_CTX_free)> search(
-        X509_STORE_CTX_new(), X509_STORE_CTX_free);
-    MS_CHECK(X509_STORE_CTX_init(search.get(), policy.system.get(), links[0].get(),
-                                 untrusted.get()) == 1);
-    if (!anchors.empty()) {
-      X509_STORE_CTX_set0_trusted_stack(search.get(), trusted.get());
-    }
-    X509_VERIFY_PARAM* const param = X509_STORE_CTX_get0_param(search.get());
-    X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
-    X509_VERIFY_PARAM_set_time(param, now);
-    X509_VERIFY_PARAM_set_auth_level(param, kSecurityLevel);
-    // Keep OpenSSL from checking the common name against a CA's DNS name constraints. In etcd, the
-    // common name is a user name and not a host name.
-    X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
-    if (X509_verify_cert(search.get()) == 1) {
-      return CheckChain(X509_STORE_CTX_get0_chain(search.get()));
-    }
-    ERR_clear_error();
-    const X509* const culprit = X509_STORE_CTX_get_current_cert(search.get());
-    return Refuse(std::max(X509_STORE_CTX_get_error(search.get()), X509_V_ERR_UNSPECIFIED),
-                  *(culprit != nullptr ? culprit : links[0].get()));
+  // Returns `candidates` for the issuer of `subject`, with matching key identifiers first and
+  // contradicting ones last.
+  static List ByLikelihood(List candidates, const Fields& subject) {
+    std::ranges::stable_sort(candidates, {}, [&subject](const Fields* issuer) {
+      const bool one_lacks_id = issuer->key_id.empty() || subject.issuer_key_id.empty();
+      return issuer->key_id == subject.issuer_key_id ? 0 : one_lacks_id ? 1 : 2;
+    });
+    return candidates;
   }
 
-  // Verifies a leaf certificate that has the same subject as its CA certificate, `anchor`. If such
-  // a leaf has no key identifier extension, OpenSSL mistakes it for self-signed and rejects the
-  // chain. This function therefore checks the leaf's signature itself. It then lets OpenSSL verify
-  // the leaf and the CA separately.
-  //
-  // A CA with name constraints is rejected, because OpenSSL enforces them only on a whole chain.
-  Verdict TryWithSameSubject(const Certificate& anchor) const {
-    X509* const leaf = presented[0].get();
-    int bits = 0;
-    if (X509_check_ca(anchor.get()) != 1 || X509_check_issued(anchor.get(), leaf) != X509_V_OK ||
-        X509_get_ext_by_NID(anchor.get(), NID_name_constraints, -1) >= 0 ||
-        X509_get_signature_info(leaf, nullptr, nullptr, &bits, nullptr) != 1 ||
-        bits < kSecurityBits || X509_verify(leaf, X509_get0_pubkey(anchor.get())) != 1) {
-      ERR_clear_error();
-      return Refuse(X509_V_ERR_CERT_SIGNATURE_FAILURE, *leaf);
+  // Records `subject` and all certificates that the names of its issuers lead to. The other
+  // certificates cannot be part of a chain, so their signatures are never verified.
+  void CollectIssuers(const Fields& subject) {
+    List& siblings = by_issuer_[subject.issuer];
+    siblings.push_back(&subject);
+    if (siblings.size() == 1 && by_issuer_.size() <= kAttemptsMax) {
+      Anchors(subject.issuer, X509_get_issuer_name(subject.certificate));
+      for (const Fields* issuer : ByLikelihood(intermediates_[subject.issuer], subject)) {
+        CollectIssuers(*issuer);
+      }
     }
-    const Verdict issuer = Try({&anchor, 1}, {&anchor, 1});
-    Verdict out = issuer.ok() ? Try(presented.first(1), presented.first(1)) : issuer;
-    out.valid = Overlap(out.valid, issuer.valid);
-    out.links.insert(out.links.end(), issuer.links.begin(), issuer.links.end());
-    out.authority = anchor;
-    return out;
   }
 
-  // Checks each certificate in the chain by two rules of Go's crypto/x509, which replace OpenSSL's
-  // purpose checks:
-  // 1. If a certificate lists extended key usages, they must include `usage` or "any".
-  // 2. An issuer's certificate must be marked as a CA, unless it is an X.509 v1 certificate.
-  Verdict CheckChain(const STACK_OF(X509) * chain) const {
+  // Records which certificates `issuer` has signed, directly or through others.
+  void FindCertificatesSignedBy(const Fields& issuer) {
+    if (!tried_keys_.emplace(issuer.subject, issuer.public_key).second) {
+      return;
+    }
+    int attempts = 0;
+    for (const Fields* subject : by_issuer_[issuer.subject]) {
+      if (!signer_.contains(subject) && ++attempts <= kAttemptsMax && HasSigned(issuer, *subject)) {
+        signer_[subject] = issuer.public_key;
+        FindCertificatesSignedBy(*subject);
+      }
+    }
+  }
+
+  // Returns true if Go would go on from `subject` to `issuer` as far as the signature is concerned.
+  // If no trusted key has signed either, the signature is unknown, and taken to be right. Such a
+  // path never reaches an anchor, and only uses up attempts.
+  bool MayHaveSigned(const Fields& issuer, bool is_anchor, const Fields& subject) const {
+    const auto signer = signer_.find(&subject);
+    return signer != signer_.end() ? signer->second == issuer.public_key
+                                   : !is_anchor && !signer_.contains(&issuer);
+  }
+
+  // Returns true if the path already has a certificate with the subject, the key and the
+  // alternative names of `issuer`. A namesake that differs in having such names ends the look.
+  bool WouldLoop(const Fields& issuer) const {
+    for (const Fields* link : path_) {
+      const bool same_holder =
+          link->subject == issuer.subject && link->public_key == issuer.public_key;
+      if (same_holder && link->encoded_names == issuer.encoded_names) {
+        return true;
+      }
+      if (same_holder && link->encoded_names.has_value() != issuer.encoded_names.has_value()) {
+        return false;
+      }
+    }
+    return false;
+  }
+
+  // Checks whether `issuer` may follow the path so far.
+  Verdict CheckIssuer(const Fields& issuer, bool is_anchor) const {
+    // A certificate before version 3 cannot say that it is a CA, so only the CA file can.
+    const bool is_ca = issuer.is_ca || (is_anchor && issuer.version < 3);
+    if (!is_ca || !issuer.key_may_sign_certificates) {
+      return Refusal(X509_V_ERR_INVALID_CA,
+                     "certificate is not authorized to sign other certificates");
+    }
+    if (issuer.intermediates_max >= 0 && std::ssize(path_) - 1 > issuer.intermediates_max) {
+      return Refusal(X509_V_ERR_PATH_LENGTH_EXCEEDED,
+                     "too many intermediates for path length constraint");
+    }
+    return CheckAlone(issuer, now_);
+  }
+
+  // Tries every issuer for the end of the path. Returns true if the search is over.
+  bool ExtendPath() {
+    const Fields& subject = *path_.back();
+    for (const bool is_anchor : {true, false}) {
+      const List& candidates = (is_anchor ? anchors_by_name_ : intermediates_)[subject.issuer];
+      for (const Fields* issuer : ByLikelihood(candidates, subject)) {
+        if (++attempts_ > kAttemptsMax) {
+          verdict_ =
+              Refusal(X509_V_ERR_CERT_CHAIN_TOO_LONG,
+                      "signature check attempts limit reached while verifying certificate chain");
+          return true;
+        }
+        if (MayHaveSigned(*issuer, is_anchor, subject) && !WouldLoop(*issuer) &&
+            TryIssuer(*issuer, is_anchor)) {
+          return true;
+        }
+      }
+    }
+    return false;
+  }
+
+  // Returns true if the search is over.
+  bool TryIssuer(const Fields& issuer, bool is_anchor) {
+    if (Verdict refusal = CheckIssuer(issuer, is_anchor); !refusal.ok()) {
+      const bool is_genuine = is_anchor || signer_.contains(&issuer);
+      if (is_genuine && verdict_.unknown_authority()) {
+        refusal.reason += ", at the authority with " + Describe(*issuer.certificate);
+        verdict_ = std::move(refusal);
+      }
+      return false;
+    }
+    path_.push_back(&issuer);
+    if (is_anchor) {
+      verdict_ = CheckPath();
+    }
+    const bool over = is_anchor ? verdict_.ok() : ExtendPath();
+    path_.pop_back();
+    return over;
+  }
+
+  // Checks the rules that concern a whole chain.
+  Verdict CheckPath() const {
+    const bool for_servers =
+        use_ != Use::kClient && std::ranges::all_of(path_, &Fields::allows_server_use);
+    const bool for_clients =
+        use_ != Use::kServer && std::ranges::all_of(path_, &Fields::allows_client_use);
+    if (!for_servers && !for_clients) {
+      return Refusal(X509_V_ERR_INVALID_PURPOSE,
+                     "certificate specifies an incompatible key usage for this purpose");
+    }
+    if (!SatisfiesPolicies(path_)) {
+      return Refusal(X509_V_ERR_NO_EXPLICIT_POLICY, "no valid chains built: invalid policies");
+    }
+    if (const std::string name = BrokenNameConstraint(path_); !name.empty()) {
+      return Refusal(
+          X509_V_ERR_PERMITTED_VIOLATION,
+          "a root or intermediate certificate is not authorized to sign for this name: " + name);
+    }
     Verdict out;
-    for (int i = 0; i < sk_X509_num(chain); ++i) {
-      X509* const link = sk_X509_value(chain, i);
-      if ((X509_get_extended_key_usage(link) & (usage | XKU_ANYEKU)) == 0) {
-        return Refuse(X509_V_ERR_INVALID_PURPOSE, *link);
-      }
-      if (i > 0 && (X509_get_extension_flags(link) & (EXFLAG_CA | EXFLAG_V1)) == 0) {
-        return Refuse(X509_V_ERR_INVALID_CA, *link);
-      }
-      out.valid = Overlap(out.valid, out.links.emplace_back(ValidityOf(*link)));
+    for (const Fields* link : path_) {
+      out.valid = Overlap(out.valid, out.links.emplace_back(link->valid));
     }
-    X509* const anchor = sk_X509_value(chain, sk_X509_num(chain) - 1);
+    X509* const anchor = const_cast<X509*>(path_.back()->certificate);
     X509_up_ref(anchor);
     out.authority.reset(anchor, X509_free);
     return out;
   }
 
-  Verdict Refuse(int error, const X509& culprit) const {
-    const bool is_leaf = X509_cmp(&culprit, presented[0].get()) == 0;
-    return {error,
-            "tls: failed to verify certificate: x509: " + ChainErrorText(error, culprit, now) +
-                (is_leaf ? "" : ", at the authority with " + Describe(culprit))};
-  }
+  const Policy& policy_;
+  const Fields& leaf_;
+  const Use use_;
+  const std::optional<std::time_t> now_;
+  std::deque<Fields> anchors_;  // The trust anchors that have been looked up.
+  std::map<std::string_view, List> anchors_by_name_, intermediates_;  // By subject.
+  std::map<std::string_view, List> by_issuer_;                        // See CollectIssuers().
+  std::set<std::pair<std::string_view, std::string_view>> tried_keys_;
+  // The key that has signed each certificate, if signatures lead from an anchor to that key.
+  std::map<const Fields*, std::string_view> signer_;
+  List path_;  // From the leaf upward.
+  int attempts_ = 0;
+  Verdict verdict_;
 };
 
-Verdict CheckSerials(const Policy& policy, std::span<const Certificate> presented) {
+// Checks what Go demands of all certificates in a handshake, also of those that no chain needs.
+StatusOr<std::vector<Fields>> ParsePresented(std::span<const Certificate> presented) {
+  std::vector<Fields> out;
   for (const Certificate& certificate : presented) {
-    const ASN1_INTEGER& serial = *X509_get0_serialNumber(certificate.get());
-    if (serial.type == V_ASN1_NEG_INTEGER) {
-      return {X509_V_ERR_CERT_REJECTED, "x509: negative serial number"};
+    MS_ASSIGN_OR_RETURN(Fields fields, Parse(*certificate));
+    if (fields.rsa_bits > kRsaBitsMax) {
+      return InvalidArgument(fmt::format("x509: RSA key larger than {} bits", kRsaBitsMax));
     }
-    // As in etcd, a certificate counts as revoked if its serial number is on a revocation list,
-    // regardless of which CA issued the certificate.
-    if (const std::string text = SerialText(serial); policy.revoked_serials.contains(text)) {
-      return {X509_V_ERR_CERT_REVOKED, "transport: certificate serial " + text + " revoked"};
-    }
+    out.push_back(std::move(fields));
   }
-  return {};
+  if (!out[0].key_is_usable) {
+    return InvalidArgument("x509: the public key is too weak, or of an unsupported type");
+  }
+  return out;
 }
 
-Verdict CheckNames(const Policy& policy, const X509& leaf, const std::optional<std::string>& host) {
-  const StatusOr<Names> names = ReadNames(leaf);
-  if (!names.ok()) {
-    return {X509_V_ERR_CERT_REJECTED, std::string(Message(names.status()))};
-  }
-  if (host && !names->Cover(*host)) {
-    std::vector<std::string> all = names->dns;
-    all.insert(all.end(), names->addresses.begin(), names->addresses.end());
+Verdict Unparsable(const Status& status) {
+  return {X509_V_ERR_CERT_REJECTED,
+          fmt::format("tls: failed to parse certificate: {}", Message(status))};
+}
+
+Verdict CheckNames(const Policy& policy,
+                   const Names& names,
+                   const std::optional<std::string>& host) {
+  if (host && !names.Cover(*host)) {
+    std::vector<std::string> all = names.dns;
+    all.insert(all.end(), names.addresses.begin(), names.addresses.end());
     return {X509_V_ERR_HOSTNAME_MISMATCH,
             fmt::format(
                 "tls: failed to verify certificate: x509: certificate is valid for {}{}, not {}",
@@ -212,13 +373,20 @@ Verdict CheckNames(const Policy& policy, const X509& leaf, const std::optional<s
   const auto allows = [](const std::vector<std::string>& list, auto matches) {
     return list.empty() || std::any_of(list.begin(), list.end(), matches);
   };
-  if (!allows(policy.allowed_hosts, [&](const auto& name) { return names->Cover(name); }) ||
+  if (!allows(policy.allowed_hosts, [&](const auto& name) { return names.Cover(name); }) ||
       !allows(policy.allowed_common_names,
-              [&](const auto& name) { return name == names->common_name; })) {
+              [&](const auto& name) { return name == names.common_name; })) {
     return {X509_V_ERR_CERT_REJECTED,
             "client certificate authentication failed: it has none of the allowed names"};
   }
   return {};
+}
+
+Verdict WithSubject(Verdict verdict, const X509& leaf) {
+  if (!verdict.ok()) {
+    verdict.reason += " (" + Describe(leaf) + ")";
+  }
+  return verdict;
 }
 
 }  // namespace
@@ -226,7 +394,7 @@ Verdict CheckNames(const Policy& policy, const X509& leaf, const std::optional<s
 StatusOr<Policy> Trust(const File& authorities) {
   Policy out;
   if (!authorities.path.empty()) {
-    MS_ASSIGN_OR_RETURN(out.authorities, ParseCertificates(authorities));
+    MS_ASSIGN_OR_RETURN(out.authorities, ParseAuthorities(authorities));
     return out;
   }
   out.system.reset(X509_STORE_new(), X509_STORE_free);
@@ -248,56 +416,64 @@ Period Overlap(Period a, Period b) {
   return {std::max(a.begin, b.begin), std::min(a.end, b.end)};
 }
 
-bool Verdict::unknown_authority() const {
-  return IsUnknownAuthority(error);
+bool IsSameAuthority(const X509& a, const X509& b) {
+  const StatusOr<Fields> first = Parse(a), second = Parse(b);
+  return first.ok() && second.ok() && first->subject == second->subject &&
+         first->public_key == second->public_key;
 }
 
-Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now) {
-  MS_CHECK(!chain.empty());
-  const ChainSearch search{policy, chain, XKU_SSL_SERVER | XKU_SSL_CLIENT, now};
-  Verdict out = policy.authorities.empty()
-                    ? search.Refuse(X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, *chain[0])
-                    : search.Run();
-  if (out.ok()) {
-    const Verdict serials = CheckSerials(policy, chain);
-    out = {serials.error, serials.reason, out.valid, {}, out.links};
-  } else {
-    // Verification has failed. Compute the period in which all certificates of `chain` are valid,
-    // because VerifyOwn() returns that period even on failure.
-    //
-    // An unknown CA can be harmless for this process's own certificate, because the other end may
-    // trust different CAs. Expiry is never harmless, so report it in place of an unknown CA.
-    Period valid;
-    std::vector<Period> links;
-    for (const Certificate& link : chain) {
-      valid = Overlap(valid, links.emplace_back(ValidityOf(*link)));
-      if (out.unknown_authority() && !valid.Contains(now)) {
-        out = search.Refuse(X509_V_ERR_CERT_HAS_EXPIRED, *link);
-      }
+bool Verdict::unknown_authority() const {
+  return error == kUnknownAuthority;
+}
+
+Verdict CheckRevocation(const Policy& policy, std::span<const Certificate> chain) {
+  for (const Certificate& certificate : chain) {
+    const std::string serial = SerialText(*X509_get0_serialNumber(certificate.get()));
+    if (policy.revoked_serials.contains(serial)) {
+      return {X509_V_ERR_CERT_REVOKED, "transport: certificate serial " + serial + " revoked"};
     }
-    out.valid = valid;
-    out.links = links;
   }
-  if (!out.ok()) {
-    out.reason += " (" + Describe(*chain[0]) + ")";
+  return {};
+}
+
+Verdict VerifyOwn(const Policy& policy,
+                  std::span<const Certificate> chain,
+                  std::optional<std::time_t> now) {
+  MS_CHECK(!chain.empty());
+  const StatusOr<std::vector<Fields>> fields = ParsePresented(chain);
+  const Policy without_system{.authorities = policy.authorities};
+  Verdict out = fields.ok() ? ChainSearch(without_system, *fields, Use::kEither, now).Run()
+                            : Unparsable(fields.status());
+  if (out.ok()) {
+    const Verdict revocation = CheckRevocation(policy, chain);
+    out.error = revocation.error;
+    out.reason = revocation.reason;
+  } else {
+    // Without a chain, it is unknown which of the other certificates the other end needs.
+    out.valid = ValidityOf(*chain[0]);
+    for (const Certificate& link : chain) {
+      out.links.push_back(ValidityOf(*link));
+    }
   }
-  return out;
+  return WithSubject(std::move(out), *chain[0]);
 }
 
 Verdict Verify(const Policy& policy,
                std::span<const Certificate> presented,
                const std::optional<std::string>& server_name,
-               std::time_t now) {
+               std::optional<std::time_t> now) {
   MS_CHECK(!presented.empty());
-  const uint32_t usage = server_name ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
-  const Verdict chain = ChainSearch{policy, presented, usage, now}.Run();
-  for (const Verdict& verdict :
-       {chain, CheckSerials(policy, presented), CheckNames(policy, *presented[0], server_name)}) {
-    if (!verdict.ok()) {
-      return {verdict.error, verdict.reason + " (" + Describe(*presented[0]) + ")"};
-    }
+  const StatusOr<std::vector<Fields>> fields = ParsePresented(presented);
+  if (!fields.ok()) {
+    return WithSubject(Unparsable(fields.status()), *presented[0]);
   }
-  return chain;
+  const Verdict chain =
+      ChainSearch(policy, *fields, server_name ? Use::kServer : Use::kClient, now).Run();
+  Verdict out = chain.ok() ? CheckRevocation(policy, presented) : chain;
+  if (out.ok()) {
+    out = CheckNames(policy, NamesOf(fields->front()), server_name);
+  }
+  return out.ok() ? chain : WithSubject(std::move(out), *presented[0]);
 }
 
 }  // namespace mainstay::x509

@@ -1,18 +1,18 @@
 // Verifies the certificate chain that the other end of a TLS connection presents.
 //
-// Role        Listeners, peer connections and the client library all use this code. OpenSSL builds
-//             the chain and checks signatures, dates and constraints. Trust anchors, key usage and
-//             names follow the rules of Go's crypto/x509, which etcd uses.
+// Role        Listeners, peer connections and the client library all use this code. It gives the
+//             verdict of Go's crypto/x509, which etcd uses. OpenSSL only decodes keys and verifies
+//             single signatures. tests/go/conformance/certificates compares the verdicts with Go's.
 // Invariants  The result of a verification (Verdict) depends only on the arguments. A resumed TLS
 //             session can therefore reuse the result, as long as the policy is unchanged and the
 //             time is within Verdict::valid.
 // Threads     All functions are thread-safe.
-// Limits      As in Go, RSA keys must have at least 1,024 bits, and SHA-1 signatures are rejected.
+// Limits      Signatures are verified only with keys that are trusted or that a trusted key has
+//             signed, and at most 100 with each key.
 #pragma once
 
 #include <cstdint>
 #include <ctime>
-#include <limits>
 #include <optional>
 #include <set>
 #include <span>
@@ -20,11 +20,12 @@
 #include <vector>
 
 #include "base/x509/files.h"
+#include "base/x509/parse.h"
 
 namespace mainstay::x509 {
 
-// The OpenSSL security level for verification. Level 1 requires 80 bits of security, and so accepts
-// the same RSA key sizes and digests as Go does.
+// The OpenSSL security level for handshakes. Level 1 requires 80 bits of security, and so accepts
+// the same RSA key sizes as Go does.
 inline constexpr int kSecurityLevel = 1;
 
 // Defines which certificates are accepted.
@@ -43,16 +44,13 @@ struct Policy {
 // path is empty, the policy trusts the system's CAs instead.
 StatusOr<Policy> Trust(const File& authorities);
 
-// The time interval [begin, end), in seconds since the Unix epoch.
-struct Period {
-  int64_t begin = std::numeric_limits<int64_t>::min();
-  int64_t end = std::numeric_limits<int64_t>::max();
-  bool Contains(int64_t time) const { return begin <= time && time < end; }
-};
 // Returns the period between the certificate's notBefore and notAfter dates.
 Period ValidityOf(const X509& certificate);
 // Returns the intersection of two periods.
 Period Overlap(Period a, Period b);
+
+// Returns true if both certificates have the same subject and key, as a CA has after a renewal.
+bool IsSameAuthority(const X509& a, const X509& b);
 
 // The result of verifying a certificate chain.
 struct Verdict {
@@ -70,18 +68,25 @@ struct Verdict {
   bool unknown_authority() const;
 };
 // Verifies `presented`, the chain that the other end sent, starting with the leaf. To verify a
-// server, set `server_name` to the host that was dialed. To verify a client, leave it unset.
+// server, set `server_name` to the host that was dialed. To verify a client, leave it unset. If
+// `now` is unset, no validity dates are checked.
 // REQUIRES: `presented` is not empty.
 Verdict Verify(const Policy& policy,
                std::span<const Certificate> presented,
                const std::optional<std::string>& server_name,
-               std::time_t now);
+               std::optional<std::time_t> now);
 
-// Checks this process's own certificate chain, which starts with the leaf. Validity dates are
-// always checked. Signatures and revocation are checked only if a CA in `policy` has issued the
-// chain. Host names are not checked, and both client and server certificates are accepted. The
-// result's `valid` period is set even if the chain is rejected.
+// Refuses `chain` if one of its serial numbers is revoked. As in etcd, it does not matter which CA
+// has issued the certificate. Verify() includes this check.
+Verdict CheckRevocation(const Policy& policy, std::span<const Certificate> chain);
+
+// Checks this process's own certificate chain, which starts with the leaf. The leaf's dates are
+// checked first, so a verdict of an unknown authority means that they are right. The system's CAs
+// and host names are not checked, and both client and server certificates are accepted. If there is
+// no valid chain, the result's `valid` is the leaf's period, and `links` covers all of `chain`.
 // REQUIRES: `chain` is not empty.
-Verdict VerifyOwn(const Policy& policy, std::span<const Certificate> chain, std::time_t now);
+Verdict VerifyOwn(const Policy& policy,
+                  std::span<const Certificate> chain,
+                  std::optional<std::time_t> now);
 
 }  // namespace mainstay::x509

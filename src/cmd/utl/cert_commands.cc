@@ -16,6 +16,7 @@
 #include "base/env/random.h"
 #include "base/x509/issue.h"
 #include "base/x509/names.h"
+#include "base/x509/verify.h"
 #include "cmd/utl/commands.h"
 #include "cmd/utl/snapshot_source.h"
 
@@ -135,9 +136,9 @@ Status CheckTrusts(const std::string& dir, const SigningAuthority& authority) {
     return absl::OkStatus();
   }
   MS_ASSIGN_OR_RETURN(const x509::File file, x509::ReadFile(dir + "/ca.crt"));
-  MS_ASSIGN_OR_RETURN(const auto trusted, x509::ParseCertificates(file));
+  MS_ASSIGN_OR_RETURN(const auto trusted, x509::ParseAuthorities(file));
   const bool listed = std::ranges::any_of(trusted, [&](const x509::Certificate& one) {
-    return X509_cmp(one.get(), authority.pair.chain[0].get()) == 0;
+    return x509::IsSameAuthority(*one, *authority.pair.chain[0]);
   });
   return listed ? absl::OkStatus()
                 : FailedPrecondition(file.path +
