@@ -11,6 +11,7 @@
 #include <future>
 #include <memory>
 #include <optional>
+#include <set>
 #include <thread>
 #include <utility>
 
@@ -180,7 +181,8 @@ class Process {
     // so long behind a HashKV or a defragmentation that the receiving member would time out.
     snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, /*yields=*/true);
     executor_ = NewThreadExecutor(SystemClock());
-    tls_monitor_ = std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_);
+    tls_monitor_ = std::make_unique<net::TlsMonitor>(
+        SystemClock(), *metrics_, std::set<std::string>{kPeerRole, kPeerDialRole});
     member::Options options = ServerOptions(config_);
     MS_RETURN_IF_ERROR(AwaitDataDir(options));
     step_ = kCheckDistribution;

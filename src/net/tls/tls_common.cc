@@ -13,6 +13,7 @@
 #include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/x509/names.h"
+#include "net/tls/ca_change.h"
 #include "net/tls/tls_monitor.h"
 
 namespace mainstay::net {
@@ -123,6 +124,18 @@ std::string GoAlertText(int alert, const std::string& text) {
   }
 }
 
+// Leaves it to the other end to judge the signatures and issuers of the chain that this process
+// presents, as Go does. For example, a certificate file may end with an old CA that has a SHA-1
+// signature and that nobody needs.
+void AllowAnyOwnChain(SSL_CTX* ctx) {
+  static const auto kDefaultCheck = SSL_CTX_get_security_callback(ctx);
+  SSL_CTX_set_security_callback(ctx, [](const SSL* ssl, const SSL_CTX* context, int operation,
+                                        int bits, int nid, void* other, void* data) {
+    const bool about_issuer = operation == SSL_SECOP_CA_MD || operation == SSL_SECOP_CA_KEY;
+    return about_issuer ? 1 : kDefaultCheck(ssl, context, operation, bits, nid, other, data);
+  });
+}
+
 StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
   ERR_clear_error();
   SSL_CTX* const ctx =
@@ -131,6 +144,7 @@ StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
     return Internal("tls: " + LastTlsError());
   }
   SSL_CTX_set_security_level(ctx, x509::kSecurityLevel);
+  AllowAnyOwnChain(ctx);
   return std::shared_ptr<SSL_CTX>(ctx, SSL_CTX_free);
 }
 
@@ -383,23 +397,50 @@ Status TlsFactory::UpdatePair(const Contents& contents, Loaded& next) const {
   return absl::OkStatus();
 }
 
+Status TlsFactory::UpdateListedAuthorities(const StatusOr<x509::File>& file, Loaded& next) const {
+  MS_RETURN_IF_ERROR(file.status());
+  const bool at_startup = next.ctx == nullptr;
+  if (!at_startup && next.authorities == *file) {
+    return absl::OkStatus();
+  }
+  MS_ASSIGN_OR_RETURN(x509::Policy trusted, x509::Trust(*file));
+  // etcd starts with a damaged block. Later, such a block means that the file is being written.
+  if (const Status complete = x509::CheckPemIsComplete(*file); !complete.ok()) {
+    if (!at_startup) {
+      return complete;
+    }
+    MS_LOG(kWarn, "ignoring a part of the CA file").Error(Message(complete));
+  }
+  next.authorities = *file;
+  next.listed = std::move(trusted.authorities);
+  next.policy.system = std::move(trusted.system);
+  return absl::OkStatus();
+}
+
+Status TlsFactory::AdoptAuthorities(std::time_t now, Loaded& next) const {
+  if (!next.keeps_previous_authorities()) {
+    return absl::OkStatus();
+  }
+  const Status safe = CheckCaChange(next.adopted, next.listed, next.pair.chain, now);
+  std::vector<x509::Certificate> trusted = next.listed;
+  if (safe.ok()) {
+    next.adopted = next.listed;
+  } else {
+    trusted.insert(trusted.end(), next.adopted.begin(), next.adopted.end());
+  }
+  if (trusted != next.policy.authorities) {
+    next.policy.authorities = std::move(trusted);
+    ++next.trust_version;
+  }
+  return safe;
+}
+
 Status TlsFactory::UpdatePolicy(const Contents& contents, Loaded& next) const {
   if (!options_.client_auth) {
     return absl::OkStatus();
   }
   next.policy.allowed_hosts = options_.allowed_names;
   next.policy.allowed_common_names = options_.allowed_common_names;
-  const auto update_authorities = [&]() -> Status {
-    MS_RETURN_IF_ERROR(contents.authorities.status());
-    if (next.trust_version == 0 || next.authorities != *contents.authorities) {
-      MS_ASSIGN_OR_RETURN(x509::Policy trusted, x509::Trust(*contents.authorities));
-      next.policy.authorities = std::move(trusted.authorities);
-      next.policy.system = std::move(trusted.system);
-      next.authorities = *contents.authorities;
-      ++next.trust_version;
-    }
-    return absl::OkStatus();
-  };
   const auto update_revoked = [&]() -> Status {
     MS_RETURN_IF_ERROR(contents.revoked.status());
     if (next.revoked != *contents.revoked) {
@@ -410,21 +451,31 @@ Status TlsFactory::UpdatePolicy(const Contents& contents, Loaded& next) const {
     }
     return absl::OkStatus();
   };
-  Status status = update_authorities();
+  Status status = UpdateListedAuthorities(contents.authorities, next);
   status.Update(update_revoked());
   return status;
 }
 
-void TlsFactory::ReportReload(const Status& status) {
-  reload_failed_.store(!status.ok());
-  if (status.ok()) {
+void TlsFactory::ReportReload(const Status& files, const Status& adoption) {
+  reload_failed_.store(!files.ok() || !adoption.ok());
+  if (!adoption.ok()) {
+    MS_LOG(kError,
+           "the new CA file would cut off working certificates; the previous CAs stay trusted")
+        .Str("role", options_.watch.role)
+        .Str("ca-file", options_.ca_file)
+        .Error(Message(adoption))
+        .Str("advice",
+             "put the previous CAs back into the file until all certificates are replaced; a "
+             "restart would trust only the file; see docs/operations/ca-rotation.md");
+  }
+  if (files.ok() && adoption.ok()) {
     MS_LOG(kInfo, "reloaded the TLS files")
         .Str("role", options_.watch.role)
         .Str("cert-file", options_.cert_file);
-  } else {
+  } else if (!files.ok()) {
     MS_LOG(kWarn, "failed to reload a TLS file; its last good version stays in use")
         .Str("role", options_.watch.role)
-        .Error(Message(status))
+        .Error(Message(files))
         .Str("advice", "repair the file; the process cannot restart with it");
   }
 }
@@ -435,12 +486,17 @@ StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
   // timestamps is not enough, because both can stay the same when a file is replaced.
   Contents contents{x509::ReadFile(options_.cert_file), x509::ReadFile(options_.key_file),
                     x509::ReadFile(options_.ca_file), x509::ReadFile(options_.crl_file)};
-  if (loaded_ != nullptr && contents == last_read_) {
+  const std::time_t now = UnixSeconds(*options_.clock);
+  const bool unchanged = loaded_ != nullptr && contents == last_read_;
+  // A new CA that is not valid yet can take full effect later, without a change of the files.
+  if (unchanged && (!loaded_->keeps_previous_authorities() || now == last_judged_)) {
     return loaded_;
   }
+  last_judged_ = now;
   const auto next = std::make_shared<Loaded>(loaded_ != nullptr ? *loaded_ : Loaded());
   Status status = UpdatePair(contents, *next);
   status.Update(UpdatePolicy(contents, *next));
+  const Status adoption = AdoptAuthorities(now, *next);
   if (loaded_ == nullptr) {
     MS_RETURN_IF_ERROR(status);
     MS_RETURN_IF_ERROR(BuildContext(side_, options_, *next));
@@ -456,7 +512,9 @@ StatusOr<std::shared_ptr<const TlsFactory::Loaded>> TlsFactory::Load() {
       }
       loaded_ = next;
     }
-    ReportReload(status);
+    if (!unchanged || adoption.ok()) {
+      ReportReload(status, adoption);
+    }
   }
   last_read_ = std::move(contents);
   return loaded_;
@@ -501,8 +559,10 @@ std::string RecheckTls(const SSL* ssl, MonoTime tick) {
     return {};
   }
   state.loaded = enforced;
+  // The dates do not count. Otherwise a routine update of the revocation list would close all
+  // connections of a cluster whose certificates have expired, or whose clocks are wrong.
   const x509::Verdict verdict =
-      x509::Verify(state.loaded->policy, PresentedChain(ssl), state.server_name, state.Now());
+      x509::Verify(state.loaded->policy, PresentedChain(ssl), state.server_name, std::nullopt);
   if (!verdict.ok()) {
     ++state.factory->connections_closed();
   }

@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/common/mutex.h"
 #include "base/common/status.h"
@@ -40,9 +41,13 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   struct Loaded {
     x509::File cert, key, authorities, revoked;
     x509::KeyPair pair;  // Empty for outgoing connections that use no client certificate.
+    // The CAs in `authorities`, and those of the last CA file that has taken full effect. While the
+    // two differ, `policy` trusts both. See CheckCaChange() in net/tls/ca_change.h.
+    std::vector<x509::Certificate> listed, adopted;
     x509::Policy policy;
     std::shared_ptr<SSL_CTX> ctx;
     uint64_t trust_version = 0;  // Increases whenever `policy` changes.
+    bool keeps_previous_authorities() const { return listed != adopted; }
   };
 
   // Creates a factory for the server or client side of connections. On both sides,
@@ -86,7 +91,10 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   // Updates the trusted CAs and the revocation list in `next` from `contents`. If either file is
   // unusable, keeps the old version of that file and returns the error.
   Status UpdatePolicy(const Contents& contents, Loaded& next) const;
-  void ReportReload(const Status& status);
+  Status UpdateListedAuthorities(const StatusOr<x509::File>& file, Loaded& next) const;
+  // Makes `next` trust the listed CAs. If it has to keep the previous CAs too, returns the reason.
+  Status AdoptAuthorities(std::time_t now, Loaded& next) const;
+  void ReportReload(const Status& files, const Status& adoption = absl::OkStatus());
 
   const Side side_;
   const TlsOptions options_;
@@ -94,6 +102,7 @@ class TlsFactory : public std::enable_shared_from_this<TlsFactory> {
   // older files that it had read.
   Mutex load_mu_;
   Contents last_read_ ABSL_GUARDED_BY(load_mu_);
+  std::time_t last_judged_ ABSL_GUARDED_BY(load_mu_) = 0;  // When AdoptAuthorities() last ran.
   std::shared_ptr<const Loaded> loaded_ ABSL_GUARDED_BY(load_mu_);
   mutable Mutex mu_;
   std::shared_ptr<const Loaded> enforced_ ABSL_GUARDED_BY(mu_);

@@ -1,7 +1,5 @@
 #include "net/tls/tls_monitor.h"
 
-#include <openssl/x509.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -65,19 +63,29 @@ class TlsMonitor::Watched {
     return problem_;
   }
 
-  void Poll() {
+  void Read() {
     // Calling value() is safe, because Load() cannot fail once TlsFactory::Open() has succeeded.
     const LoadedPtr current = files_->Load().value();
-    if (std::exchange(last_read_, current) != current) {
+    settled_ = std::exchange(last_read_, current) == current;
+  }
+
+  bool OwnCertificateIsRevoked() const {
+    return !x509::CheckRevocation(last_read_->policy, last_read_->pair.chain).ok();
+  }
+
+  // Acts on the files if the last two reads agree. With `spare_connections`, it only reports.
+  void Apply(bool spare_connections) {
+    if (!settled_) {
       return;
     }
-    if (const LoadedPtr before = files_->enforced(); before != current) {
-      files_->Enforce(current);
-      if (watch().on_change) {
-        watch().on_change(before->trust_version != current->trust_version);
+    if (const LoadedPtr before = files_->enforced(); before != last_read_ && !spare_connections) {
+      files_->Enforce(last_read_);
+      // The callback reads the files by itself, so it would lose the previous CAs.
+      if (watch().on_change && !last_read_->keeps_previous_authorities()) {
+        watch().on_change(before->trust_version != last_read_->trust_version);
       }
     }
-    CheckOwnCertificate(current);
+    CheckOwnCertificate(last_read_);
   }
 
  private:
@@ -88,36 +96,32 @@ class TlsMonitor::Watched {
     if (invalid_ == nullptr || (loaded == checked_ && good_during_.Contains(now))) {
       return;
     }
-    const x509::Certificate& leaf = loaded->pair.chain.front();
     const x509::Verdict verdict = x509::VerifyOwn(loaded->policy, loaded->pair.chain, now);
-    bool good = verdict.ok();
-    if (good) {
-      trusted_leaf_ = leaf;
-    } else if (verdict.unknown_authority()) {
-      good = trusted_leaf_ == nullptr || X509_cmp(trusted_leaf_.get(), leaf.get()) != 0;
-      if (good && trusted_leaf_ != nullptr) {
-        MS_LOG(kWarn, "unlike the previous certificate, the new one is not from a trusted CA")
-            .Str("role", watch().role)
-            .Str("cert-file", loaded->cert.path)
-            .Str("ca-file", loaded->authorities.path)
-            .Error(verdict.reason)
-            .Str("advice", "make sure that all clients and members trust its CA");
-      }
+    const bool good = verdict.ok() || verdict.unknown_authority();
+    if (verdict.unknown_authority() && was_trusted_) {
+      MS_LOG(kWarn, "unlike the previous certificate, the new one is not from a trusted CA")
+          .Str("role", watch().role)
+          .Str("cert-file", loaded->cert.path)
+          .Str("ca-file", loaded->authorities.path)
+          .Error(verdict.reason)
+          .Str("advice", "make sure that all clients and members trust its CA");
     }
+    was_trusted_ = was_trusted_ || verdict.ok();
     checked_ = good ? loaded : nullptr;
     good_during_ = verdict.valid;
     SetValidities(verdict.links);
-    expiry_->Set(static_cast<double>(verdict.valid.end));
     invalid_->Set(good ? 0 : 1);
     SetProblem(good ? "" : loaded->cert.path + ": " + verdict.reason);
   }
 
   void SetValidities(const std::vector<x509::Period>& links) {
-    int64_t due = INT64_MAX, overdue = INT64_MAX;
+    int64_t expiry = INT64_MAX, due = INT64_MAX, overdue = INT64_MAX;
     for (const x509::Period& link : links) {
+      expiry = std::min(expiry, link.end);
       due = std::min(due, RenewalDue(link.begin, link.end));
       overdue = std::min(overdue, RenewalOverdue(link.begin, link.end));
     }
+    expiry_->Set(static_cast<double>(expiry));
     due_->Set(static_cast<double>(due));
     overdue_->Set(static_cast<double>(overdue));
     MutexLock lock(mu_);
@@ -141,13 +145,12 @@ class TlsMonitor::Watched {
 
   const std::shared_ptr<TlsFactory> files_;
   LoadedPtr last_read_;
+  bool settled_ = true;  // Whether the read before `last_read_` had the same result.
   // The last TLS configuration that passed CheckOwnCertificate(), or null. The check is repeated
   // only when the configuration changes or the certificate chain expires (see good_during_).
   LoadedPtr checked_;
   x509::Period good_during_;
-  // The last certificate of this process that was successfully verified against the CA file. It is
-  // kept to detect the removal of its CA: the same certificate then fails with "unknown authority".
-  x509::Certificate trusted_leaf_;
+  bool was_trusted_ = false;  // Whether the CA file has ever accepted this process's certificate.
   // The metric mainstay_tls_certificate_invalid, or null if this process's own certificate is not
   // checked.
   Gauge* invalid_ = nullptr;
@@ -159,8 +162,10 @@ class TlsMonitor::Watched {
   std::string problem_ ABSL_GUARDED_BY(mu_);
 };
 
-TlsMonitor::TlsMonitor(const Clock& clock, MetricRegistry& metrics)
-    : clock_(clock), metrics_(metrics) {}
+TlsMonitor::TlsMonitor(const Clock& clock,
+                       MetricRegistry& metrics,
+                       std::set<std::string> peer_roles)
+    : clock_(clock), metrics_(metrics), peer_roles_(std::move(peer_roles)) {}
 
 TlsMonitor::~TlsMonitor() = default;
 
@@ -194,8 +199,16 @@ bool TlsMonitor::RunOnce() {
   if (clock_.Now() < next_poll_) {
     return false;
   }
+  const auto for_peers = [this](const Watched& files) {
+    return peer_roles_.contains(files.watch().role);
+  };
+  bool revoked_as_peer = false;
   for (const std::unique_ptr<Watched>& watched : watched_) {
-    watched->Poll();
+    watched->Read();
+    revoked_as_peer |= for_peers(*watched) && watched->OwnCertificateIsRevoked();
+  }
+  for (const std::unique_ptr<Watched>& watched : watched_) {
+    watched->Apply(/*spare_connections=*/revoked_as_peer && for_peers(*watched));
   }
   next_poll_ = clock_.Now() + kTlsPollPeriod;
   return true;

@@ -5,6 +5,9 @@
 //             connections verify their certificates again (see RecheckTls() in net/tls/tls.h). It
 //             does so only after two consecutive reads have returned the same contents, so a
 //             half-written CA file does not close any connections.
+//             A peer connection is not checked again while the revocation list has one of this
+//             member's own peer certificates. The other members are then likely to be listed too,
+//             and closing their connections would stop the cluster.
 // Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
 //             The other methods are thread-safe.
 // Ownership   The clock and the metric registry must outlive the monitor.
@@ -12,6 +15,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -27,7 +31,8 @@ class TlsFactory;
 
 class TlsMonitor : public Task {
  public:
-  TlsMonitor(const Clock& clock, MetricRegistry& metrics);
+  // `peer_roles` are the roles (TlsWatch::role) of the files that connect members to each other.
+  TlsMonitor(const Clock& clock, MetricRegistry& metrics, std::set<std::string> peer_roles = {});
   ~TlsMonitor() override;
 
   // Starts watching the TLS files that the given factory loads, and registers their mainstay_tls_*
@@ -41,14 +46,14 @@ class TlsMonitor : public Task {
   // possible problems are:
   // - The certificate has expired or is not valid yet.
   // - The certificate's CA is trusted, but the chain is invalid or revoked.
-  // - The certificate's CA has been removed from the CA file.
   //
-  // A certificate whose CA was never in the CA file is not a problem, because servers and clients
+  // A certificate whose CA is not in the CA file is not a problem, because servers and clients
   // may use different CAs.
   std::string CertificateProblem(std::string_view role) const;
   // Returns the periods in which this process's checked certificates and their issuers are valid.
   std::vector<x509::Period> Validities() const;
-  // Returns true while a TLS file is unusable and its last good version stays in use.
+  // Returns true while a TLS file is unusable and its last good version stays in use, or while
+  // the previous CAs stay trusted beside a new CA file.
   bool ReloadFailed() const;
 
   bool RunOnce() override;
@@ -59,6 +64,7 @@ class TlsMonitor : public Task {
 
   const Clock& clock_;
   MetricRegistry& metrics_;
+  const std::set<std::string> peer_roles_;
   std::vector<std::unique_ptr<Watched>> watched_;
   MonoTime next_poll_{0};
 };

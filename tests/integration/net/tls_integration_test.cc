@@ -387,17 +387,93 @@ TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedOrUntruste
   EXPECT_TRUE(HasMetric("connections_closed_total", 2));
 }
 
-TEST_F(TlsMonitorTest, AnExpiredCertificateKeepsItsConnectionUntilTheTrustChanges) {
+TEST_F(TlsMonitorTest, AnExpiredCertificateKeepsItsConnectionUntilItIsRevoked) {
   authority.Issue("short", {.serial = 8, .end_s = 600});
   ServeWatched(authority.ca_file(), authority.Revoke(99));
-  OpenConnection brief(port, dir + "/short");
+  OpenConnection brief(port, dir + "/short"), alice(port, dir + "/alice");
   clock.Advance(seconds(600));
-  Poll();
-  AwaitLoopTick(/*open_connections=*/1);
-  EXPECT_TRUE(brief.Works());
   authority.Revoke(0x1234);
   Poll();
+  ExpectClosed(alice);
+  AwaitLoopTick(/*open_connections=*/1);
+  EXPECT_TRUE(brief.Works());
+  authority.Revoke(8);
+  Poll();
   ExpectClosed(brief);
+}
+
+TEST_F(TlsMonitorTest, TheOldCaStaysTrustedUntilTheServersOwnCertificateIsReplaced) {
+  Authority next(Subdirectory("next"), nullptr, {{"next"}});
+  next.Issue("carol", {});
+  Present("bob");
+  ServeWatched(Bundle({authority.ca_file(), next.ca_file()}));
+  OpenConnection alice(port, dir + "/alice");
+  Bundle({next.ca_file()});
+  Poll();
+  AwaitLoopTick(/*open_connections=*/1);
+  EXPECT_TRUE(alice.Works());
+  EXPECT_TRUE(Served("alice"));
+  EXPECT_TRUE(Served("next/carol"));
+  EXPECT_TRUE(HasMetric("reload_failed", 1));
+  EXPECT_TRUE(HasMetric("certificate_invalid", 0));
+  EXPECT_TRUE(log.HasLine("previous CAs stay trusted.*unknown authority"));
+
+  Present("next/carol");
+  Poll();
+  ExpectClosed(alice);
+  EXPECT_FALSE(Served("alice"));
+  EXPECT_TRUE(HasMetric("reload_failed", 0));
+}
+
+// The server's own certificate is self-signed here, so it says nothing about the clients' CA.
+TEST_F(TlsMonitorTest, TheOnlyCaOfTheClientsIsRemovedOnlyAfterAnOverlap) {
+  Authority next(Subdirectory("next"), nullptr, {{"next"}});
+  next.Issue("carol", {});
+  ServeWatched(Bundle({authority.ca_file()}));
+  Bundle({next.ca_file()});
+  EXPECT_TRUE(Served("alice"));
+  EXPECT_TRUE(Served("next/carol"));
+  EXPECT_TRUE(HasMetric("reload_failed", 1));
+  Bundle({authority.ca_file(), next.ca_file()});
+  Poll();
+  EXPECT_TRUE(HasMetric("reload_failed", 0));
+  Bundle({next.ca_file()});
+  EXPECT_FALSE(Served("alice"));
+}
+
+TEST_F(TlsMonitorTest, ACaThatIsNotValidYetReplacesTheOthersWhenItIs) {
+  Authority next(Subdirectory("next"), nullptr, {.common_names = {"next"}, .begin_s = 600});
+  ServeWatched(Bundle({authority.ca_file(), next.ca_file()}));
+  Bundle({next.ca_file()});
+  EXPECT_TRUE(Served("alice"));
+  clock.Advance(seconds(610));
+  EXPECT_FALSE(Served("alice"));
+  EXPECT_TRUE(HasMetric("reload_failed", 0));
+}
+
+TEST_F(TlsMonitorTest, ACaFileWithADamagedBlockIsAcceptedOnlyAtStartup) {
+  Authority other(Subdirectory("other"), nullptr, {{"other"}});
+  other.Issue("carol", {});
+  const auto write_truncated_bundle = [&] {
+    const std::string path = Bundle({authority.ca_file(), other.ca_file()});
+    std::filesystem::resize_file(path, std::filesystem::file_size(path) - 100);
+    return path;
+  };
+  ServeWatched(write_truncated_bundle());
+  EXPECT_TRUE(Served("alice"));
+  EXPECT_TRUE(log.HasLine("ignoring a part of the CA file.*block number 2"));
+  Bundle({authority.ca_file(), other.ca_file()});
+  Poll();
+  write_truncated_bundle();
+  EXPECT_TRUE(Served("other/carol"));
+  EXPECT_TRUE(HasMetric("reload_failed", 1));
+}
+
+TEST_F(TlsMonitorTest, AnExpiredCertificateThatNoChainNeedsIsNoProblem) {
+  authority.Issue("old", {.end_s = -1});
+  std::ofstream(dir + "/cert", std::ios::app) << std::ifstream(dir + "/old.cert").rdbuf();
+  ServeWatched(authority.ca_file());
+  EXPECT_EQ(monitor.CertificateProblem("client"), "");
 }
 
 TEST_F(TlsMonitorTest, AResumedConnectionIsCheckedWithItsWholeChain) {
@@ -451,8 +527,7 @@ TEST_F(TlsMonitorTest, EachUnusableFileFallsBackToItsLastGoodVersion) {
   EXPECT_FALSE(Served("bob"));
 }
 
-TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrUntrusted) {
-  Authority other(Subdirectory("other"), nullptr, {{"other"}});
+TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredOrRevoked) {
   authority.Issue("short", {.serial = 8, .end_s = 600});
   const auto problem = [&] {
     Poll();
@@ -467,10 +542,6 @@ TEST_F(TlsMonitorTest, TheServersCertificateIsReportedWhileItIsExpiredRevokedOrU
   Present("alice");
   EXPECT_THAT(problem(), HasSubstr("revoked"));
   Present("short");
-  EXPECT_EQ(problem(), "");
-  Bundle({other.ca_file()});
-  EXPECT_THAT(problem(), HasSubstr("unknown authority"));
-  Bundle({authority.ca_file()});
   EXPECT_EQ(problem(), "");
   clock.Advance(seconds(600));
   EXPECT_THAT(problem(), HasSubstr("has expired"));
@@ -534,13 +605,15 @@ TEST_F(ClientCertTest, SessionCannotResumeAfterItsChainBecomesInvalid) {
   Authority middle(Subdirectory("middle"), &authority,
                    {.common_names = {"middle"}, .serial = 7, .end_s = 600});
   middle.Issue("carol", {.serial = 8});
-  ServeTls({.ca_file = Bundle({authority.ca_file()}), .crl_file = authority.Revoke(99)});
+  Authority other(Subdirectory("other"), nullptr, {{"other"}});
+  ServeTls({.ca_file = Bundle({authority.ca_file(), other.ca_file()}),
+            .crl_file = authority.Revoke(99)});
   for (const long serial : {7, 8}) {
     ExpectEndsSessions("middle/carol", [&] { authority.Revoke(serial); });
     authority.Revoke(99);
   }
   ExpectEndsSessions("middle/carol", [&] { clock.Advance(seconds(601)); });
-  ExpectEndsSessions("alice", [&] { Bundle({middle.ca_file()}); });
+  ExpectEndsSessions("alice", [&] { Bundle({other.ca_file()}); });
 }
 
 TEST_F(ClientCertTest, EveryCertificateInTheCaFileIsATrustAnchor) {
@@ -554,10 +627,10 @@ TEST_F(ClientCertTest, EveryCertificateInTheCaFileIsATrustAnchor) {
   EXPECT_TRUE(Served("middle/carol"));
   EXPECT_FALSE(Served("sister/carol"));
   EXPECT_FALSE(Served("alice"));
-  Bundle({dir + "/alice.cert"});
+  ServeTls({.ca_file = Bundle({dir + "/alice.cert"})});
   EXPECT_TRUE(Served("alice"));
   EXPECT_FALSE(Served("bob"));
-  Bundle({namesake.ca_file(), authority.ca_file()});
+  ServeTls({.ca_file = Bundle({namesake.ca_file(), authority.ca_file()})});
   EXPECT_TRUE(Served("namesake/carol"));
   EXPECT_TRUE(Served("middle/carol"));
 }

@@ -146,13 +146,6 @@ class TlsFileTest(FastTestCase):
         wait_until(lambda: sorted(line['endpoint'] for line in member.log_entries(CLOSED)) == ['client', 'client', 'metrics'], member.log)
         self.assertEqual(member.get('/readyz')[0], 200)
 
-        bundle(ca, client)
-        member.wait_for_entry("this member's certificate is not valid; TLS handshakes will fail")
-        self.assertEqual(member.metric('mainstay_tls_certificate_invalid'), 1)
-        # All members get the same CA file, so a failed check would take them all out of a load balancer.
-        for path in '/readyz', '/health', '/livez':
-            self.assertEqual(member.get(path)[0], 200, path)
-
     def test_a_member_whose_ca_is_removed_is_disconnected_in_both_directions(self):
         cluster = self.cluster(2)
         first, second = cluster.members
@@ -174,7 +167,7 @@ class TlsFileTest(FastTestCase):
         work, port = member.cluster.work, member.cluster.reserve_port()
         server, client, other = (self_signed_certificate(work, name) for name in ('server', 'client', 'other'))
         member.start(f'--listen-client-urls=https://127.0.0.1:{member.port}', f'--cert-file={server}', f'--key-file={server}')
-        members_ca, clients_ca = bundle(work / 'members', server), bundle(work / 'clients', client)
+        members_ca, clients_ca = bundle(work / 'members', server, other), bundle(work / 'clients', client, other)
         proxy = member.cluster.spawn(
             'mainstay', 'grpc-proxy', 'start', f'--endpoints=https://{member.address}', f'--cacert={members_ca}',
             f'--listen-addr=127.0.0.1:{port}', f'--cert-file={server}', f'--key-file={server}', f'--trusted-ca-file={clients_ca}')
