@@ -13,7 +13,8 @@ from tests.harness.steps import Step, exit_on_sigterm, python, run_steps, seed_o
 
 LOGS = ROOT / 'build/interop/logs'
 TOOLS = golang.TOOLS
-TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store']
+TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
+           'certificate_verdicts']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
 
 GO_COMMANDS = {
@@ -39,6 +40,9 @@ def define_steps(binaries, seed, full):
         'takeover': Step(python('tests.interop.migration', 'single', etcd, binaries)),
         'differential': Step([TOOLS / 'differential.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay,
                               '-seed', seed, '-seeds', 100 if full else 1]),
+        'certificates': Step([TOOLS / 'certificates.test', '-test.v', '-seed', seed,
+                              '-driver', binaries / 'certificate_verdicts',
+                              '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'shadow': Step(python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
