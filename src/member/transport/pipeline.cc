@@ -17,6 +17,11 @@ bool SaysRemoved(int status, std::string_view body) {
          body.find("removed member") != std::string_view::npos;
 }
 
+LogLevel LevelOfRefusal(int status, std::string_view body) {
+  const bool is_temporary = status == kHttpNotFound || status == kHttpUnavailable;
+  return is_temporary || SaysRemoved(status, body) ? LogLevel::kInfo : LogLevel::kWarn;
+}
+
 class Pipeline::Post : public Requester {
  public:
   Post(Pipeline& pipeline, const raft::Message& message)
@@ -34,24 +39,27 @@ class Pipeline::Post : public Requester {
   }
 
   void OnEnd(const net::Ended& ended) override {
-    std::string failure = ended.reason;
-    if (ended.ok() && status_ != kHttpNoContent) {
+    const bool delivered = ended.ok() && status_ == kHttpNoContent;
+    if (ended.ok() && !delivered) {
       if (SaysRemoved(status_, body_)) {
         link_.context.host.OnRemoved(link_.remote);
       }
-      failure = fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_);
+      // As in etcd, only a mismatch of the cluster or the version is an error.
+      pipeline_.LogRefusal(
+          status_ == kHttpPreconditionFailed ? LogLevel::kError : LevelOfRefusal(status_, body_),
+          fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_));
     }
     if (status_ == kHttpPreconditionFailed) {
       pipeline_.mismatches_.Failed(link_.context.loop.now());
     }
-    if (failure.empty()) {
+    if (delivered) {
       pipeline_.mismatches_.Reset();
       link_.events.OnSent(bytes_);
     } else {
       link_.urls.Failed(url_);
     }
     // Done() destroys this object, so it must be the last statement.
-    pipeline_.Done(this, failure, ended.ok());
+    pipeline_.Done(this, delivered, ended.ok());
   }
 
  private:
@@ -83,18 +91,22 @@ void Pipeline::StartSome() {
   }
 }
 
-void Pipeline::Done(Post* post, const std::string& failure, bool reached) {
+void Pipeline::LogRefusal(LogLevel level, const std::string& refusal) {
+  if (std::exchange(logged_, refusal) == refusal || !LogEnabled(level)) {
+    return;
+  }
+  LogLine(level, __FILE__, __LINE__,
+          refusal.starts_with(kClusterMismatch)
+              ? "request sent was ignored due to cluster ID mismatch"
+              : "request sent was ignored by peer")
+      .Hex("remote-peer-id", link_.remote.value())
+      .Error(refusal);
+}
+
+void Pipeline::Done(Post* post, bool delivered, bool reached) {
   MS_CHECK(posts_.erase(post) == 1);  // Each request completes exactly once (invariant I1).
   reached_ = reached;
-  if (!failure.empty()) {
-    if (reached && failure != logged_) {
-      logged_ = failure;
-      MS_LOG(kError, failure.starts_with(kClusterMismatch)
-                         ? "request sent was ignored due to cluster ID mismatch"
-                         : "request sent was ignored by peer")
-          .Hex("remote-peer-id", link_.remote.value())
-          .Error(failure);
-    }
+  if (!delivered) {
     link_.events.OnDropped(1);
   }
   StartSome();

@@ -14,6 +14,7 @@
 #include <string_view>
 
 #include "base/common/backoff.h"
+#include "base/common/log.h"
 #include "member/transport/link_part.h"
 #include "raft/types.h"
 
@@ -33,7 +34,8 @@ class Pipeline {
  private:
   class Post;
   void StartSome();
-  void Done(Post* post, const std::string& failure, bool reached);
+  void LogRefusal(LogLevel level, const std::string& refusal);
+  void Done(Post* post, bool delivered, bool reached);
 
   const LinkRef link_;
   std::deque<raft::Message> queue_;
@@ -49,5 +51,10 @@ class Pipeline {
 // function checks `body` as well as `status`, because etcd also uses status 403 for a message that
 // was delivered to the wrong member.
 bool SaysRemoved(int status, std::string_view body);
+
+// Returns the level at which to log that a peer has refused a stream or a message. A refusal is no
+// warning if it belongs to an ordinary start or change of the membership: the peer does not know
+// this member yet, is not ready yet, or reports this member's removal, which is logged elsewhere.
+LogLevel LevelOfRefusal(int status, std::string_view body);
 
 }  // namespace mainstay::transport

@@ -210,15 +210,15 @@ void StreamReader::Refused(int status, const std::string& text) {
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
     link_.context.host.OnLineageRefused(link_.remote);
   }
+  const LogLevel level = LevelOfRefusal(status, text);
   if (const std::string refusal = fmt::format("{} ({})", reason, status);
-      std::exchange(logged_, refusal) != refusal && LogEnabled(LogLevel::kWarn)) {
+      std::exchange(logged_, refusal) != refusal && LogEnabled(level)) {
     const bool other_cluster = text.starts_with(kClusterMismatch);
     const std::string cause = other_cluster ? " due to cluster ID mismatch"
                               : text.starts_with(kIncompatibleVersion)
                                   ? " due to server version incompatibility"
                                   : "";
-    LogLine line(LogLevel::kWarn, __FILE__, __LINE__,
-                 "request sent was ignored by remote peer" + cause);
+    LogLine line(level, __FILE__, __LINE__, "request sent was ignored by remote peer" + cause);
     // Start scripts compare the error with etcd's text, so additions need their own fields.
     line.Hex("remote-peer-id", link_.remote.value())
         .Hex("local-member-id", link_.context.identity.self.value())
