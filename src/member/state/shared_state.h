@@ -18,6 +18,7 @@
 #include "member/state/leadership.h"
 #include "member/state/logged_revocations.h"
 #include "member/state/queues.h"
+#include "member/state/removal.h"
 #include "member/state/repair_state.h"
 
 namespace mainstay::member {
@@ -72,7 +73,10 @@ class Fatal {
       raised_.store(true, std::memory_order_release);
       then = std::move(then_);
     }
-    MS_LOG(kError, "fatal error; this member must stop").Error(Message(status));
+    // A removal is the operator's decision and no error. It has its own warnings.
+    if (!WasRemoved(status)) {
+      MS_LOG(kError, "fatal error; this member must stop").Error(Message(status));
+    }
     if (then) {
       then(status);
     }
