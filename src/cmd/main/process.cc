@@ -264,15 +264,15 @@ class Process {
     }
   }
 
-  // Logs a warning for each bootstrap flag that disagrees with the membership in the data
-  // directory. The stored membership may lack this member until the WAL has been replayed, so
+  // Logs each bootstrap flag that disagrees with the membership in the data directory.
+  // The stored membership may lack this member until the WAL has been replayed, so
   // startup calls this method both before and after the replay. The check runs only once, as soon
   // as this member is in the membership.
   void CompareFlagsWithDirectory() {
     const std::shared_ptr<const membership::View> cluster = server_->Members();
     const MemberId self = server_->Header().member_id;
     if (cluster->Find(self) != nullptr && std::exchange(flags_unchecked_, false)) {
-      WarnOfContradictingFlags(config_, *cluster, self);
+      LogContradictingFlags(config_, *cluster, self);
     }
   }
 
@@ -308,7 +308,7 @@ class Process {
             .Str("traffic", traffic)
             .Str("address", url);
       } else {
-        MS_LOG(kWarn, "serving client traffic insecurely; this is strongly discouraged!")
+        MS_LOG(kInfo, "serving client traffic insecurely; this is strongly discouraged!")
             .Str("traffic", traffic)
             .Str("address", url);
       }

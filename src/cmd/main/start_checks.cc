@@ -22,12 +22,14 @@
 namespace mainstay::cmd::main {
 namespace {
 
-void WarnOfIgnoredFlag(const Config& config,
-                       std::string_view flag,
-                       std::string_view given,
-                       std::string_view stored,
-                       std::string_view advice) {
-  MS_LOG(kWarn, "a flag contradicts the data directory and is ignored")
+// This is no warning, because it is the normal state of most clusters. For example, kubeadm never
+// updates the first member's --initial-cluster, and DNS discovery stores a name for an address.
+void LogIgnoredFlag(const Config& config,
+                    std::string_view flag,
+                    std::string_view given,
+                    std::string_view stored,
+                    std::string_view advice) {
+  MS_LOG(kInfo, "a flag contradicts the data directory and is ignored")
       .Str("flag", flag)
       .Str("flag-value", given)
       .Str("stored-value", stored)
@@ -190,9 +192,7 @@ StartStep ExplainFailure(StartStep step, const Status& error) {
   }
 }
 
-void WarnOfContradictingFlags(const Config& config,
-                              const membership::View& cluster,
-                              MemberId self) {
+void LogContradictingFlags(const Config& config, const membership::View& cluster, MemberId self) {
   const membership::Member* const own = cluster.Find(self);
   if (own == nullptr) {
     return;
@@ -206,10 +206,10 @@ void WarnOfContradictingFlags(const Config& config,
   }
   if (config.was_set("initial-advertise-peer-urls") &&
       !std::ranges::is_permutation(own->peer_urls, config.initial_advertise_peer_urls)) {
-    WarnOfIgnoredFlag(config, "initial-advertise-peer-urls",
-                      Join(config.initial_advertise_peer_urls, ","), Join(own->peer_urls, ","),
-                      "the other members dial the stored URLs; change them with `mainstayctl "
-                      "member update`, or correct the flag");
+    LogIgnoredFlag(config, "initial-advertise-peer-urls",
+                   Join(config.initial_advertise_peer_urls, ","), Join(own->peer_urls, ","),
+                   "the other members dial the stored URLs; change them with `mainstayctl "
+                   "member update`, or correct the flag");
   }
   member::UrlsByName stored;
   std::set<std::string> stored_urls, given_urls;
@@ -219,18 +219,18 @@ void WarnOfContradictingFlags(const Config& config,
     stored_urls.insert(member.peer_urls.begin(), member.peer_urls.end());
   }
   // Collect the peer URLs from --initial-cluster. A malformed value yields no URLs, and so triggers
-  // the warning below.
+  // the log line below.
   for (const auto& [name, urls] :
        membership::ParseInitialCluster(config.initial_cluster).value_or(member::UrlsByName())) {
     given_urls.insert(urls.begin(), urls.end());
   }
   if (config.was_set("initial-cluster") && !config.initial_cluster.empty() &&
       given_urls != stored_urls) {
-    WarnOfIgnoredFlag(config, "initial-cluster", config.initial_cluster,
-                      member::InitialClusterText(stored),
-                      "this is harmless if members were added or removed since the first start. If "
-                      "this member should belong to the cluster that the flag names, stop it and "
-                      "move its data directory aside");
+    LogIgnoredFlag(config, "initial-cluster", config.initial_cluster,
+                   member::InitialClusterText(stored),
+                   "this is harmless if members were added or removed since the first start. If "
+                   "this member should belong to the cluster that the flag names, stop it and "
+                   "move its data directory aside");
   }
   // Check --initial-cluster-token. The token itself is not stored, but an initial member's ID is a
   // hash of its peer URLs and the token. If that hash differs from the stored ID, the token has
@@ -238,11 +238,10 @@ void WarnOfContradictingFlags(const Config& config,
   if (config.was_set("initial-cluster-token") && config.initial_cluster_state == "new" &&
       config.join_urls.empty() &&
       membership::ComputeMemberId(own->peer_urls, config.initial_cluster_token) != self) {
-    WarnOfIgnoredFlag(
-        config, "initial-cluster-token", config.initial_cluster_token, "(another token)",
-        "this is harmless if this member was added, restored or given other peer URLs "
-        "since the first start. A new token creates a new cluster only on empty data "
-        "directories");
+    LogIgnoredFlag(config, "initial-cluster-token", config.initial_cluster_token, "(another token)",
+                   "this is harmless if this member was added, restored or given other peer URLs "
+                   "since the first start. A new token creates a new cluster only on empty data "
+                   "directories");
   }
 }
 

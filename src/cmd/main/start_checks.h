@@ -59,8 +59,8 @@ inline constexpr StartStep kListen{"failed to listen", "check the --listen-*-url
 // Returns `step`, with a more specific message or advice if `error` has a well-known cause.
 StartStep ExplainFailure(StartStep step, const Status& error);
 
-// Logs a warning for each bootstrap flag that was set and disagrees with `cluster`, the membership
+// Logs a line for each bootstrap flag that was set and disagrees with `cluster`, the membership
 // that is stored in the data directory. `self` is this member's ID.
-void WarnOfContradictingFlags(const Config& config, const membership::View& cluster, MemberId self);
+void LogContradictingFlags(const Config& config, const membership::View& cluster, MemberId self);
 
 }  // namespace mainstay::cmd::main

@@ -67,7 +67,7 @@ class FailedStartupTest(FastTestCase):
         self.assertIn('address already in use', member.startup_error(f'--listen-metrics-urls=unix://{notes}'))
         self.assertEqual(notes.read_text(), 'precious')
 
-    def test_flags_that_contradict_the_data_directory_cause_a_warning(self):
+    def test_flags_that_contradict_the_data_directory_are_logged_without_a_warning(self):
         member = self.member()
         member.restart('--initial-cluster-token=etcd-cluster')
         self.assertNotIn('contradicts', member.log())
@@ -76,6 +76,7 @@ class FailedStartupTest(FastTestCase):
         self.assertEqual({line['flag']: line['stored-value'] for line in member.log_entries(IGNORED)},
                          {'initial-cluster': f'm1={member.peer_url}', 'initial-advertise-peer-urls': member.peer_url,
                           'initial-cluster-token': '(another token)'})
+        self.assertEqual({line['level'] for line in member.log_entries(IGNORED)}, {'info'})
         self.assertIn('--name contradicts', member.log())
 
     def test_the_wildcard_address_serves_ipv4_and_ipv6(self):
