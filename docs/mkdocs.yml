@@ -158,6 +158,7 @@ nav:
       - internals/testing.md
       - internals/release.md
       - internals/simulator.md
+      - internals/setups.md
       - internals/scale-run.md
       - internals/helm-chart.md
       - internals/repeated-proposals.md

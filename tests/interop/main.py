@@ -21,6 +21,7 @@ GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
     'interop-client': 'google.golang.org/grpc/interop/client',
     'crash': './crash',
+    'setups': './setups',
 }
 
 
@@ -33,6 +34,9 @@ def define_steps(binaries, seed, full):
     stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
     steps = {
         'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
+        # The short form has a fixed seed, so that its duration stays the same.
+        'setups': Step([TOOLS / 'setups', '-etcd', etcd, '-mainstay', mainstay,
+                        *(['-seed', seed] if full else ['-short', '-parallel', 10, '-linger', 0])]),
         'client': Step([TOOLS / 'client.test', '-test.v', '-test.parallel=8'], golang.MODULE / 'conformance/client',
                        {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
         'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),
@@ -54,6 +58,7 @@ def define_steps(binaries, seed, full):
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
         'protobuf': Step([TOOLS / 'wire.test', '-test.v'], golang.MODULE / 'conformance/wire'),
         'checker': Step([TOOLS / 'history.test', '-test.v'], golang.MODULE / 'history'),
+        'setups_rules': Step([TOOLS / 'setups.test', '-test.v']),
         'partial': Step([TOOLS / 'partial.test', '-test.v'], golang.MODULE / 'partial'),
         'partial_table': Step(python('tests.partial_failures.report_test', '-v')),
         'runner': Step(python('tests.harness.steps_test', '-v')),

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -122,12 +123,16 @@ func (m *Member) Launch() error {
 	if m.Joins {
 		state = "existing"
 	}
-	args := append([]string{}, m.CommandPrefix...)
-	args = append(args, m.Binary, "--name", m.Name, "--data-dir", m.DataDir,
+	generated := []string{"--name", m.Name, "--data-dir", m.DataDir,
 		"--listen-client-urls", m.ClientURL(), "--advertise-client-urls", m.ClientURL(),
 		"--listen-peer-urls", m.PeerURL(), "--initial-advertise-peer-urls", m.PeerURL(),
-		"--initial-cluster", initial, "--initial-cluster-state", state)
-	args = append(args, m.Flags...)
+		"--initial-cluster", initial, "--initial-cluster-state", state}
+	return m.LaunchWith(append(generated, m.Flags...))
+}
+
+// LaunchWith is like Launch, but passes only the given flags.
+func (m *Member) LaunchWith(flags []string) error {
+	args := slices.Concat(m.CommandPrefix, []string{m.Binary}, flags)
 	log, err := os.OpenFile(m.LogPath, os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		return err
