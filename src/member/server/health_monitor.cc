@@ -36,7 +36,11 @@ void HealthMonitor::Publish(const HealthVerdict& verdict) {
   for (size_t i = 0; i < kStages.size(); ++i) {
     const Stage stage = kStages[i];
     const bool stalled = verdict.stall(stage) > Span(0);
-    if (stalled && !health.Stalled(stage)) {
+    const bool begins = stalled && !health.Stalled(stage);
+    if (begins && stage == Stage::kReplication && !c_.shared.leadership.has_leader()) {
+      // An ordinary election can take this long. If it takes longer, the warning below follows.
+      MS_LOG(kInfo, "this member is waiting for a leader");
+    } else if (begins) {
       MS_LOG(kWarn, "this member makes no progress")
           .Str("stage", kStageNames[i])
           .Str("stall", Describe(stage));
