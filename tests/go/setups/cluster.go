@@ -177,12 +177,22 @@ func (c *cluster) launch(m *member) {
 
 func (c *cluster) stop(signal syscall.Signal, members ...*member) error {
 	c.note("sending %q to %s", signal, members)
-	done := make(chan error)
 	for _, m := range members {
 		c.checkStarvation(m)
 		closeAll(m.kept)
 		m.kept = nil
-		go func() { done <- m.Stop(signal, patience) }()
+		if signal == syscall.SIGKILL {
+			m.Pause() // As in a power failure, no member sees another one die.
+		}
+	}
+	done := make(chan error)
+	for _, m := range members {
+		go func() {
+			if m.Paused() {
+				m.Kill()
+			}
+			done <- m.Stop(signal, patience)
+		}()
 	}
 	var err error
 	for range members {

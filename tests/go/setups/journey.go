@@ -80,7 +80,7 @@ func (c *cluster) found(program string) error {
 		m.Binary, m.bootstrap = program, c.bootstrapSettings(m, "new")
 	}
 	order := shuffled(c.random, c.members)
-	c.current.Outage = c.is("start", "one-by-one")
+	c.current.Outage = len(order) > 1 // There is no leader until a majority has started.
 	for i, m := range order {
 		switch {
 		case c.is("start", "one-by-one") && i > 0:
