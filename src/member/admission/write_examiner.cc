@@ -203,8 +203,10 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
     claim->bytes += effect.bytes;
     claim->growth += effect.growth;
     // A new key pays for its tombstone too.
-    const int64_t lasting = effect.creates ? mvcc::IndexMemoryOf(1, std::ssize(effect.key), 2) : 0;
-    claim->memory += std::max(lasting, mvcc::IndexMemoryOf(0, 0, 1));
+    const int64_t lasting =
+        effect.creates ? mvcc::IndexMemoryOf(1, std::ssize(effect.key)) + mvcc::kDeleteMemoryBytes
+                       : 0;
+    claim->memory += std::max(lasting, mvcc::kUpdateMemoryBytes);
     claim->memory_growth += lasting;
   }
   return has_quotas ? quotas_.Check(space_.quotas(), effects, now) : Admission();

@@ -60,17 +60,17 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
   // Set `first` to the newest version that must be deleted. All older versions are deleted with it.
   // As in etcd, compaction keeps all versions after revision `at`. It also keeps the newest version
   // at or before `at`, unless that version is a tombstone from before `at`.
-  const VersionInfo* first = position.record != nullptr ? position.record->At(at) : nullptr;
+  VersionCursor first = position.record != nullptr ? position.record->At(at) : VersionCursor();
   std::optional<Revision> kept;
-  if (first != nullptr && !MS_FAULT(kLoseBoundary) &&
+  if (first && !MS_FAULT(kLoseBoundary) &&
       (!first->tombstone || (first->mod == at && !MS_FAULT(kLoseTombstone)))) {
     kept = first->revision();
-    first = first->older();
+    first.Next();
   }
-  if (first == nullptr) {
+  if (!first) {
     return kept;
   }
-  const auto delete_entry = [&](const VersionInfo& v) {
+  const auto delete_entry = [&](const KeyVersion& v) {
     job_deletes.push_back(RevisionEntryKey(v.revision(), v.tombstone));
     if (v.mod < kept_records_end) {
       job_deletes.push_back(KeptRecordKey(v.revision()));
@@ -79,8 +79,8 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
     shared->cache.Erase(v.revision());
     ++entries_removed;
   };
-  const VersionInfo* v = job_version ? position.record->UpTo(*job_version) : first->older();
-  for (size_t count = 0; v != nullptr; v = v->older()) {
+  VersionCursor v = job_version ? position.record->UpTo(*job_version) : first.older();
+  for (size_t count = 0; v; v.Next()) {
     if (++count > kStepVersionsMax) {
       job_version = v->revision();
       return std::nullopt;

@@ -15,36 +15,67 @@ namespace {
 constexpr size_t kEntriesPerStep = 4096;
 constexpr uint64_t kJumpBytesMin = 16 << 20;
 
-// Returns the sorted value log addresses of the versions that are compacted but not yet deleted.
-// Compaction deletes in small steps, so a scan of the backend can still meet such versions and has
-// to skip them.
+}  // namespace
+
+// Tells which versions a scan of the backend has to skip. Compaction deletes in small steps, so a scan
+// can still meet versions that are compacted.
 //
-// The result covers all versions at or before revision `compacted`, except for at most one
-// surviving version of each key. The callback `keeps` returns a key's surviving version, or null if
-// none survives.
-template <class Keeps>
-std::vector<uint64_t> ExcludedAddresses(const Node* root, int64_t compacted, const Keeps& keeps) {
-  std::vector<uint64_t> out;
-  TreeCursor cursor(compacted > 0 ? root : nullptr);
-  for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
-    const VersionInfo* const kept = keeps(*cursor.record());
-    for (const VersionInfo* v = cursor.record()->At(compacted); v != nullptr; v = v->older()) {
-      if (v != kept) {
-        out.push_back(v->address);
+// The filter rejects all versions at or before the revision `compacted`, except for at most one surviving
+// version of each key. It lists the rejected versions, or the surviving ones if the rejected outnumber
+// the keys. So its memory does not grow with the history.
+class CompactionFilter {
+ public:
+  // `survivor` returns a key's surviving version, or nullopt if none survives.
+  CompactionFilter(const PublishedState& state,
+                   int64_t compacted,
+                   absl::FunctionRef<std::optional<KeyVersion>(const KeyRecord&)> survivor)
+      : compacted_(compacted) {
+    const auto for_each_key = [&](absl::FunctionRef<bool(const KeyRecord&)> visit) {
+      TreeCursor cursor(compacted > 0 ? state.root : nullptr);
+      for (cursor.Seek(""); cursor.Valid() && visit(*cursor.record());) {
+        cursor.Next();
       }
+    };
+    for_each_key([&](const KeyRecord& key) {
+      const std::optional<KeyVersion> kept = survivor(key);
+      for (VersionCursor v = key.At(compacted); v && !lists_survivors_; v.Next()) {
+        if (*v != kept) {
+          addresses_.push_back(v->address);
+          lists_survivors_ = std::ssize(addresses_) > state.totals.keys;
+        }
+      }
+      return !lists_survivors_;
+    });
+    if (lists_survivors_) {
+      addresses_.clear();
+      for_each_key([&](const KeyRecord& key) {
+        if (const std::optional<KeyVersion> kept = survivor(key)) {
+          addresses_.push_back(kept->address);
+        }
+        return true;
+      });
     }
+    std::ranges::sort(addresses_);
   }
-  std::sort(out.begin(), out.end());
-  return out;
-}
+
+  bool Keeps(const KeyVersion& version) const {
+    return version.mod > compacted_ ||
+           std::ranges::binary_search(addresses_, version.address) == lists_survivors_;
+  }
+
+ private:
+  const int64_t compacted_;
+  bool lists_survivors_ = false;
+  std::vector<uint64_t> addresses_;  // In the value log.
+};
+
+namespace {
 
 // Advances `entries` to its end, and calls visit(key, entry) for each put or delete. Skips those
-// whose value log address is in `excluded`. `key` is the revision, encoded as in etcd's "key"
+// that `filter` rejects. `key` is the revision, encoded as in etcd's "key"
 // bucket.
 template <class Visit>
-Status ForEachKept(backend::Iterator& entries,
-                   const std::vector<uint64_t>& excluded,
-                   const Visit& visit) {
+Status ForEachKept(backend::Iterator& entries, const CompactionFilter& filter, const Visit& visit) {
   YieldWhenPreempted pace;
   for (size_t count = 1; entries.Valid(); entries.Next(), ++count) {
     if (count % kEntriesPerStep == 0) {
@@ -52,7 +83,7 @@ Status ForEachKept(backend::Iterator& entries,
     }
     MS_ASSIGN_OR_RETURN(const RevisionEntry entry,
                         DecodeRevisionEntry(entries.key(), entries.value()));
-    if (!std::binary_search(excluded.begin(), excluded.end(), entry.version.address)) {
+    if (filter.Keeps(entry.version)) {
       MS_RETURN_IF_ERROR(visit(entries.key().substr(1), entry));
     }
   }
@@ -60,10 +91,10 @@ Status ForEachKept(backend::Iterator& entries,
 }
 
 Status HashEntries(backend::Iterator& entries,
-                   const std::vector<uint64_t>& excluded,
+                   const CompactionFilter& filter,
                    const WorkControl& control,
                    uint32_t* crc) {
-  return ForEachKept(entries, excluded, [&](std::string_view key, const RevisionEntry& entry) {
+  return ForEachKept(entries, filter, [&](std::string_view key, const RevisionEntry& entry) {
     *crc = Crc32cCombine(Crc32cExtend(*crc, key), entry.record_crc, entry.version.bytes);
     return control.Check();
   });
@@ -71,11 +102,11 @@ Status HashEntries(backend::Iterator& entries,
 
 // Returns true if one of the changes in `revision` deletes `key`.
 bool DeletedIn(const KeyRecord& key, int64_t revision) {
-  const VersionInfo* v = key.At(revision);
-  while (v != nullptr && v->mod == revision && !v->tombstone) {
-    v = v->older();
+  VersionCursor v = key.At(revision);
+  while (v && v->mod == revision && !v->tombstone) {
+    v.Next();
   }
-  return v != nullptr && v->mod == revision;
+  return v && v->mod == revision;
 }
 
 // Hashes `state` up to revision `at`, as if its compaction revision were `compacted`. With
@@ -101,20 +132,20 @@ StatusOr<ReadView::KvHash> HashUpTo(std::shared_ptr<const PublishedState> state,
   TreeCursor cursor(state->root);
   for (cursor.Seek(""); cursor.Valid() && !any_kept; cursor.Next()) {
     const KeyRecord& key = *cursor.record();
-    any_kept = DeletedIn(key, at) ? for_compaction : key.LiveAt(at) != nullptr;
+    any_kept = DeletedIn(key, at) ? for_compaction : key.LiveAt(at).has_value();
   }
   // List the versions that etcd leaves out of its hash. Of a key's versions at or below revision
   // `compacted`, etcd hashes at most one. Normally that is the version that a read at `at` sees. If
   // no version is kept, it is the version that a read at `compacted` sees.
-  const std::vector<uint64_t> excluded = ExcludedAddresses(
-      state->root, compacted,
-      [&](const KeyRecord& key) { return key.LiveAt(any_kept ? at : compacted); });
+  const CompactionFilter filter(*state, compacted, [&](const KeyRecord& key) {
+    return key.LiveAt(any_kept ? at : compacted);
+  });
   const std::shared_ptr<const void> worker = state->shared->workers;
   const auto entries = state->shared->backend.NewIterator(nullptr, kRevisionEntries,
                                                           RevisionEntryLowerBound(at + 1));
   state = nullptr;
   out.hash = Crc32c("key");
-  MS_RETURN_IF_ERROR(HashEntries(*entries, excluded, control, &out.hash));
+  MS_RETURN_IF_ERROR(HashEntries(*entries, filter, control, &out.hash));
   return out;
 }
 
@@ -148,9 +179,9 @@ RevisionSnapshot::RevisionSnapshot(const PublishedState& version)
       content_(backend_->NewSnapshot()),
       revision_(version.revision) {
   const int64_t compacted = version.compact_revision;
-  excluded_ = ExcludedAddresses(version.root, compacted, [&](const KeyRecord& key) {
-    const VersionInfo* const v = key.At(compacted);
-    return v != nullptr && (!v->tombstone || v->mod == compacted) ? v : nullptr;
+  filter_ = std::make_shared<CompactionFilter>(version, compacted, [&](const KeyRecord& key) {
+    const VersionCursor v = key.At(compacted);
+    return v && (!v->tombstone || v->mod == compacted) ? std::optional(*v) : std::nullopt;
   });
 }
 
@@ -163,7 +194,7 @@ StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
   RevisionSnapshot out(*view.published_);
   view = {};
   uint64_t end = 0;
-  MS_RETURN_IF_ERROR(ForEachKept(*out.Scan(kRevisionEntries), out.excluded_,
+  MS_RETURN_IF_ERROR(ForEachKept(*out.Scan(kRevisionEntries), *out.filter_,
                                  [&](std::string_view key, const RevisionEntry& kept) {
                                    if (kept.version.address - end >= kJumpBytesMin) {
                                      out.jumps_[end] = RevisionEntryKey(kept.version.revision(),
@@ -186,7 +217,7 @@ StatusOr<bool> RevisionSnapshot::Read(
     while (bytes < bytes_min && refs.size() < kEntriesPerStep && entries_->Valid()) {
       MS_ASSIGN_OR_RETURN(const RevisionEntry next,
                           DecodeRevisionEntry(entries_->key(), entries_->value()));
-      if (!std::binary_search(excluded_.begin(), excluded_.end(), next.version.address)) {
+      if (filter_->Keeps(next.version)) {
         refs.push_back(next.version.ref());
         keys.emplace_back(entries_->key().substr(1));
         bytes += next.version.bytes;
@@ -242,7 +273,7 @@ StatusOr<uint32_t> ReadView::HashAll(const WorkControl& control) && {
   }
   crc = Crc32cExtend(crc, "key");
   MS_RETURN_IF_ERROR(
-      HashEntries(*snapshot.Scan(kRevisionEntries), snapshot.excluded_, control, &crc));
+      HashEntries(*snapshot.Scan(kRevisionEntries), *snapshot.filter_, control, &crc));
   for (const std::string_view name : kAfter) {
     MS_RETURN_IF_ERROR(bucket(name));
   }

@@ -21,6 +21,8 @@ namespace {
 // types.
 constexpr char kName = 'n';  // The first block, with the ID of the checkpoint.
 constexpr char kKeys = 'k';  // Keys in ascending order, with their versions.
+// The same, but the versions of the last key continue in the next block.
+constexpr char kUnfinishedKeys = 'u';
 // The last block, with the number of keys, the size totals and the CheckpointPosition.
 constexpr char kTotals = 't';
 // A block header holds the payload's length and checksum, 4 bytes each.
@@ -60,39 +62,36 @@ size_t SharedBytes(std::string_view a, std::string_view b) {
   return shared;
 }
 
-// Appends `key` to the block `*out`, followed by the version `newest` and all older versions. Also
-// updates the totals in `*sums`. The key is prefix-compressed against the previous key, `before`.
-void AppendKey(std::string_view key,
-               const VersionInfo* newest,
-               std::string_view before,
-               std::string* out,
-               LoadedIndex* sums) {
-  const size_t shared = SharedBytes(key, before);
-  AppendVarint(out, shared);
-  AppendVarint(out, key.size() - shared);
-  out->append(key.substr(shared));
-  sums->position.revision = std::max(sums->position.revision, newest->mod);
-  for (const VersionInfo* packed = newest; packed != nullptr; packed = packed->older()) {
-    const KeyVersion v = packed->Unpack();
-    AppendVersion(v, packed->has_older, out);
-    sums->logical_bytes += LogicalBytes(v);
-    sums->size += IndexWeight(key);
-  }
-}
-
-// Decodes the keys of one block in order.
+// Decodes the keys of one block in order, together with the kUnfinishedKeys blocks before it.
 class BlockReader {
  public:
-  explicit BlockReader(std::string_view block)
-      : at_(block.data()), end_(block.data() + block.size()) {}
-  bool done() const { return at_ == end_; }
-  // Returns a newly allocated KeyRecord for the next key, or null if the block is malformed.
-  const KeyRecord* Next() {
+  explicit BlockReader(LeafRun& run) : run_(run) {}
+  // Adds the keys that end in `block` to the run. Returns false if the block is malformed.
+  bool Read(std::string_view block) {
+    at_ = block.data() + 1;
+    end_ = block.data() + block.size();
+    while (at_ != end_) {
+      KeyVersion version;
+      if ((!inside_key_ && !ReadKey()) || !ReadVersion(version)) {
+        return false;
+      }
+      versions_.Add(version);
+      if (!inside_key_) {
+        run_.Add(versions_.Finish({key_.data(), key_bytes_}));
+        ++keys_;
+      }
+    }
+    return inside_key_ == (block.front() == kUnfinishedKeys);
+  }
+  uint64_t keys() const { return keys_; }
+
+ private:
+  bool ReadKey() {
     uint64_t shared = 0;
     uint64_t rest = 0;
     if (!ConsumeVarint(&at_, end_, &shared) || !ConsumeVarint(&at_, end_, &rest) ||
         shared > key_bytes_ || rest > static_cast<size_t>(end_ - at_)) {
-      return nullptr;
+      return false;
     }
     key_bytes_ = shared + rest;
     if (key_bytes_ > key_.size()) {
@@ -100,34 +99,19 @@ class BlockReader {
     }
     std::memcpy(key_.data() + shared, at_, rest);
     at_ += rest;
-    // One key can have millions of versions, so keep only their positions, and decode them twice.
-    versions_.clear();
-    KeyVersion version;
-    bool more = true;
-    while (more) {
-      versions_.push_back(at_);
-      if (!ReadVersion(&at_, version, &more)) {
-        return nullptr;
-      }
-    }
-    return KeyRecord::MakeWithHistory({key_.data(), key_bytes_}, versions_.size(), [&](size_t i) {
-      MS_CHECK(i + 1 == versions_.size() || ReadVersion(&versions_[i], version, &more));
-      return version;
-    });
+    return true;
   }
-
- private:
-  bool ReadVersion(const char** from, KeyVersion& v, bool* more) const {
+  bool ReadVersion(KeyVersion& v) {
     uint64_t numbers[kNumbers];
-    const char* at = *from;  // Use a local copy, which the compiler can keep in a register.
+    const char* at = at_;  // Use a local copy, which the compiler can keep in a register.
 #pragma GCC unroll 8
     for (uint64_t& number : numbers) {
       if (!ConsumeVarint(&at, end_, &number)) {
         return false;
       }
     }
-    *from = at;
-    *more = (numbers[0] & 1) != 0;
+    at_ = at;
+    inside_key_ = (numbers[0] & 1) != 0;
     v.tombstone = (numbers[0] & 2) != 0;
     v.bytes = static_cast<uint32_t>(numbers[0] >> 2);
     v.mod = static_cast<int64_t>(numbers[1]);
@@ -139,16 +123,22 @@ class BlockReader {
     v.short_crc = static_cast<uint16_t>(numbers[7]);
     return true;
   }
-  const char* at_;
-  const char* const end_;
+
+  LeafRun& run_;
+  uint64_t keys_ = 0;
+  const char* at_ = nullptr;
+  const char* end_ = nullptr;
   std::string key_;  // Holds the current key in its first key_bytes_ bytes.
   size_t key_bytes_ = 0;
-  std::vector<const char*> versions_;  // The encoded versions of the current key.
+  KeyRecordBuilder versions_;  // Those of the current key.
+  bool inside_key_ = false;    // True if the current key has more versions.
 };
 
 class BlockWriter {
  public:
   explicit BlockWriter(File& file) : file_(file) {}
+  // Returns the number of bytes written so far.
+  uint64_t offset() const { return offset_; }
   Status Write(char kind, std::string_view content) {
     block_.assign(kBlockHeaderBytes, '\0');
     block_.push_back(kind);
@@ -167,6 +157,34 @@ class BlockWriter {
   std::string block_;
 };
 
+// Appends `key` to `*block`, followed by the version `v` and all older versions. Also updates the totals in
+// `*sums`. The key is prefix-compressed against the previous key, `before`. One key can have millions of
+// versions, so the block is written to `out` and emptied whenever it gets too large.
+Status AppendKey(std::string_view key,
+                 VersionCursor v,
+                 std::string_view before,
+                 BlockWriter& out,
+                 std::string* block,
+                 LoadedIndex* sums) {
+  const size_t shared = SharedBytes(key, before);
+  AppendVarint(block, shared);
+  AppendVarint(block, key.size() - shared);
+  block->append(key.substr(shared));
+  sums->position.revision = std::max(sums->position.revision, v->mod);
+  while (v) {
+    const KeyVersion version = *v;
+    v.Next();
+    AppendVersion(version, /*has_older=*/static_cast<bool>(v), block);
+    sums->logical_bytes += LogicalBytes(version);
+    sums->size += IndexWeight(key);
+    if (v && block->size() >= 2 * kBlockBytes) {
+      MS_RETURN_IF_ERROR(out.Write(kUnfinishedKeys, *block));
+      block->clear();
+    }
+  }
+  return absl::OkStatus();
+}
+
 // Decodes a checkpoint file. Several threads may call Run() concurrently to share the work.
 class IndexCheckpointLoader {
  public:
@@ -175,18 +193,12 @@ class IndexCheckpointLoader {
   // Reads and decodes blocks until none are left or an error occurs.
   void Run() {
     std::string block;
-    while (LeafRun* run = NextBlock(&block)) {
-      BlockReader reader(std::string_view(block).substr(1));
-      uint64_t keys = 0;
-      for (; !reader.done(); ++keys) {
-        const KeyRecord* record = reader.Next();
-        if (record == nullptr) {
-          Fail("the checkpoint has a malformed key");
-          return;
-        }
-        run->Add(record);
+    std::optional<BlockReader> reader;
+    while (NextBlock(&block, &reader)) {
+      if (!reader->Read(block)) {
+        return Fail(kMalformedKey);
       }
-      keys_ += keys;
+      keys_ += reader->keys();
     }
   }
   // Returns the loaded index or the first error. Call it after every Run() has returned.
@@ -194,7 +206,9 @@ class IndexCheckpointLoader {
     MutexLock lock(mu_);
     LoadedIndex out = totals_;
     for (LeafRun& run : runs_) {
-      out.keys.push_back(std::move(run));
+      if (!run.empty()) {
+        out.keys.push_back(std::move(run));
+      }
     }
     if (status_.ok() && keys_ != keys_expected_) {
       status_ = DataLoss("the checkpoint is missing keys");
@@ -207,34 +221,36 @@ class IndexCheckpointLoader {
   }
 
  private:
-  // Reads the next block of keys into `*block`. Returns a new, empty LeafRun, to which the caller
-  // adds the keys of that block. Returns null at the end of the file or after an error.
-  LeafRun* NextBlock(std::string* block) {
+  static constexpr const char* kMalformedKey = "the checkpoint has a malformed key";
+
+  // Reads the next kKeys block into `*block`, and creates the reader to which the caller passes it.
+  // Returns false at the end of the file or after an error.
+  bool NextBlock(std::string* block, std::optional<BlockReader>* reader) {
     MutexLock lock(mu_);
-    if (done_ || !status_.ok()) {
-      return nullptr;
+    if (!done_ && status_.ok()) {
+      status_ = ReadUpToKeys(block, reader->emplace(runs_.emplace_back()));
     }
-    status_ = Read(block);
-    if (status_.ok() && offset_ == 0) {
-      status_ = *block == kName + content_ ? absl::OkStatus()
-                                           : FailedPrecondition("this store did not write it");
-      offset_ += kBlockHeaderBytes + block->size();
-      if (status_.ok()) {
-        status_ = Read(block);
+    return !done_ && status_.ok();
+  }
+  Status ReadUpToKeys(std::string* block, BlockReader& reader) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
+    if (offset_ == 0) {
+      MS_RETURN_IF_ERROR(Read(block));
+      if (*block != kName + content_) {
+        return FailedPrecondition("this store did not write it");
       }
     }
-    if (!status_.ok()) {
-      return nullptr;
+    MS_RETURN_IF_ERROR(Read(block));
+    // The parts of one key must be decoded in order, so the other threads wait meanwhile.
+    while (block->front() == kUnfinishedKeys) {
+      if (!reader.Read(*block)) {
+        return DataLoss(kMalformedKey);
+      }
+      MS_RETURN_IF_ERROR(Read(block));
     }
-    offset_ += kBlockHeaderBytes + block->size();
-    if (block->front() == kKeys) {
-      return &runs_.emplace_back();
-    }
-    done_ = true;
-    status_ = ReadTotals(*block);
-    return nullptr;
+    done_ = block->front() != kKeys;
+    return done_ ? ReadTotals(*block) : absl::OkStatus();
   }
-  // Reads the payload of the block at offset_ and verifies its checksum.
+  // Reads the payload of the block at offset_, verifies its checksum, and moves past it.
   Status Read(std::string* block) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     MS_RETURN_IF_ERROR(file_.ReadAt(offset_, kBlockHeaderBytes, block));
     if (block->size() < kBlockHeaderBytes) {
@@ -247,6 +263,7 @@ class IndexCheckpointLoader {
       return DataLoss("a block has no valid length");
     }
     MS_RETURN_IF_ERROR(file_.ReadAt(offset_ + kBlockHeaderBytes, length, block));
+    offset_ += kBlockHeaderBytes + length;
     return block->size() == length && Crc32c(*block) == crc
                ? absl::OkStatus()
                : DataLoss("a block does not match its checksum");
@@ -314,13 +331,17 @@ Status WriteIndex(File& file, uint64_t checkpoint_id, const StateSource& newest)
     position.removals_to = state->totals.next_removal;
     std::string_view before;
     TreeCursor cursor(state->root);
-    for (cursor.Seek(*next); cursor.Valid() && block.size() < kBlockBytes; cursor.Next()) {
-      const VersionInfo* v = &cursor.record()->newest;
-      while (v != nullptr && v->address >= position.records_end) {
-        v = v->older();
+    // Stop once there is a block to write, or once a long history has been written.
+    const auto has_room = [&, began_at = out.offset()] {
+      return block.size() < kBlockBytes && out.offset() == began_at;
+    };
+    for (cursor.Seek(*next); cursor.Valid() && has_room(); cursor.Next()) {
+      VersionCursor v = cursor.record()->Versions();
+      while (v && v->address >= position.records_end) {
+        v.Next();
       }
-      if (v != nullptr) {
-        AppendKey(cursor.record()->key(), v, before, &block, &sums);
+      if (v) {
+        MS_RETURN_IF_ERROR(AppendKey(cursor.record()->key(), v, before, out, &block, &sums));
         before = cursor.record()->key();
         ++keys;
       }

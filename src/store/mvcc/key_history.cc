@@ -27,10 +27,10 @@ int64_t ValueBytesOf(std::string_view key, const KeyVersion& v) {
 
 // Returns the version that precedes the revision of `v`. One transaction can change a key twice, but
 // no read sees the first change.
-const VersionInfo* PreviousRevisionOf(const VersionInfo* v) {
+VersionCursor PreviousRevisionOf(VersionCursor v) {
   const int64_t revision = v->mod;
-  while (v != nullptr && v->mod == revision) {
-    v = v->older();
+  while (v && v->mod == revision) {
+    v.Next();
   }
   return v;
 }
@@ -76,26 +76,25 @@ StatusOr<bool> ReadView::ForEachVersion(
   // The index still has the versions that a running compaction is about to delete. Stop at the first
   // version that the compaction keeps (see CompactKey()).
   const int64_t compacted = published_->compact_revision;
-  const VersionInfo* const boundary = key->At(compacted);
-  const int64_t oldest = boundary != nullptr && !boundary->tombstone ? boundary->mod : compacted;
+  const VersionCursor boundary = key->At(compacted);
+  const int64_t oldest = boundary && !boundary->tombstone ? boundary->mod : compacted;
   size_t visited = 0;
   std::string buffer;
-  for (const VersionInfo* v = key->At(std::min(query.max_revision, revision()));
-       v != nullptr && v->mod >= oldest; v = PreviousRevisionOf(v)) {
+  for (VersionCursor v = key->At(std::min(query.max_revision, revision())); v && v->mod >= oldest;
+       v = PreviousRevisionOf(v)) {
     if (query.only_deletes && !v->tombstone) {
       continue;
     }
     if (visited++ == query.limit) {
       return true;
     }
-    const KeyVersion fields = v->Unpack();
-    const VersionInfo* const leased = v->tombstone ? v->older() : v;
-    RetainedVersion out{
-        .revision = fields.mod,
-        .deleted = fields.tombstone,
-        .version = fields.version,
-        .value_bytes = ValueBytesOf(query.key, fields),
-        .lease = leased != nullptr && leased->mod >= oldest ? leased->Unpack().lease : 0};
+    const KeyVersion& fields = *v;
+    const VersionCursor leased = v->tombstone ? v.older() : v;
+    RetainedVersion out{.revision = fields.mod,
+                        .deleted = fields.tombstone,
+                        .version = fields.version,
+                        .value_bytes = ValueBytesOf(query.key, fields),
+                        .lease = leased && leased->mod >= oldest ? leased->lease : 0};
     MS_ASSIGN_OR_RETURN(out.record,
                         FindJournalRecord(published_->shared->backend, fields.revision(), &buffer));
     visit(out);

@@ -1,16 +1,24 @@
 // The in-memory representation of a key and its versions in the key index. KeyRecord has the role
 // of etcd's keyIndex.
 //
-// The layout is packed, because every key of the store is in memory. A KeyRecord consists of a
-// 24-byte header, a 2-byte checksum, a few varints (usually 4 bytes) and the key. If the key has
-// older versions, their total size follows in 8 bytes.
+// The layout is packed, because every version of every key is in memory. A KeyRecord consists of a
+// 24-byte header, a 2-byte checksum, a few varints (usually 4 bytes) and the key. Those fields
+// describe the newest version.
 //
-// Ownership   Each KeyRecord and each older version is a single malloc() block, and is immutable.
+// An older version is stored as its difference from the next newer one, which takes about 10 bytes.
+// The most recent differences follow the key, so a put copies them into the key's new KeyRecord.
+// Once there are kVersionsPerBlock of them, they move to a HistoryBlock, which all later KeyRecords
+// of the key share. The blocks form a skip list, so searching a history takes logarithmic time.
+//
+// Ownership   Each KeyRecord and each HistoryBlock is a single malloc() block, and is immutable.
 #pragma once
 
 #include <cstdint>
 #include <cstring>
+#include <optional>
+#include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 
@@ -40,14 +48,9 @@ struct KeyVersion {
   friend bool operator==(const KeyVersion&, const KeyVersion&) = default;
 };
 
-// The packed form of a KeyVersion. The versions of a key form a linked list, newest first. The
-// struct is followed in memory by a variable-length tail:
-//
-// 1. If there is an older version: a pointer to it, and one byte with the number of older versions
-//    modulo kJumpEvery.
-// 2. If that byte is 0: a Jump, which makes searching a long history take logarithmic time.
-// 3. short_crc, in two bytes.
-// 4. sub, mod - create, version and lease, as varints.
+// The packed form of a key's newest version. The struct is followed in memory by a tail of
+// `tail_bytes`. The tail holds short_crc in two bytes, and then sub, mod - create, version and lease
+// as varints.
 struct VersionInfo {
   VersionInfo() = default;
   VersionInfo(const VersionInfo&) = delete;
@@ -59,50 +62,14 @@ struct VersionInfo {
   bool tombstone : 1;
   bool has_older : 1;
   uint32_t bytes;
-  // Length of the key, whose bytes follow this struct and its variable-length fields. Only a key's
-  // newest version stores the key. In older versions the length is 0.
-  uint32_t key_bytes;
-
-  static constexpr uint8_t kJumpEvery = 16;
-  // A skip link from one version of a key to a much older one, which speeds up searching a long
-  // history. A version's depth is the number of older versions. A link at depth d points to the
-  // depth that is d with its lowest set bit cleared, as in a Fenwick tree.
-  struct Jump {
-    const VersionInfo* to;
-    uint64_t depth;
-  };
+  uint32_t key_bytes;  // The length of the key, which follows the tail.
 
   const char* tail() const { return reinterpret_cast<const char*>(this + 1); }
-  uint8_t steps_to_jump() const {
-    return has_older ? static_cast<uint8_t>(tail()[sizeof(void*)]) : 0;
-  }
-  bool has_jump() const { return has_older && steps_to_jump() == 0; }
-  // Returns this version's skip link, or a null link with depth 0 if it has none.
-  Jump jump() const {
-    Jump out{};
-    if (has_jump()) {
-      std::memcpy(&out, tail() + sizeof(void*) + 1, sizeof out);
-    }
-    return out;
-  }
-  // Returns a pointer to the four varints that are stored after this struct. They hold the
-  // sub-revision, the difference mod_revision - create_revision, etcd's `version` counter and the
-  // lease ID.
-  const char* numbers() const {
-    return tail() + (has_older ? sizeof(void*) + 1 : 0) + (has_jump() ? sizeof(Jump) : 0) +
-           sizeof(uint16_t);
-  }
+  // Returns a pointer to the four varints of the tail.
+  const char* numbers() const { return tail() + sizeof(uint16_t); }
   uint16_t short_crc() const {
     uint16_t out = 0;
-    std::memcpy(&out, numbers() - sizeof out, sizeof out);
-    return out;
-  }
-  // Returns the next older version, or null if there is none.
-  const VersionInfo* older() const {
-    const VersionInfo* out = nullptr;
-    if (has_older) {
-      std::memcpy(&out, tail(), sizeof(void*));
-    }
+    std::memcpy(&out, tail(), sizeof out);
     return out;
   }
   Revision revision() const {
@@ -116,52 +83,106 @@ struct VersionInfo {
   bool has_lease() const { return tail()[tail_bytes - 1] != 0; }
   // Returns this version with all fields decoded.
   KeyVersion Unpack() const;
-  // Returns the size of the malloc() block that holds this version. For a key's newest version,
-  // that block also holds the key.
-  size_t block_bytes() const {
-    return sizeof(VersionInfo) + tail_bytes + key_bytes +
-           (has_older && key_bytes > 0 ? sizeof(int64_t) : 0);
-  }
 };
 static_assert(sizeof(VersionInfo) == 24);
 
-// A key in the index, with the list of its versions. It does not hold the values.
+struct HistoryBlock;  // Defined in key_record.cc.
+// A larger block saves memory, but a search decodes up to this many versions.
+inline constexpr size_t kVersionsPerBlock = 32;
+
+// Points to one version of a key, or to none. It is used like a pointer to a KeyVersion, and is valid
+// as long as the KeyRecord that it came from.
+class VersionCursor {
+ public:
+  VersionCursor() = default;  // Points to no version.
+  explicit operator bool() const { return valid_; }
+  const KeyVersion& operator*() const { return version_; }
+  const KeyVersion* operator->() const { return &version_; }
+  // Moves to the next older version, or to none. REQUIRES: the cursor points to a version.
+  void Next();
+  // Returns a copy of this cursor after Next().
+  VersionCursor older() const {
+    VersionCursor out = *this;
+    out.Next();
+    return out;
+  }
+
+ private:
+  friend struct KeyRecord;
+  KeyVersion version_;
+  std::string_view differences_;         // The older versions in the same KeyRecord or block.
+  const HistoryBlock* block_ = nullptr;  // The versions that are older than those.
+  bool valid_ = false;
+};
+
+// A key in the index, with its versions. It does not hold the values.
 struct KeyRecord {
   VersionInfo newest;
   std::string_view key() const { return {newest.tail() + newest.tail_bytes, newest.key_bytes}; }
   bool live() const { return !newest.tombstone; }
   // Returns the space that all versions of this key occupy, in constant time.
   Usage usage() const;
-  // Returns the newest version at or before `revision`, or null if there is none. The result may be
-  // a tombstone.
-  const VersionInfo* At(int64_t revision) const {
-    return newest.mod <= revision ? &newest : UpTo({revision, INT64_MAX});
-  }
+  // Returns the size of the malloc() block that holds this KeyRecord.
+  size_t block_bytes() const;
+  // Returns the memory that the versions other than the newest take, in constant time.
+  int64_t history_memory() const;
+
+  // Returns the newest version, from which the cursor can reach all others.
+  VersionCursor Versions() const;
+  // Returns the newest version at or before `revision`, or none. The result may be a tombstone.
+  VersionCursor At(int64_t revision) const { return UpTo({revision, INT64_MAX}); }
   // Returns the newest version at or before `revision`, comparing both the main revision and the
-  // sub-revision. The result may be a tombstone. Returns null if there is no such version.
-  const VersionInfo* UpTo(Revision revision) const;
-  // Returns the version that a read at `revision` sees, or null if the key did not exist then.
-  const VersionInfo* LiveAt(int64_t revision) const {
-    const VersionInfo* v = At(revision);
-    return v != nullptr && !v->tombstone ? v : nullptr;
+  // sub-revision. The result may be a tombstone, or none.
+  VersionCursor UpTo(Revision revision) const;
+  // Returns the version that a read at `revision` sees, or nullopt if the key did not exist then.
+  std::optional<KeyVersion> LiveAt(int64_t revision) const {
+    return LiveUpTo({revision, INT64_MAX});
   }
   // Returns the version that a reader sees after all changes up to and including `last`, which is a
-  // main revision and a sub-revision. Returns null if the key did not exist at that point.
-  const VersionInfo* LiveUpTo(Revision last) const {
-    const VersionInfo* v = newest.mod < last.main ? &newest : UpTo(last);
-    return v != nullptr && !v->tombstone ? v : nullptr;
+  // main revision and a sub-revision. Returns nullopt if the key did not exist at that point.
+  std::optional<KeyVersion> LiveUpTo(Revision last) const {
+    if (newest.mod < last.main) {
+      return live() ? std::optional(newest.Unpack()) : std::nullopt;
+    }
+    const VersionCursor v = UpTo(last);
+    return v && !v->tombstone ? std::optional(*v) : std::nullopt;
   }
+
   // Allocates a KeyRecord for `key` with `newest` as its newest version. `before` is the key's
   // previous KeyRecord, or null for a new key. The versions of `before` become the older versions
-  // of the result. The newest of them is copied, and the rest are shared.
+  // of the result, which shares its HistoryBlocks.
   static KeyRecord* Make(std::string_view key,
                          const KeyVersion& newest,
                          const KeyRecord* before = nullptr);
-  // Allocates a KeyRecord with `count` versions. Calls version(i) for each of them, from the oldest
-  // down to the newest, which has the number 0. REQUIRES: count > 0.
-  static KeyRecord* MakeWithHistory(std::string_view key,
-                                    size_t count,
-                                    absl::FunctionRef<KeyVersion(size_t)> version);
+  // Calls `visit` with each HistoryBlock of this key and its size. `visit` may free the block.
+  void ForEachBlock(absl::FunctionRef<void(const void*, size_t)> visit) const;
+  // Frees `record` and its HistoryBlocks. REQUIRES: no other KeyRecord shares those blocks.
+  static void Destroy(const KeyRecord* record);
+};
+
+// Builds a KeyRecord from all its versions, without holding a second copy of them. Not thread-safe.
+class KeyRecordBuilder {
+ public:
+  KeyRecordBuilder() = default;
+  KeyRecordBuilder(const KeyRecordBuilder&) = delete;
+  KeyRecordBuilder& operator=(const KeyRecordBuilder&) = delete;
+  ~KeyRecordBuilder();
+
+  // Adds a version that is older than those added before.
+  void Add(const KeyVersion& version);
+  // Returns a new KeyRecord with the added versions, or null if there are none. The builder is then
+  // empty again.
+  KeyRecord* Finish(std::string_view key);
+
+ private:
+  void EndBlock();
+
+  size_t count_ = 0;
+  KeyVersion newest_, last_added_;
+  int64_t older_bytes_ = 0;
+  std::string recent_;                 // The differences that will follow the key.
+  std::string open_block_;             // The differences for the next block.
+  std::vector<HistoryBlock*> blocks_;  // The newest first. They are not linked yet.
 };
 
 // etcd stores each key-value with an element header of bbolt and a revision key.
@@ -176,7 +197,7 @@ int64_t LogicalBytes(const Version& v) {
 }
 inline Usage KeyRecord::usage() const {
   int64_t older_bytes = 0;
-  if (newest.has_older) {
+  if (newest.has_older) {  // This number is the first field after the key.
     std::memcpy(&older_bytes, key().data() + key().size(), sizeof older_bytes);
   }
   return live() ? Usage{1, LogicalBytes(newest), older_bytes, newest.key_bytes}

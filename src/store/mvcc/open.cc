@@ -191,7 +191,8 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
     }
     ++totals.keys;
     totals.key_bytes += std::ssize(record->key());
-    for (const VersionInfo* v = &record->newest; v != nullptr; v = v->older()) {
+    totals.history_memory += record->history_memory();
+    for (VersionCursor v = record->Versions(); v; v.Next()) {
       ++totals.versions;
     }
   }
@@ -213,9 +214,9 @@ Status Store::Impl::ReplayRemovals(uint64_t from) {
       }
       totals.changes += IndexWeight(removal->user_key);
       const Position position = tree.Find(removal->user_key);
-      const VersionInfo* const first =
-          position.record != nullptr ? position.record->UpTo(removal->newest) : nullptr;
-      if (first != nullptr) {
+      const VersionCursor first =
+          position.record != nullptr ? position.record->UpTo(removal->newest) : VersionCursor();
+      if (first) {
         DropVersions(position, first);
       }
     }

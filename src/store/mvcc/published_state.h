@@ -64,6 +64,7 @@ struct Shared {
 struct IndexTotals {
   int64_t logical_bytes = 0;
   int64_t keys = 0, key_bytes = 0, versions = 0;  // These include deleted keys and tombstones.
+  int64_t history_memory = 0;                     // The sum of KeyRecord::history_memory().
   int64_t structure_bytes = 0;  // The memory of the tree and of LeasedKeys, as of Impl::State().
   // The number of versions in the index. Long keys count extra (see IndexWeight()).
   int64_t size = 0;
@@ -149,6 +150,6 @@ struct PublishedState {
 
 // Returns the encoded key-value of `version`, from the cache or the backend. Returns NotFound if
 // garbage collection has removed the key-value from the value log.
-StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version);
+StatusOr<Buffer> FetchRecord(const Shared& shared, const KeyVersion& version);
 
 }  // namespace mainstay::mvcc

@@ -16,8 +16,6 @@
 namespace mainstay::mvcc {
 namespace {
 
-using Item = Selection::Item;
-
 // Returns OK if a read of `state` may go on. A running read keeps alive all parts of the index that writes
 // replace meanwhile. They may take as much memory as the sorted ranges.
 Status CheckRead(const PublishedState& state, const WorkControl& control = {}) {
@@ -41,13 +39,13 @@ class LiveWalk {
   }
   // Returns the next key that exists at the revision being read, together with its version.
   // REQUIRES: there is such a key.
-  Item Next() {
+  RangeItem Next() {
     while (true) {
       MS_CHECK(cursor_.Valid());
-      const Item item{cursor_.record(), cursor_.record()->LiveUpTo(at_)};
+      const KeyRecord* const key = cursor_.record();
       cursor_.Next();
-      if (item.version != nullptr) {
-        return item;
+      if (const std::optional<KeyVersion> version = key->LiveUpTo(at_)) {
+        return {key, *version};
       }
     }
   }
@@ -111,65 +109,60 @@ struct RangeCursor::State {
     request.key = {};
     request.range_end = {};
   }
-  uint64_t EncodedBytes(const Item& item) const {
+  uint64_t EncodedBytes(const RangeItem& item) const {
     const size_t size = SizeOf(item);
     return 1 + VarintSize(size) + size;
   }
-  size_t SizeOf(const Item& item) const {
-    return request.keys_only ? EncodedSize(KeyFields(item)) : item.version->bytes;
+  size_t SizeOf(const RangeItem& item) const {
+    return request.keys_only ? EncodedSize(KeyFields(item)) : item.version.bytes;
   }
-  // Returns true if the range has a key for items[i]. The vector `items` is filled lazily: if `i`
-  // equals its size, this method first appends the range's next key, if there is one.
-  bool Has(size_t i) {
-    if (i == items.size() && unwalked > 0) {
-      --unwalked;
-      items.push_back(walk ? walk->Next() : NextSavedItem());
+  // Returns the next key of the range. REQUIRES: unread > 0.
+  RangeItem Next() {
+    --unread;
+    if (walk) {
+      return walk->Next();
     }
-    return i < items.size();
+    return ItemAt(selected.empty() ? NextSavedKey() : selected[selected.size() - 1 - unread],
+                  read_point);
   }
-  Item NextSavedItem() {
-    const size_t size = saved_key_sizes[saved_key_sizes.size() - 1 - unwalked];
-    const KeyRecord* const key = FindKey(version->root, {saved_keys.data() + saved_offset, size});
+  const KeyRecord* NextSavedKey() {
+    const size_t size = saved_key_sizes[saved_key_sizes.size() - 1 - unread];
     saved_offset += size;
-    const VersionInfo* const live = key != nullptr ? key->LiveUpTo(read_point) : nullptr;
-    MS_CHECK_MSG(live != nullptr, "a compaction has removed what a reader holds");
-    return {key, live};
+    return FindKey(version->root, {saved_keys.data() + saved_offset - size, size});
   }
   // Copies the unread keys into `saved_keys`, so that the cursor can look them up again later.
-  // `items` cannot be kept for that purpose. It points into index memory, which may be freed while
+  // `selected` cannot be kept for that purpose. It points into index memory, which may be freed while
   // the detached cursor waits for its client.
   Status SaveSelection() {
-    const std::span<const Item> rest = std::span<const Item>(items).subspan(at);
+    const std::span<const KeyRecord*> rest = std::span(selected).last(unread);
     size_t bytes = 0;
-    for (const Item& item : rest) {
-      bytes += item.key->key().size();
+    for (const KeyRecord* record : rest) {
+      bytes += record->key().size();
     }
     charge.Clear();
     MS_RETURN_IF_ERROR(charge.Add(bytes + rest.size() * sizeof(uint32_t)));
     saved_keys.reserve(bytes);
     saved_key_sizes.reserve(rest.size());
-    for (const Item& item : rest) {
-      saved_keys += item.key->key();
-      saved_key_sizes.push_back(item.key->newest.key_bytes);
+    for (const KeyRecord* record : rest) {
+      saved_keys += record->key();
+      saved_key_sizes.push_back(record->newest.key_bytes);
     }
-    unwalked = rest.size();
     return absl::OkStatus();
   }
   // Drops the cursor's PublishedState and all pointers into the index, so that old index nodes can
   // be freed while the cursor waits. Resume() prepares the cursor for the next read.
   Status Suspend() {
-    items = std::vector<Item>();
-    at = 0;
+    selected = std::vector<const KeyRecord*>();
     source.ReleaseMemory();
     Status status;
     if (walk) {
-      walk_from = std::string(unwalked > 0 ? walk->position() : "");
+      walk_from = std::string(unread > 0 ? walk->position() : "");
       walk.reset();
       charge.Clear();
       status = charge.Add(walk_from->size());
     }
     version = nullptr;
-    if (unwalked == 0) {
+    if (unread == 0) {
       held = {};
     }
     return status;
@@ -182,14 +175,6 @@ struct RangeCursor::State {
     }
     return absl::OkStatus();
   }
-  // Erases the items that have been read from the front of `items`. Does so only once they make up
-  // half of the vector, because erasing on every call would take quadratic time.
-  void Forget() {
-    if (2 * at >= items.size()) {
-      items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(at));
-      at = 0;
-    }
-  }
   // Keeps the store's cache and memory budget alive for `source` and `charge`. Normally `version`
   // does that, and this pointer is null. Detach() sets this pointer, because it drops `version`.
   std::shared_ptr<const Shared> shared;
@@ -199,15 +184,13 @@ struct RangeCursor::State {
   RangeRequest request;
   const Revision read_point;
   const int64_t oldest_needed;
-  std::vector<Item> items;  // Keys of the range. Those from items[at] on have not been read yet.
-  size_t at = 0;
-  // An index iterator that refills `items` one chunk at a time, so that a long range needs little
-  // memory. It is set only for a range in key order without filters.
+  size_t unread = 0;  // The number of keys that Next() has not returned yet.
+  // A range in key order without filters walks the index, so that a long range needs little memory.
   std::optional<LiveWalk> walk;
-  size_t unwalked = 0;
+  std::vector<const KeyRecord*> selected;  // All keys of any other range.
   RecordSource source;
   // Counts this cursor's memory against Options::sort_bytes_max, a budget that all range requests
-  // share. The counted memory is the `items` of a sorted or filtered range, and the keys that
+  // share. The counted memory is `selected` for a sorted or filtered range, and the keys that
   // Detach() copies.
   SortCharge charge;
 
@@ -233,7 +216,7 @@ bool RangeCursor::uses_sort_budget() const {
   return state_->charge.charged();
 }
 size_t RangeCursor::kv_count() const {
-  return state_->items.size() - state_->at + state_->unwalked;
+  return state_->unread;
 }
 bool RangeCursor::done() const {
   return kv_count() == 0;
@@ -252,11 +235,10 @@ Status RangeCursor::Detach() {
 StatusOr<Buffer> RangeCursor::ReadOne() {
   MS_CHECK(state_->version != nullptr);
   MS_RETURN_IF_ERROR(CheckRead(*state_->version));
-  state_->Forget();
-  MS_CHECK(state_->Has(state_->at));
-  const Item& item = state_->items[state_->at++];
+  MS_CHECK(!done());
+  const RangeItem item = state_->Next();
   return state_->request.keys_only ? WithoutValue(item)
-                                   : FetchRecord(*state_->version->shared, *item.version);
+                                   : FetchRecord(*state_->version->shared, item.version);
 }
 
 Status RangeCursor::Read(size_t bytes_max, BufferChain* out, uint32_t number) {
@@ -282,21 +264,18 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out, uint32_t numbe
   };
   size_t bytes = 0;
   size_t block_bytes = 0;
-  s.Forget();
-  size_t end = s.at;
-  for (; (bytes == 0 || bytes < bytes_max) && s.Has(end); ++end) {
-    const size_t size = s.SizeOf(s.items[end]);
+  std::vector<RangeItem> items;
+  while ((bytes == 0 || bytes < bytes_max) && s.unread > 0) {
+    const size_t size = s.SizeOf(items.emplace_back(s.Next()));
     const size_t head = 1 + VarintSize(size);
     bytes += head + size;
     block_bytes += head + (copied(size) ? size : 0);
   }
   MutableBuffer block(block_bytes);
-  const std::span<const Item> items(s.items.data() + s.at, end - s.at);
-  s.at = end;
   std::vector<size_t> places;  // For each item, the offset in `block` where its key-value belongs.
   places.reserve(items.size());
   char* to = block.data();
-  for (const Item& item : items) {
+  for (const RangeItem& item : items) {
     const size_t size = s.SizeOf(item);
     to = PutBytesHead(to, number, size);
     places.push_back(static_cast<size_t>(to - block.data()));
@@ -314,7 +293,7 @@ Status RangeCursor::ReadChunk(size_t bytes_max, BufferChain* out, uint32_t numbe
     }
   };
   if (!s.request.keys_only) {
-    MS_RETURN_IF_ERROR(s.source.Read(items, take));
+    MS_RETURN_IF_ERROR(s.source.Read(std::span<const RangeItem>(items), take));
   }
   const Buffer whole = std::move(block).Finish(block_bytes);
   size_t from = 0;
@@ -348,19 +327,20 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request,
       MS_RETURN_IF_ERROR(CheckRead(*published_, control));
       return sorting.Add(bytes);
     });
-    const RecordReader read = [this, &pay](const VersionInfo& v) -> StatusOr<Buffer> {
+    const RecordReader read = [this, &pay](const KeyVersion& v) -> StatusOr<Buffer> {
       MS_RETURN_IF_ERROR(pay.Check(v.bytes));
       return FetchRecord(*published_->shared, v);
     };
     MS_ASSIGN_OR_RETURN(Selection selection, Select(*published_, request, read, pay));
     cursor.count_ = selection.count;
     cursor.more_ = selection.more;
-    state.items = std::move(selection.items);
-    state.items.shrink_to_fit();
+    state.selected = std::move(selection.keys);
+    state.selected.shrink_to_fit();
+    state.unread = state.selected.size();
     sorting.Clear();
-    MS_RETURN_IF_ERROR(state.charge.Add(state.items.size() * sizeof(Item)));
-    for (const Item& item : state.items) {
-      cursor.encoded_bytes_ += state.EncodedBytes(item);
+    MS_RETURN_IF_ERROR(state.charge.Add(state.selected.size() * sizeof(void*)));
+    for (const KeyRecord* key : state.selected) {
+      cursor.encoded_bytes_ += state.EncodedBytes(ItemAt(key, state.read_point));
     }
   }
   if (cursor.encoded_bytes_ <= published_->shared->cache.reuse_bytes_max()) {
@@ -383,8 +363,8 @@ Status RangeCursor::Measure(KeyRange range,
   const WorkControl checked([&](size_t) { return CheckRead(*s.version, control); });
   MS_ASSIGN_OR_RETURN(count_, CountAt(*s.version, range, request.revision, checked));
   more_ = count_ > limit;
-  s.unwalked = static_cast<size_t>(std::min(count_, limit));
-  for (size_t seen = 1; seen <= s.unwalked; ++seen) {
+  s.unread = static_cast<size_t>(std::min(count_, limit));
+  for (size_t seen = 1; seen <= s.unread; ++seen) {
     encoded_bytes_ += s.EncodedBytes(walk.Next());
     if (seen % kKeysPerCheck == 0) {
       MS_RETURN_IF_ERROR(checked.Check());

@@ -36,7 +36,7 @@ class RecordSource {
       LookUp(items.subspan(first, std::min(RecordCache::kBatchMax, items.size() - first)));
       for (size_t i = 0; i < cached_.size(); ++i) {
         if (cached_[i].empty()) {
-          missed_.emplace_back(uint64_t{items[first + i].version->address}, first + i);
+          missed_.emplace_back(items[first + i].version.address, first + i);
         } else {
           take(first + i, cached_[i].view(), cached_[i]);
         }
@@ -51,12 +51,12 @@ class RecordSource {
     refs_.clear();
     for (const auto& [address, position] : missed_) {
       if (refs_.empty() || refs_.back().address != address) {
-        refs_.push_back(items[position].version->ref());
+        refs_.push_back(items[position].version.ref());
       }
     }
     auto next = missed_.begin();
     return shared_.backend.ReadRecords(nullptr, refs_, [&](size_t i, std::string_view record) {
-      const Revision revision = items[next->second].version->revision();
+      const Revision revision = items[next->second].version.revision();
       Buffer owner;
       if (cacheable() && shared_.cache.Admits(revision, record.size(), misses_min_)) {
         owner = Buffer::Copy(record);
@@ -82,7 +82,7 @@ class RecordSource {
     if (looks_up_) {
       std::array<Revision, RecordCache::kBatchMax> revisions;
       std::transform(items.begin(), items.end(), revisions.begin(),
-                     [](const Wanted& item) { return item.version->revision(); });
+                     [](const Wanted& item) { return item.version.revision(); });
       shared_.cache.GetAll({revisions.data(), items.size()}, cached_.data(),
                            cacheable() ? RecordCache::Use::kRepeated : RecordCache::Use::kOnce);
     }

@@ -2,12 +2,13 @@
 // limit.
 #include <algorithm>
 
+#include "base/common/check.h"
 #include "store/mvcc/store_impl.h"
 
 namespace mainstay::mvcc {
 namespace {
 
-using Item = Selection::Item;
+using SelectedKeys = std::vector<const KeyRecord*>;
 
 // The memory for each selected key, including the copies that growing and sorting make.
 constexpr size_t kItemBytes = 32, kItemWithValueBytes = 96;
@@ -21,77 +22,92 @@ bool Keep(const RangeRequest& r, const KeyVersion& v) {
          !(r.min_create_revision != 0 && v.create < r.min_create_revision);
 }
 
-template <class F>
-void SortBy(std::vector<Item>* items, bool descend, F field) {
-  std::stable_sort(items->begin(), items->end(), [&](const Item& a, const Item& b) {
-    return descend ? field(b) < field(a) : field(a) < field(b);
+// Sorts `keys` by one `field` of the versions that they have at `point`.
+void SortBy(SelectedKeys* keys, Revision point, bool descend, int64_t KeyVersion::* field) {
+  using Numbered = std::pair<int64_t, const KeyRecord*>;
+  std::vector<Numbered> numbered;
+  numbered.reserve(keys->size());
+  for (const KeyRecord* key : *keys) {
+    numbered.emplace_back(ItemAt(key, point).version.*field, key);
+  }
+  std::stable_sort(numbered.begin(), numbered.end(), [&](const Numbered& a, const Numbered& b) {
+    return descend ? b.first < a.first : a.first < b.first;
   });
+  std::ranges::transform(numbered, keys->begin(), &Numbered::second);
 }
 
-Status SortItems(const RangeRequest& request, const RecordReader& read, std::vector<Item>* items) {
+Status SortKeys(const RangeRequest& request,
+                Revision point,
+                const RecordReader& read,
+                SelectedKeys* keys) {
   const bool descend = request.sort_order == SortOrder::kDescend;
   switch (request.sort_target) {
     case SortTarget::kKey:
       if (descend) {
-        std::reverse(items->begin(), items->end());
+        std::reverse(keys->begin(), keys->end());
       }
       break;
     case SortTarget::kVersion:
-      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().version; });
+      SortBy(keys, point, descend, &KeyVersion::version);
       break;
     case SortTarget::kCreate:
-      SortBy(items, descend, [](const Item& i) { return i.version->Unpack().create; });
+      SortBy(keys, point, descend, &KeyVersion::create);
       break;
     case SortTarget::kMod:
-      SortBy(items, descend, [](const Item& i) { return i.version->mod; });
+      SortBy(keys, point, descend, &KeyVersion::mod);
       break;
     case SortTarget::kValue: {
       struct Valued {
-        Item item;
+        const KeyRecord* key;
         Buffer record;
         std::string_view value;
       };
       std::vector<Valued> valued;
-      valued.reserve(items->size());
-      for (const Item& item : *items) {
-        MS_ASSIGN_OR_RETURN(Buffer record, read(*item.version));
+      valued.reserve(keys->size());
+      for (const KeyRecord* key : *keys) {
+        MS_ASSIGN_OR_RETURN(Buffer record, read(ItemAt(key, point).version));
         Record fields;
         if (!DecodeRecord(record.view(), &fields)) {
           return DataLoss("store: a record does not decode");
         }
-        valued.push_back({item, std::move(record), fields.value});
+        valued.push_back({key, std::move(record), fields.value});
       }
       std::stable_sort(valued.begin(), valued.end(), [&](const Valued& a, const Valued& b) {
         return descend ? b.value < a.value : a.value < b.value;
       });
-      for (size_t i = 0; i < valued.size(); ++i) {
-        (*items)[i] = valued[i].item;
-      }
+      std::ranges::transform(valued, keys->begin(), &Valued::key);
       break;
     }
   }
   return absl::OkStatus();
 }
 
-// Appends `item` if it passes the filters of `request`. Pays for more memory before allocating it.
+// Appends the key of `item` if it passes the filters of `request`. Pays for more memory before allocating
+// it.
 Status AddItem(const RangeRequest& request,
-               Item item,
+               const RangeItem& item,
                const WorkControl& control,
-               std::vector<Item>* items) {
-  if (request.has_filters() && !Keep(request, item.version->Unpack())) {
+               SelectedKeys* keys) {
+  if (request.has_filters() && !Keep(request, item.version)) {
     return absl::OkStatus();
   }
-  if (items->size() == items->capacity() && items->size() >= kUnchargedItemsMax) {
-    const size_t more = items->size() / 4;
+  if (keys->size() == keys->capacity() && keys->size() >= kUnchargedItemsMax) {
+    const size_t more = keys->size() / 4;
     MS_RETURN_IF_ERROR(control.Check(
         more * (request.sort_target == SortTarget::kValue ? kItemWithValueBytes : kItemBytes)));
-    items->reserve(items->size() + more);
+    keys->reserve(keys->size() + more);
   }
-  items->push_back(item);
+  keys->push_back(item.key);
   return absl::OkStatus();
 }
 
 }  // namespace
+
+RangeItem ItemAt(const KeyRecord* key, Revision point) {
+  const std::optional<KeyVersion> version = key != nullptr ? key->LiveUpTo(point) : std::nullopt;
+  MS_CHECK_MSG(version.has_value(), "a compaction has removed what a reader holds");
+  return {key, *version};
+}
 
 StatusOr<int64_t> CountAt(const PublishedState& version,
                           KeyRange range,
@@ -107,7 +123,7 @@ StatusOr<int64_t> CountAt(const PublishedState& version,
   for (cursor.Seek(range.key);
        cursor.Valid() && (range.open_ended() || cursor.record()->key() < range.end);
        cursor.NextChangedFrom(at.main)) {
-    count += (cursor.record()->LiveUpTo(at) != nullptr ? 1 : 0) - (cursor.record()->live() ? 1 : 0);
+    count += (cursor.record()->LiveUpTo(at) ? 1 : 0) - (cursor.record()->live() ? 1 : 0);
     if (++visited % kKeysPerCheck == 0) {
       MS_RETURN_IF_ERROR(control.Check());
     }
@@ -129,17 +145,17 @@ StatusOr<Selection> Select(const PublishedState& version,
                               : static_cast<size_t>(request.limit) + 1;
   if (range.single()) {
     const KeyRecord* record = FindKey(version.root, request.key);
-    if (const VersionInfo* v = record != nullptr ? record->LiveUpTo(at) : nullptr; v != nullptr) {
+    if (const auto v = record != nullptr ? record->LiveUpTo(at) : std::nullopt) {
       out.count = 1;
       if (scan_max > 0) {
-        MS_RETURN_IF_ERROR(AddItem(request, {record, v}, control, &out.items));
+        MS_RETURN_IF_ERROR(AddItem(request, {record, *v}, control, &out.keys));
       }
     }
   } else {
     MS_ASSIGN_OR_RETURN(out.count, CountAt(version, range, request.revision, control));
     size_t visited = 0;
     TreeCursor cursor(version.root);
-    for (cursor.Seek(range.key); cursor.Valid() && out.items.size() < scan_max; cursor.Next()) {
+    for (cursor.Seek(range.key); cursor.Valid() && out.keys.size() < scan_max; cursor.Next()) {
       if (++visited % kKeysPerCheck == 0) {
         MS_RETURN_IF_ERROR(control.Check());
       }
@@ -150,27 +166,27 @@ StatusOr<Selection> Select(const PublishedState& version,
       if (!range.open_ended() && record->key() >= range.end) {
         break;
       }
-      if (const VersionInfo* v = record->LiveUpTo(at)) {
-        MS_RETURN_IF_ERROR(AddItem(request, {record, v}, control, &out.items));
+      if (const std::optional<KeyVersion> v = record->LiveUpTo(at)) {
+        MS_RETURN_IF_ERROR(AddItem(request, {record, *v}, control, &out.keys));
       }
     }
   }
-  if (request.sorts() && out.items.size() > 1) {
-    MS_RETURN_IF_ERROR(SortItems(request, read, &out.items));
+  if (request.sorts() && out.keys.size() > 1) {
+    MS_RETURN_IF_ERROR(SortKeys(request, at, read, &out.keys));
   }
-  if (request.limit > 0 && out.items.size() > static_cast<size_t>(request.limit)) {
-    out.items.resize(static_cast<size_t>(request.limit));
+  if (request.limit > 0 && out.keys.size() > static_cast<size_t>(request.limit)) {
+    out.keys.resize(static_cast<size_t>(request.limit));
     out.more = true;
   }
   return out;
 }
 
-Record KeyFields(const Item& item) {
-  const KeyVersion v = item.version->Unpack();
+Record KeyFields(const RangeItem& item) {
+  const KeyVersion& v = item.version;
   return {item.key->key(), "", v.create, v.mod, v.version, LeaseId(v.lease)};
 }
 
-Buffer WithoutValue(const Selection::Item& item) {
+Buffer WithoutValue(const RangeItem& item) {
   const Record fields = KeyFields(item);
   MutableBuffer out(EncodedSize(fields));
   EncodeRecord(fields, out.data());

@@ -19,7 +19,7 @@ constexpr size_t kDeletedKeysPerScan = 1024;
 
 }  // namespace
 
-StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
+StatusOr<Buffer> FetchRecord(const Shared& shared, const KeyVersion& version) {
   Buffer record = shared.cache.Get(version.revision());
   if (record.empty()) {
     const backend::RecordRef ref = version.ref();
@@ -32,6 +32,8 @@ StatusOr<Buffer> FetchRecord(const Shared& shared, const VersionInfo& version) {
 
 void Store::Impl::Replace(const Position& position, const KeyRecord* record) {
   shared->leased_keys.Replace(position.record, record);
+  totals.history_memory -= position.record != nullptr ? position.record->history_memory() : 0;
+  totals.history_memory += record != nullptr ? record->history_memory() : 0;
   if (record == nullptr) {
     --totals.keys;
     totals.key_bytes -= std::ssize(position.record->key());
@@ -54,26 +56,21 @@ void Store::Impl::AddVersion(const Position& position,
   Replace(position, KeyRecord::Make(key, version, position.record));
 }
 
-// Removes the version `first` and all older versions from a key's linked list of versions. Existing
-// ReadViews may still be reading that list, so the surviving versions are copied into a new list.
-// The old list goes to `garbage`, and is freed when those views are gone.
-void Store::Impl::DropVersions(const Position& position, const VersionInfo* first) {
+// Existing ReadViews may still be reading the key's history, so the surviving versions are copied. The
+// old blocks go to `garbage`, and are freed when those views are gone.
+void Store::Impl::DropVersions(const Position& position, const VersionCursor& first) {
   const KeyRecord& record = *position.record;
-  std::vector<const VersionInfo*> kept;
-  for (const VersionInfo* v = &record.newest; v != first; v = v->older()) {
-    kept.push_back(v);
+  KeyRecordBuilder kept;
+  for (VersionCursor v = record.Versions(); v->revision() != first->revision(); v.Next()) {
+    kept.Add(*v);
   }
-  for (const VersionInfo* v = first; v != nullptr; v = v->older()) {
+  for (VersionCursor v = first; v; v.Next()) {
     totals.logical_bytes -= LogicalBytes(*v);
     totals.size -= IndexWeight(record.key());
     --totals.versions;
   }
-  for (const VersionInfo* v = record.newest.older(); v != nullptr; v = v->older()) {
-    garbage.Add(v, v->block_bytes());
-  }
-  const auto version = [&kept](size_t i) { return kept[i]->Unpack(); };
-  Replace(position,
-          kept.empty() ? nullptr : KeyRecord::MakeWithHistory(record.key(), kept.size(), version));
+  record.ForEachBlock([this](const void* block, size_t bytes) { garbage.Add(block, bytes); });
+  Replace(position, kept.Finish(record.key()));
 }
 
 std::shared_ptr<PublishedState> Store::Impl::State() const {
@@ -176,7 +173,7 @@ void Store::Impl::FillPredecessors() {
   predecessors.clear();
 }
 
-Buffer Store::Impl::Record(const VersionInfo& version) {
+Buffer Store::Impl::Record(const KeyVersion& version) {
   if (const Buffer* own = batch_records.Find(version.revision()); own != nullptr) {
     return *own;
   }
@@ -290,7 +287,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
   if (lives && request.prev_kv) {
     out.deferred = DeferPrevious(*txn, {request.key, {}});
     if (out.deferred == nullptr) {
-      out.prev_kv = Record(old->newest);
+      out.prev_kv = Record(old->newest.Unpack());
       txn->record_bytes += out.prev_kv.size();
     }
   }
@@ -298,7 +295,7 @@ PutResult Store::Impl::PutIn(Txn* txn,
   // key exists) first, even though the request was validated. An earlier delete with range_end "\0"
   // in the same transaction may have removed the key.
   if (request.ignore_value && lives) {
-    held = Record(old->newest);
+    held = Record(old->newest.Unpack());
     mvcc::Record fields;
     MS_CHECK(DecodeRecord(held.view(), &fields));
     value = fields.value;
@@ -332,7 +329,7 @@ DeleteResult Store::Impl::DeleteRangeIn(Txn* txn,
     }
     for (const KeyRecord* record : records) {
       if (request.prev_kv && out.deferred == nullptr) {
-        txn->record_bytes += out.prev_kvs.emplace_back(Record(record->newest)).size();
+        txn->record_bytes += out.prev_kvs.emplace_back(Record(record->newest.Unpack())).size();
       }
       DeleteKey(txn, record, context);
       ++out.deleted;
@@ -494,7 +491,7 @@ void Store::CheckInvariants() const {
   MS_CHECK_LE(s.compact_revision, s.revision);
   MS_CHECK_LE(View().revision(), s.revision);
   Usage usage;
-  int64_t size = 0, versions = 0, key_bytes = 0;
+  int64_t size = 0, versions = 0, key_bytes = 0, history_memory = 0;
   const KeyRecord* previous = nullptr;
   TreeCursor cursor(s.tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
@@ -503,26 +500,28 @@ void Store::CheckInvariants() const {
     MS_CHECK(FindKey(s.tree.root(), record->key()) == record);
     MS_CHECK(UsageBefore(s.tree.root(), record->key()) == usage);
     MS_CHECK_LE(record->newest.mod, s.revision);
-    for (const VersionInfo* packed = &record->newest; packed != nullptr; packed = packed->older()) {
-      const KeyVersion v = packed->Unpack();
+    for (VersionCursor at = record->Versions(); at; at.Next()) {
+      const KeyVersion& v = *at;
       // A put must have a valid version and create revision. The empty key is exempt, because a
       // restore with --bump-revision writes a placeholder with an empty key and version 0.
       MS_CHECK(v.tombstone || record->key().empty() || (v.version >= 1 && v.create <= v.mod));
-      MS_CHECK(packed->older() == nullptr || packed->older()->revision() < v.revision());
+      MS_CHECK(!at.older() || at.older()->revision() < v.revision());
       MS_CHECK_LE(v.ref().end(), s.totals.next_address);
-      (packed == &record->newest && !v.tombstone ? usage.live_bytes : usage.history_bytes) +=
-          LogicalBytes(v);
+      const bool is_current = record->live() && v.revision() == record->newest.revision();
+      (is_current ? usage.live_bytes : usage.history_bytes) += LogicalBytes(v);
       size += IndexWeight(record->key());
       ++versions;
     }
     usage.keys += record->live() ? 1 : 0;
     usage.key_bytes += record->live() ? std::ssize(record->key()) : 0;
     key_bytes += std::ssize(record->key());
+    history_memory += record->history_memory();
     previous = record;
   }
   MS_CHECK(usage == TotalUsage(s.tree.root()));
   MS_CHECK_EQ(usage.bytes(), s.totals.logical_bytes);
   MS_CHECK_EQ(size, s.totals.size);
+  MS_CHECK_EQ(history_memory, s.totals.history_memory);
   MS_CHECK(versions == s.totals.versions && key_bytes == s.totals.key_bytes);
   MS_CHECK((s.totals.keys == 0) == (s.tree.node_bytes() == 0));
 }

@@ -49,6 +49,7 @@
 
 namespace mainstay::mvcc {
 
+class CompactionFilter;  // Defined in hash.cc.
 class ReadView;
 struct KeyVersion;  // Defined in key_record.h.
 struct PublishedState;
@@ -328,7 +329,7 @@ class ReadView {
 // slow reader does not delay compaction.
 //
 // While the object exists, the backend cannot free the disk space of the data being read. The
-// object also uses 8 bytes of memory for each version that is compacted but not yet deleted. It
+// object also uses up to 8 bytes of memory for each key while a compaction is running. It
 // must not outlive the backend.
 class RevisionSnapshot {
  public:
@@ -359,9 +360,7 @@ class RevisionSnapshot {
   // the snapshot's receiver time out. The map key is the value log address at which a stretch
   // starts. The map value is the first backend key after the stretch.
   std::map<uint64_t, std::string> jumps_;
-  // Sorted value log addresses of the versions that are compacted but not yet deleted from the
-  // backend. Read() skips these versions.
-  std::vector<uint64_t> excluded_;
+  std::shared_ptr<const CompactionFilter> filter_;
 };
 
 // A range request inside a write transaction, postponed because it is too large to read on the

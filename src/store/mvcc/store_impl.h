@@ -51,7 +51,7 @@ struct Store::Impl {
   void AddVersion(const Position& position, std::string_view key, const KeyVersion& version);
   // Removes the version `first` and all older versions of the key at `position` from the index. If
   // no version remains, removes the key.
-  void DropVersions(const Position& position, const VersionInfo* first);
+  void DropVersions(const Position& position, const VersionCursor& first);
   // Puts `record` in the place of position.record. Null stands for a key that is not in the index.
   void Replace(const Position& position, const KeyRecord* record);
   // Returns a new PublishedState for the store's current content, including the writes since the
@@ -136,7 +136,7 @@ struct Store::Impl {
   void FillPredecessors();
   // Returns the encoded key-value of `version`. If the read fails, sets `read_failure` and returns
   // an empty buffer. Finish() then marks the batch as invalid.
-  Buffer Record(const VersionInfo& version);
+  Buffer Record(const KeyVersion& version);
   // Calls `visit` for each existing key in `range`, until it returns false. It must not write.
   void ForEachLive(KeyRange range, absl::FunctionRef<bool(const KeyRecord*)> visit);
 
@@ -239,20 +239,23 @@ StatusOr<int64_t> CountAt(const PublishedState& version,
 // A scan of the index asks its WorkControl whether to go on after this many keys.
 inline constexpr size_t kKeysPerCheck = 4096;
 
-// The keys that a range request selects, after filtering, sorting and limiting. The items point
-// into the index.
+// A key in the index, and the version of it that a read sees.
+struct RangeItem {
+  const KeyRecord* key;
+  KeyVersion version;
+};
+// Returns `key` as a read at `point` sees it. REQUIRES: `key` is in the index and exists at `point`.
+RangeItem ItemAt(const KeyRecord* key, Revision point);
+
+// The keys that a range request selects, after filtering, sorting and limiting.
 struct Selection {
-  struct Item {
-    const KeyRecord* key;
-    const VersionInfo* version;
-  };
-  std::vector<Item> items;
+  std::vector<const KeyRecord*> keys;
   int64_t count = 0;
   bool more = false;
 };
 // A callback that reads the encoded key-value of a version. Select() calls it only to sort by
 // value.
-using RecordReader = std::function<StatusOr<Buffer>(const VersionInfo&)>;
+using RecordReader = std::function<StatusOr<Buffer>(const KeyVersion&)>;
 // Selects the keys of `request` from the given state. Defined in select.cc.
 // A long scan calls control.Check(), whose argument is the memory that Select() is about to allocate.
 // REQUIRES: request.revision has passed ReadView::CheckRevision().
@@ -263,8 +266,8 @@ StatusOr<Selection> Select(const PublishedState& version,
 // Returns the key-value for a keys_only response: all fields except the value. The lease ID is
 // included, as in etcd 3.6, although etcd 3.7 omits it. Some clients that implement locks depend on
 // that field.
-Record KeyFields(const Selection::Item& item);
+Record KeyFields(const RangeItem& item);
 // Returns KeyFields(item) as an encoded mvccpb.KeyValue.
-Buffer WithoutValue(const Selection::Item& item);
+Buffer WithoutValue(const RangeItem& item);
 
 }  // namespace mainstay::mvcc

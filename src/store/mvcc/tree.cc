@@ -332,7 +332,7 @@ Position TreeEditor::Find(std::string_view key, const Position& hint) const {
 void TreeEditor::Replace(const Position& old, const KeyRecord* record, Garbage* garbage) {
   MS_CHECK(old.record->key() == record->key());
   const Usage change = record->usage() - old.record->usage();
-  garbage->Add(old.record, old.record->newest.block_bytes());
+  garbage->Add(old.record, old.record->block_bytes());
   const Node** link = &root_;
   Inner* ancestors[kTreeDepthMax];
   size_t depth = 0;
@@ -483,7 +483,7 @@ Node* TreeEditor::RemoveIn(const Node* node,
   const int at = *path;
   if (node->leaf) {
     Leaf* leaf = static_cast<Leaf*>(Own(node, garbage));
-    garbage->Add(leaf->records[at], leaf->records[at]->newest.block_bytes());
+    garbage->Add(leaf->records[at], leaf->records[at]->block_bytes());
     EraseRecord(*leaf, at);
     if (leaf->count == 0) {
       Discard(leaf, sizeof(Leaf), garbage);
@@ -678,9 +678,7 @@ void DestroyTree(const Node* root) {
   if (root->leaf) {
     const Leaf& leaf = AsLeaf(root);
     for (int i = 0; i < leaf.count; ++i) {
-      for (const VersionInfo* v = &leaf.records[i]->newest; v != nullptr;) {
-        std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
-      }
+      KeyRecord::Destroy(leaf.records[i]);
     }
   } else {
     const Inner& inner = AsInner(root);

@@ -54,6 +54,7 @@ class LeafRun {
  public:
   // Appends `record`. REQUIRES: its key is greater than all keys added before.
   void Add(const KeyRecord* record);
+  bool empty() const { return leaves_.empty(); }
 
  private:
   friend class TreeEditor;

@@ -68,7 +68,7 @@ bool Store::Impl::HoldsFor(const Compare& compare, const KeyRecord* record) {
       if (record == nullptr) {
         return false;
       }
-      const Buffer bytes = Record(record->newest);
+      const Buffer bytes = Record(newest);
       mvcc::Record fields;
       MS_CHECK(DecodeRecord(bytes.view(), &fields));
       return Satisfies(compare.result, fields.value, compare.value);
@@ -175,12 +175,13 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
     return {.kvs = {}, .revision = seen->revision, .deferred = DeferRange(*txn, request)};
   }
-  const RecordReader read = [this](const VersionInfo& v) -> StatusOr<Buffer> { return Record(v); };
+  const RecordReader read = [this](const KeyVersion& v) -> StatusOr<Buffer> { return Record(v); };
   StatusOr<Selection> selection = Select(*seen, request, read);
   MS_CHECK_MSG(selection.ok(), selection.status().ToString());
+  const Revision point = seen->ReadPoint(request.revision);
   uint64_t bytes = 0;
-  for (const Selection::Item& item : selection->items) {
-    bytes += request.keys_only ? item.key->key().size() : item.version->bytes;
+  for (const KeyRecord* key : selection->keys) {
+    bytes += request.keys_only ? key->key().size() : ItemAt(key, point).version.bytes;
   }
   if (bytes > 0 && txn->record_bytes + bytes > options.txn_read_bytes_max) {
     return {.kvs = {}, .revision = seen->revision, .deferred = DeferRange(*txn, request)};
@@ -189,8 +190,9 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   out.count = selection->count;
   out.more = selection->more;
   out.revision = seen->revision;
-  for (const Selection::Item& item : selection->items) {
-    out.kvs.push_back(request.keys_only ? WithoutValue(item) : Record(*item.version));
+  for (const KeyRecord* key : selection->keys) {
+    const RangeItem item = ItemAt(key, point);
+    out.kvs.push_back(request.keys_only ? WithoutValue(item) : Record(item.version));
   }
   txn->record_bytes += BytesOf(out.kvs);
   return out;

@@ -37,10 +37,12 @@ struct IndexSize {
   int64_t history_memory_bytes = 0;  // The part of that memory that a compaction can free.
 };
 
-// Returns the memory that the index needs for `keys` keys with a total length of `key_bytes`, and for
-// `versions` versions of them. The allocator rounds sizes up by an eighth on average.
-constexpr int64_t IndexMemoryOf(int64_t keys, int64_t key_bytes, int64_t versions) {
-  return 16 * keys + key_bytes + key_bytes / 8 + 48 * versions;
+// Returns the memory that the index needs for the newest versions of `keys` keys with a total length of
+// `key_bytes`. The allocator rounds sizes up by an eighth on average.
+constexpr int64_t IndexMemoryOf(int64_t keys, int64_t key_bytes) {
+  return 48 * keys + key_bytes + key_bytes / 8;
 }
+// The memory that an update and a delete of a key usually add. IndexSize has what they really took.
+inline constexpr int64_t kUpdateMemoryBytes = 12, kDeleteMemoryBytes = 40;
 
 }  // namespace mainstay::mvcc

@@ -2,6 +2,7 @@
 #include "base/common/coding.h"
 #include "base/common/keys.h"
 #include "base/common/limits.h"
+#include "store/backend/compressed_file.h"
 #include "store/mvcc/record_source.h"
 #include "store/mvcc/store_impl.h"
 
@@ -14,6 +15,19 @@ constexpr int64_t kInlineRecordsMax = 64;
 constexpr int64_t kInlineTombstonesMax = 256;
 constexpr size_t kInlineKeyBytesMax = 256 << 10;
 constexpr uint32_t kInlineReadBytesMax = 32 << 10;
+
+// Returns the most memory with which the value log finds `versions` versions that have `bytes` in total. Only
+// a large record has a compressed block of its own.
+int64_t BlockTableMemoryOf(int64_t versions, int64_t bytes) {
+  constexpr int64_t kTableEntryBytes = 12;
+  return kTableEntryBytes * std::min(versions, bytes / int64_t{backend::kLargePieceBytes});
+}
+
+// Returns the memory of some keys of the index, with their share of the tree but without old versions.
+int64_t MemoryOfKeys(const IndexTotals& all, int64_t keys, int64_t key_bytes) {
+  return IndexMemoryOf(keys, key_bytes) +
+         all.structure_bytes / std::max<int64_t>(all.keys, 1) * keys;
+}
 
 }  // namespace
 
@@ -61,8 +75,8 @@ bool ReadView::CanServeFromMemory(const RangeRequest& request) const {
   const int64_t at = published_->ReadPoint(request.revision).main;
   if (range.single()) {
     const KeyRecord* record = FindKey(published_->root, request.key);
-    const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
-    return v == nullptr || request.keys_only || published_->shared->cache.Contains(v->revision());
+    const std::optional<KeyVersion> v = record != nullptr ? record->LiveAt(at) : std::nullopt;
+    return !v || request.keys_only || published_->shared->cache.Contains(v->revision());
   }
   if (!newest) {
     return false;
@@ -106,10 +120,10 @@ std::optional<RangeResult> ReadView::TryPointRead(const RangeRequest& request) c
   RangeResult out;
   out.revision = published_->revision;
   const KeyRecord* const key = FindKey(published_->root, request.key);
-  const VersionInfo* const v =
+  const std::optional<KeyVersion> v =
       key != nullptr ? key->LiveAt(request.revision > 0 ? request.revision : out.revision)
-                     : nullptr;
-  if (v == nullptr) {
+                     : std::nullopt;
+  if (!v) {
     return out;
   }
   const Shared& shared = *published_->shared;
@@ -142,14 +156,16 @@ int64_t ReadView::Count(KeyRange range) const {
 IndexSize ReadView::index_size() const {
   const IndexTotals& all = published_->totals;
   const Usage live = TotalUsage(published_->root);
-  return {.keys = all.keys,
-          .key_bytes = all.key_bytes,
-          .memory_bytes = IndexMemoryOf(all.keys, all.key_bytes, all.versions + live.keys) +
-                          all.structure_bytes,
-          .history_memory_bytes =
-              IndexMemoryOf(all.keys - live.keys, all.key_bytes - live.key_bytes,
-                            all.versions - live.keys) +
-              all.structure_bytes / std::max<int64_t>(all.keys, 1) * (all.keys - live.keys)};
+  // The allocator rounds sizes up by an eighth on average.
+  const int64_t old_versions = all.history_memory + all.history_memory / 8 +
+                               BlockTableMemoryOf(all.versions - live.keys, live.history_bytes);
+  return {
+      .keys = all.keys,
+      .key_bytes = all.key_bytes,
+      .memory_bytes = IndexMemoryOf(all.keys, all.key_bytes) + all.structure_bytes + old_versions +
+                      kDeleteMemoryBytes * live.keys,
+      .history_memory_bytes =
+          MemoryOfKeys(all, all.keys - live.keys, all.key_bytes - live.key_bytes) + old_versions};
 }
 
 int64_t CountLive(const PublishedState& version, KeyRange range) {
@@ -215,8 +231,9 @@ StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revisi
       gain = std::exchange(tombstones, 0);
     }
     const KeyRecord* const record = FindKey(published_->root, write.key);
-    const VersionInfo* const replaced = record != nullptr ? record->LiveAt(scanned - 1) : nullptr;
-    gain += replaced != nullptr ? LogicalBytes(*replaced) : 0;
+    const std::optional<KeyVersion> replaced =
+        record != nullptr ? record->LiveAt(scanned - 1) : std::nullopt;
+    gain += replaced ? LogicalBytes(*replaced) : 0;
     tombstones += write.is_delete ? write.bytes : 0;
     if (gain > 0) {
       freed = {scanned, freed.bytes + gain};
@@ -232,14 +249,13 @@ StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revisi
 
 std::optional<KeyVersion> ReadView::LiveVersion(std::string_view key) const {
   const KeyRecord* const record = FindKey(published_->root, key);
-  const VersionInfo* const v = record != nullptr ? record->LiveAt(revision()) : nullptr;
-  return v != nullptr ? std::optional(v->Unpack()) : std::nullopt;
+  return record != nullptr ? record->LiveAt(revision()) : std::nullopt;
 }
 
 StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
   const KeyRecord* record = FindKey(published_->root, key);
-  const VersionInfo* v = record != nullptr ? record->LiveAt(at) : nullptr;
-  if (v == nullptr) {
+  const std::optional<KeyVersion> v = record != nullptr ? record->LiveAt(at) : std::nullopt;
+  if (!v) {
     return Buffer();
   }
   return FetchRecord(*published_->shared, *v);
@@ -247,23 +263,22 @@ StatusOr<Buffer> ReadView::Get(std::string_view key, int64_t at) const {
 
 namespace {
 
-// Returns the version of `record` at exactly `revision`, or null if compaction has removed it.
-const VersionInfo* Exactly(const KeyRecord* record, Revision revision) {
-  const VersionInfo* const v = record != nullptr ? record->UpTo(revision) : nullptr;
-  return v != nullptr && v->revision() == revision ? v : nullptr;
+// Returns the version of `record` at exactly `revision`, or none if compaction has removed it.
+VersionCursor Exactly(const KeyRecord* record, Revision revision) {
+  const VersionCursor v = record != nullptr ? record->UpTo(revision) : VersionCursor();
+  return v && v->revision() == revision ? v : VersionCursor();
 }
 
-Event::Type EventTypeOf(const VersionInfo& v) {
+Event::Type EventTypeOf(const KeyVersion& v) {
   return v.tombstone ? Event::Type::kDelete : Event::Type::kPut;
 }
 
-// Returns the version that `v` replaced, or null if `v` created the key or that version is
+// Returns the version that `v` replaced, or none if `v` created the key or that version is
 // compacted.
-const VersionInfo* Replaced(const VersionInfo& v) {
-  const VersionInfo* const before = v.older();
-  return before != nullptr && !before->tombstone && (v.tombstone || v.Unpack().version != 1)
-             ? before
-             : nullptr;
+VersionCursor Replaced(const VersionCursor& v) {
+  const VersionCursor before = v.older();
+  const bool creates = !v->tombstone && v->version == 1;
+  return before && !before->tombstone && !creates ? before : VersionCursor();
 }
 
 // Builds past events from the index, and then reads all their key-values in one pass.
@@ -272,16 +287,17 @@ class EventReader {
   EventReader(const PublishedState& state, bool prev_kv, std::vector<EventBatch>& batches)
       : state_(state), prev_kv_(prev_kv), batches_(batches) {}
 
-  // Appends the event that created the version `v` of `key` to the last batch. Returns the size of
+  // Appends the event that created the version `at` of `key` to the last batch. Returns the size of
   // its key-values, or kCompacted if it needs a previous version that is gone.
-  ErrorOr<size_t> Add(std::string_view key, const VersionInfo& v) {
+  ErrorOr<size_t> Add(std::string_view key, const VersionCursor& at) {
+    const KeyVersion& v = *at;
     const size_t batch = batches_.size() - 1;
     const size_t place = batches_[batch].events.size();
-    const VersionInfo* const before = Replaced(v);
+    const VersionCursor before = Replaced(at);
     Event& event = batches_[batch].events.emplace_back();
     event.type = EventTypeOf(v);
-    event.is_create = !v.tombstone && v.Unpack().version == 1;
-    event.prev_revision = before != nullptr ? before->mod : 0;
+    event.is_create = !v.tombstone && v.version == 1;
+    event.prev_revision = before ? before->mod : 0;
     size_t bytes = v.bytes;
     if (v.tombstone) {
       const Record fields{.key = key, .mod_revision = v.mod};
@@ -289,11 +305,11 @@ class EventReader {
       EncodeRecord(fields, arena_.Reserve(bytes));
       event.kv = arena_.Commit(bytes);
     } else {
-      needed_.push_back({&v, batch, place, &Event::kv});
+      needed_.push_back({v, batch, place, &Event::kv});
     }
     const bool at_compaction = v.mod <= state_.compact_revision;
-    if (prev_kv_ && before != nullptr) {
-      (at_compaction ? optional_ : needed_).push_back({before, batch, place, &Event::prev_kv});
+    if (prev_kv_ && before) {
+      (at_compaction ? optional_ : needed_).push_back({*before, batch, place, &Event::prev_kv});
       bytes += before->bytes;
     } else if (prev_kv_ && !event.is_create && !at_compaction) {
       return Error::kCompacted;
@@ -324,7 +340,7 @@ class EventReader {
  private:
   // A key-value to read, and the field of the event that receives it.
   struct Wanted {
-    const VersionInfo* version;
+    KeyVersion version;
     size_t batch, event;
     Buffer Event::* field;
   };
@@ -349,20 +365,21 @@ class EventReader {
 };
 
 // Adds the event that EventReader would build to `rest`, without reading any value.
-void MeasureEvent(std::string_view key, const VersionInfo& v, bool prev_kv, RevisionRest* rest) {
+void MeasureEvent(std::string_view key, const VersionCursor& at, bool prev_kv, RevisionRest* rest) {
+  const KeyVersion& v = *at;
   if (rest->encoded_bytes == 0 || key < rest->min_key) {
     rest->min_key = key;
   }
   if (key > rest->max_key) {
     rest->max_key = key;
   }
-  const VersionInfo* const before = prev_kv ? Replaced(v) : nullptr;
+  const VersionCursor before = prev_kv ? Replaced(at) : VersionCursor();
   const size_t kv_bytes = v.tombstone ? EncodedSize({.key = key, .mod_revision = v.mod}) : v.bytes;
-  rest->encoded_bytes += BytesFieldSize(
-      field::watch_response::kEvents,
-      VarintFieldSize(field::event::kType, static_cast<uint64_t>(EventTypeOf(v))) +
-          BytesFieldSize(field::event::kKv, kv_bytes) +
-          BytesFieldSize(field::event::kPrevKv, before != nullptr ? before->bytes : 0));
+  rest->encoded_bytes +=
+      BytesFieldSize(field::watch_response::kEvents,
+                     VarintFieldSize(field::event::kType, static_cast<uint64_t>(EventTypeOf(v))) +
+                         BytesFieldSize(field::event::kKv, kv_bytes) +
+                         BytesFieldSize(field::event::kPrevKv, before ? before->bytes : 0));
 }
 
 }  // namespace
@@ -400,8 +417,8 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
       bytes += entry.user_key.size();  // Bounds the time of a read that finds nothing.
       continue;
     }
-    const VersionInfo* v = Exactly(FindKey(published_->root, entry.user_key), at);
-    if (v == nullptr) {
+    const VersionCursor v = Exactly(FindKey(published_->root, entry.user_key), at);
+    if (!v) {
       continue;  // Compaction has already removed this version from the index.
     }
     if (revision_bytes > part.bytes_max) {
@@ -410,10 +427,10 @@ StatusOr<ErrorOr<ReadView::History>> ReadView::ReadHistory(int64_t from,
       if (at.main != from || part.first_sub != 0) {
         break;
       }
-      MeasureEvent(entry.user_key, *v, prev_kv, &out.rest);
+      MeasureEvent(entry.user_key, v, prev_kv, &out.rest);
       continue;
     }
-    const ErrorOr<size_t> added = events.Add(entry.user_key, *v);
+    const ErrorOr<size_t> added = events.Add(entry.user_key, v);
     if (!added.ok()) {
       return ErrorOr<History>(added.error());
     }

@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <map>
 
+#include "base/common/coding.h"
 #include "base/env/random.h"
 
 namespace mainstay::mvcc {
@@ -26,7 +27,8 @@ class IndexCheckpointTest : public testing::Test {
       if (keys_.contains(key)) {
         continue;
       }
-      std::vector<KeyVersion> versions(random_.Below(10) == 0 ? 1 + random_.Below(5) : 1);
+      std::vector<KeyVersion> versions(VersionsOfNextKey());
+      KeyRecordBuilder builder;
       for (KeyVersion& v : versions) {
         v = {.mod = Number(),
              .create = Number(),
@@ -37,17 +39,22 @@ class IndexCheckpointTest : public testing::Test {
              .bytes = static_cast<uint32_t>(Number()) & 0x7FFFFFFF,
              .tombstone = random_.Below(2) == 0,
              .short_crc = static_cast<uint16_t>(random_.Next64())};
+        builder.Add(v);
       }
-      tree_.Set(tree_.Find(key),
-                KeyRecord::MakeWithHistory(
-                    key, versions.size(), [&all = versions](size_t number) { return all[number]; }),
-                &garbage);
+      tree_.Set(tree_.Find(key), builder.Finish(key), &garbage);
       keys_[key] = std::move(versions);
     }
   }
   ~IndexCheckpointTest() override {
     DestroyTree(tree_.root());
     std::filesystem::remove(path_);
+  }
+  // The histories of the first two keys need several blocks each.
+  size_t VersionsOfNextKey() {
+    if (keys_.size() < 2) {
+      return 20'000;
+    }
+    return random_.Below(100) == 0 ? 1 + random_.Below(3 * kVersionsPerBlock) : 1;
   }
   // Returns a random non-negative number with a random bit length.
   int64_t Number() { return static_cast<int64_t>(random_.Next64() >> (1 + random_.Below(63))); }
@@ -72,14 +79,13 @@ class IndexCheckpointTest : public testing::Test {
     for (const auto& [key, versions] : keys_) {
       ASSERT_TRUE(cursor.Valid());
       ASSERT_EQ(cursor.record()->key(), key);
-      const VersionInfo* found = &cursor.record()->newest;
+      VersionCursor found = cursor.record()->Versions();
       for (const KeyVersion& v : versions) {
-        ASSERT_NE(found, nullptr);
-        ASSERT_EQ(found->Unpack(), v);
-        ASSERT_EQ(found->revision(), v.revision());
-        found = found->older();
+        ASSERT_TRUE(found);
+        ASSERT_EQ(*found, v);
+        found.Next();
       }
-      ASSERT_EQ(found, nullptr);
+      ASSERT_FALSE(found);
       cursor.Next();
     }
     EXPECT_FALSE(cursor.Valid());
@@ -105,6 +111,16 @@ TEST_F(IndexCheckpointTest, RoundTrips) {
   loaded.BulkLoad(index->keys);
   ExpectSame(loaded.root());
   DestroyTree(loaded.root());
+}
+
+TEST_F(IndexCheckpointTest, ALongHistoryIsSplitIntoSmallBlocks) {
+  ASSERT_TRUE(Save().ok());
+  const std::string file = ReadWholeFile(files_, path_, 1 << 30).value();
+  for (size_t at = 0; at < file.size();) {
+    const auto length = LoadLE<uint32_t>(file.data() + at);
+    ASSERT_LT(length, 300U << 10);
+    at += 8 + length;
+  }
 }
 
 TEST_F(IndexCheckpointTest, MayBeEmpty) {

@@ -405,6 +405,18 @@ TEST_F(StoreTest, ADeleteInStepsIsAtomicForReadersWatchersAndCrashes) {
   }
 }
 
+// etcd's index takes 16 bytes for each revision of a key.
+TEST_F(StoreTest, AnOldVersionTakesLessMemoryThanInEtcd) {
+  constexpr int kKeys = 50, kVersions = 10'000;
+  for (int i = 0; i < kVersions; ++i) {
+    Put("key" + std::to_string(i % kKeys), std::string(100, 'v'), 17);
+  }
+  EXPECT_LT(store_->View().index_size().history_memory_bytes, 16 * (kVersions - kKeys));
+  store_->CheckInvariants();
+  CompactAll(store_->revision());
+  EXPECT_EQ(store_->View().index_size().history_memory_bytes, 0);
+}
+
 TEST_F(StoreTest, AKeyWithManyVersionsIsCompactedInSteps) {
   for (int i = 0; i < 3500; ++i) {
     Put("hot", "");

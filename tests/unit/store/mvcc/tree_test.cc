@@ -189,19 +189,23 @@ TEST(KeyRecordTest, ASearchFindsEachVersionOfALongHistory) {
   for (int64_t i = kVersions; i-- > 1;) {
     versions.push_back({.mod = 2 * (i / 2), .sub = static_cast<uint32_t>(i % 2)});
   }
-  KeyRecord* const loaded = KeyRecord::MakeWithHistory(
-      "k", versions.size(), [&all = versions](size_t number) { return all[number]; });
-  const KeyRecord* const record = KeyRecord::Make("k", {.mod = kVersions + 1}, loaded);
-  std::free(loaded);
+  // The older half is loaded at once, and the newer half is written one version at a time.
+  KeyRecordBuilder builder;
+  const size_t half = versions.size() / 2;
+  for (size_t i = half; i < versions.size(); ++i) {
+    builder.Add(versions[i]);
+  }
+  KeyRecord* record = builder.Finish("k");
+  for (size_t i = half; i-- > 0;) {
+    std::free(std::exchange(record, KeyRecord::Make("k", versions[i], record)));
+  }
   for (const KeyVersion& v : versions) {
-    ASSERT_EQ(record->UpTo(v.revision())->Unpack(), v);
+    ASSERT_EQ(*record->UpTo(v.revision()), v);
     ASSERT_EQ(record->At(v.mod + 1)->mod, v.mod);
   }
-  EXPECT_EQ(record->UpTo({0, 0}), nullptr);
+  EXPECT_FALSE(record->UpTo({0, 0}));
   EXPECT_EQ(record->key(), "k");
-  for (const VersionInfo* v = &record->newest; v != nullptr;) {
-    std::free(const_cast<VersionInfo*>(std::exchange(v, v->older())));
-  }
+  KeyRecord::Destroy(record);
 }
 
 TEST(BulkLoadTest, ShortRunsOfLongKeysShareTheirLeaves) {
