@@ -131,9 +131,11 @@ Status HostileRun::CheckRestore(Node& source) {
   if (node.server().View().compact_revision() != view.compact_revision()) {
     return DataLoss("the idle member has compacted its store");
   }
-  const int64_t size = space_.model().Size(view.revision(), view.compact_revision()) +
-                       std::ssize(source.server().lessor().Leases()) * SpaceModel::kBytesPerLease;
   const size_t alarms = node.server().GetStatus().alarms.size();
+  const SpaceModel& model = space_.model();
+  const int64_t size = (alarms == 0 ? model.SizeForQuota(view.revision(), view.compact_revision())
+                                    : model.Size(view.revision(), view.compact_revision())) +
+                       std::ssize(source.server().lessor().Leases()) * SpaceModel::kBytesPerLease;
   if (alarms == 0 ? size >= space_.LimitMax(node)
                   : size < space_.LimitMin(node) && !space_.MayStoreAlarms()) {
     return Internal(fmt::format("the member shows {} alarms with {} bytes", alarms, size));

@@ -139,8 +139,9 @@ void SpaceChecker::CheckAlarms(Node& node, const Position& at) {
     return;
   }
   const bool shown = !node.server().GetStatus().alarms.empty();
-  const int64_t size = at.lease_bytes + model_.Size(at.revision, shown ? at.compaction_finished
-                                                                       : at.compaction_begun);
+  const int64_t size =
+      at.lease_bytes + (shown ? model_.Size(at.revision, at.compaction_finished)
+                              : model_.SizeForQuota(at.revision, at.compaction_begun));
   const int64_t limit = shown ? LimitMin(node) : LimitMax(node);
   if (shown != (size >= limit)) {
     world_.Violation(fmt::format("member {} {} NOSPACE with {} of {} bytes", node.number(),
@@ -168,8 +169,9 @@ void SpaceChecker::CheckGrant(Node& node, const Position& sent) {
 }
 
 void SpaceChecker::CheckReserve(Node& node, const Position& sent, int64_t revision) {
-  if (sent.compaction_finished != history_.compacted() || sent.revision == history_.compacted() ||
-      model_.Size(sent.revision, sent.compaction_finished) + sent.lease_bytes < LimitMax(node)) {
+  if (sent.compaction_finished != history_.compacted() ||
+      model_.SizeForQuota(sent.revision, sent.compaction_finished) + sent.lease_bytes <
+          LimitMax(node)) {
     return;
   }
   ++counts.reserve_writes;

@@ -24,6 +24,10 @@ class SpaceModel {
   int64_t Size(int64_t revision, int64_t compacted) const {
     return At(revision).written - At(compacted).replaced - At(compacted - 1).tombstones;
   }
+  // The same, without the tombstones of the revision `compacted`, which the quota ignores.
+  int64_t SizeForQuota(int64_t revision, int64_t compacted) const {
+    return At(revision).written - At(compacted).replaced - At(compacted).tombstones;
+  }
   // Returns the size of the versions that `revision` has written.
   int64_t Written(int64_t revision) const {
     return At(revision).written - At(revision - 1).written;

@@ -165,7 +165,7 @@ void SpaceStatus(const CallPtr& call, const SpaceStatusRequest& asked) {
     space.set_resource(options.key_schema->ResourceOf(space.prefix()));
   }
   const member::SpaceState& space = server.space();
-  response.set_used_bytes(space.fill().bytes);
+  response.set_used_bytes(space.fill_within_quota().bytes);
   response.set_limit_bytes(space.fill_within_quota().limit);
   response.set_limited_by_memory(space.fill_within_quota().limiter == member::Limiter::kMemory);
   response.set_reserve_bytes(

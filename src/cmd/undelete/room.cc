@@ -93,7 +93,9 @@ StatusOr<Room> PredictRoom(const Cluster& cluster,
     return room;
   }
   MS_ASSIGN_OR_RETURN(const auto space, cluster.Ask<SpaceStatusResponse>(SpaceStatusRequest()));
-  const int64_t history = space.total().history_bytes();
+  // The used bytes may omit the tombstones that the last compaction has kept.
+  const int64_t history = std::clamp<int64_t>(space.used_bytes() - space.total().live_bytes(), 0,
+                                              space.total().history_bytes());
   const member::Fill fill{space.used_bytes(), space.limit_bytes()};
   const bool compacts = space.emergency_objection().empty();
   if (compacts) {

@@ -1,5 +1,7 @@
 #include "member/admission/admission.h"
 
+#include <algorithm>
+
 #include "base/common/coding.h"
 #include "base/common/utf8.h"
 #include "member/request/entry_codec.h"
@@ -43,8 +45,12 @@ Error AdmissionChecks::CheckServing() const {
 }
 
 bool AdmissionChecks::ExceedsEtcdQuota(RequestKind kind, std::string_view request) const {
-  return space_.quota_raises_alarm() && !options_.shadow &&
-         RequestOverQuota(options_.quota_bytes(), shared_.store_used_bytes.load(),
+  if (!space_.quota_raises_alarm() || options_.shadow) {
+    return false;
+  }
+  // The applier updates the two numbers one after the other, so the difference can be negative.
+  const int64_t used = shared_.store_used_bytes.load() - space_.sizes().leftover_bytes;
+  return RequestOverQuota(options_.quota_bytes(), std::max<int64_t>(used, 0),
                           static_cast<uint32_t>(kind), request);
 }
 

@@ -381,7 +381,8 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
   if (forbidden != Error::kOk) {
     return {.error = forbidden, .revision = store.revision()};
   }
-  const bool over = RequestOverQuota(quota_bytes, store.logical_bytes(), entry.kind, entry.request);
+  const int64_t used = store.logical_bytes() - store.leftover_bytes();
+  const bool over = RequestOverQuota(quota_bytes, used, entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();
   // A request that exceeds the quota is applied anyway. Skipping it would make the members diverge,
   // because their quotas may differ.

@@ -11,10 +11,11 @@ int64_t Scaled(int64_t bytes, int64_t numerator, int64_t denominator) {
   return static_cast<int64_t>(std::min(static_cast<double>(bytes) * ratio, kScaledBytesMax));
 }
 
-// Only a compaction at a later revision frees leftover tombstones, and only a write creates that
-// revision. So there is always some space beside them, and a quarter of the limit if nothing else is left.
-int64_t BesideLeftover(int64_t limit, int64_t leftover) {
-  return std::max(limit + std::min({leftover, limit / 16, kNoLimit - limit}), leftover + limit / 4);
+// Only a compaction at a later revision frees the leftover, and only a write creates that revision. So the
+// index always has some memory beside it, and a quarter of its budget if nothing else is left.
+int64_t IndexBudgetBeside(int64_t leftover, int64_t budget) {
+  return std::max(budget + std::min({leftover, budget / 16, kNoLimit - budget}),
+                  leftover + budget / 4);
 }
 
 }  // namespace
@@ -24,9 +25,10 @@ int64_t Fill::SizeOfMemory(int64_t memory) const {
 }
 
 Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits) {
+  const int64_t leftover = std::min({sizes.leftover_bytes, bytes, kNoLimit - limits.quota_bytes});
   Fill fill{.bytes = bytes,
-            .limit = BesideLeftover(limits.quota_bytes, sizes.leftover_bytes),
-            .index_budget = BesideLeftover(limits.index_budget, sizes.leftover_memory)};
+            .limit = limits.quota_bytes + leftover,
+            .index_budget = IndexBudgetBeside(sizes.leftover_memory, limits.index_budget)};
   if (limits.disk_limit < fill.limit) {
     fill.limit = limits.disk_limit;
     fill.limiter = Limiter::kDisk;
@@ -39,6 +41,11 @@ Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits) {
       fill.limiter = Limiter::kMemory;
       fill.history_bytes_max = fill.SizeOfMemory(sizes.history_memory);
     }
+  }
+  if (!fill.counts_leftover() && leftover > 0) {
+    fill.bytes -= leftover;
+    fill.limit -= leftover;
+    fill.history_bytes_max = sizes.history_bytes - leftover;
   }
   return fill;
 }

@@ -297,7 +297,7 @@ int64_t Components::DbSize() const {
 int64_t Components::DbSizeInUse() const {
   // The size of an etcd database without keys, leases, users or roles.
   constexpr int64_t kEmptyFileBytes = 4 * int64_t{4096};
-  return space.fill().bytes + kEmptyFileBytes;
+  return space.fill_within_quota().bytes + kEmptyFileBytes;
 }
 
 std::vector<AlarmMember> Components::ActiveAlarms() const {

@@ -125,7 +125,7 @@ Status DiskMonitor::ReadDisks() {
   r.index_keys = view.index_size().keys;
   r.index_key_bytes = view.index_size().key_bytes;
   r.version_bytes = usage.bytes();
-  r.store_bytes = space_.fill().bytes;
+  r.store_bytes = space_.store_bytes();
   r.compactions = c_.shared.compactions.load();
   r.receiving_store = snapshots_.busy();
   return before.ok() ? after.status() : before.status();

@@ -104,14 +104,14 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand) const {
   if (store_.published_compacting()) {
     return 0;
   }
-  const auto find = [&view](int64_t bytes, int64_t revision_max) -> StatusOr<Compaction> {
+  const auto find = [&](int64_t bytes, int64_t revision_max) -> StatusOr<Compaction> {
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView::Freed freed,
-                        view.PlanCompaction(bytes, revision_max));
+                        view.PlanCompaction(bytes, revision_max, input.fill.counts_leftover()));
     return Compaction{freed.revision, freed.bytes};
   };
   MS_ASSIGN_OR_RETURN(const CompactionPlan plan, PlanCompaction(input, find));
   if (plan.frees_too_little && input.revision_max == view.revision()) {
-    // The tombstones of the newest revision cannot be freed until another write follows.
+    // Nothing more can be freed until another write follows.
     space_.OnCompactionUseless(view.revision());
   }
   return plan.revision;

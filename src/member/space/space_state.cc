@@ -41,11 +41,15 @@ SpaceLimits OwnSpaceLimits(const Options& options, const DiskState& disk) {
           .index_budget = options.budgets.index_bytes};
 }
 
-Fill SpaceState::FillWith(int64_t quota) const {
+int64_t SpaceState::store_bytes() const {
   const StoreSizes now = sizes();
+  return shared_.store_used_bytes.load() + kLeaseBytes * now.leases + now.auth_bytes;
+}
+
+Fill SpaceState::FillWith(int64_t quota) const {
   const DiskVerdict others = shared_.disk.verdict.Get();
   return FillOf(
-      shared_.store_used_bytes.load() + kLeaseBytes * now.leases + now.auth_bytes, now,
+      store_bytes(), sizes(),
       {.quota_bytes = quota < 0 ? kNoLimit : quota,
        .disk_limit = std::min(shared_.disk.plan.Get().disk_limit, others.quorum_disk_limit),
        .index_budget = std::min(options_.budgets.index_bytes, others.quorum_index_budget)});
@@ -68,20 +72,15 @@ int64_t SpaceState::leases_max() const {
 void SpaceState::Measure(const mvcc::Store& store, size_t leases, int64_t auth_bytes) {
   const mvcc::ReadView view = store.View();
   const mvcc::IndexSize index = view.index_size();
-  StoreSizes next = sizes();
+  const mvcc::Leftover leftover = view.leftover();
+  StoreSizes next;
   next.leases = static_cast<int64_t>(leases);
   next.auth_bytes = auth_bytes;
   next.memory = index.memory_bytes + kLeaseMemoryBytes * next.leases;
   next.history_memory = index.history_memory_bytes;
-  if (!store.compacting() &&
-      std::exchange(leftover_revision_, view.compact_revision()) != view.compact_revision()) {
-    next.leftover_bytes = next.leftover_memory = 0;
-    sizes_.Set(next);
-    if (view.revision() == view.compact_revision() && fill().almost_full()) {
-      next.leftover_bytes = view.UsageOfPrefix("").history_bytes;
-      next.leftover_memory = next.history_memory;
-    }
-  }
+  next.history_bytes = view.UsageOfPrefix("").history_bytes;
+  next.leftover_bytes = leftover.bytes;
+  next.leftover_memory = leftover.memory;
   sizes_.Set(next);
 }
 

@@ -41,6 +41,8 @@ class SpaceState {
   Fill fill() const { return FillWith(quota_raises_alarm() ? -1 : options_.quota_bytes()); }
   // Like fill(), but it always considers the quota.
   Fill fill_within_quota() const { return FillWith(options_.quota_bytes()); }
+  // Returns the size of all key versions, leases, users and roles, whatever limits the store.
+  int64_t store_bytes() const;
   const DiskState& disk() const { return shared_.disk; }
   // Returns how much this member accepts in vital writes while the store is full.
   int64_t reserve_bytes() const;
@@ -88,7 +90,6 @@ class SpaceState {
   const Options& options_;
   const SharedState& shared_;
   Published<StoreSizes> sizes_;
-  int64_t leftover_revision_ = 0;  // The revision of the tombstones in StoreSizes::leftover_bytes.
   std::atomic<bool> supported_{true};
   std::atomic<bool> has_quotas_{false};
   std::string stored_table_;

@@ -48,6 +48,18 @@ bool Store::compacting() const {
   return impl_->finished < impl_->compact_revision;
 }
 
+TombstoneTotals Store::Impl::FindLeftover() const {
+  TombstoneTotals found;
+  TreeCursor cursor(finished > 0 ? tree.root() : nullptr);
+  for (cursor.Seek(""); cursor.Valid(); cursor.NextChangedFrom(finished)) {
+    if (const VersionCursor v = cursor.record()->At(finished);
+        v && v->tombstone && v->mod == finished) {
+      found.Add(cursor.record()->key(), *v);
+    }
+  }
+  return found;
+}
+
 // Deletes the versions of `key` that a compaction at revision `at` makes unreadable. Returns the
 // revision of the version at or before `at` that is kept, if there is one.
 //
@@ -115,10 +127,14 @@ bool Store::Impl::ScanForCompaction(backend::WriteBatch& batch, std::string* rem
     if (job_journal->DropBlockBefore(scanned.main, batch)) {
       continue;
     }
+    const bool survives = CompactKey(entry->user_key, job_to, removals) == scanned;
     // The journal keeps the block with revision `job_to`, and the next compaction scans that revision
     // again.
-    if (CompactKey(entry->user_key, job_to, removals) == scanned && scanned.main < job_to) {
+    if (survives && scanned.main < job_to) {
       job_journal->Keep(scanned, batch);
+    }
+    if (survives && entry->version.tombstone) {
+      job_leftover.Add(entry->user_key, entry->version);
     }
     if (job_version) {
       return false;
@@ -198,6 +214,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
     s.job = s.backend.NewIterator(nullptr, RevisionEntryLowerBound(from),
                                   RevisionEntryLowerBound(s.job_to + 1));
     s.job_journal.emplace(s.backend, from, s.job_to);
+    s.job_leftover = {};
   }
   const size_t changes_before = batch.count();
   std::string removals;
@@ -229,6 +246,7 @@ bool Store::CompactSome(backend::WriteBatch& batch) {
   }
   s.kept_records_end = std::max(s.kept_records_end, s.job_to);
   s.finished = s.job_to;
+  s.totals.leftover = s.job_leftover;
   s.job_to = -1;
   backend::PutBucketEntry(batch, kMetaBucket, kFinished, RevisionKey({s.finished, 0}, false));
   return true;

@@ -281,7 +281,9 @@ Status Store::Impl::LoadIndex() {
     }
   }
   MS_RETURN_IF_ERROR(ReplayRemovals(from.removals_from));
-  return ReplayRevisions(from);
+  MS_RETURN_IF_ERROR(ReplayRevisions(from));
+  totals.leftover = FindLeftover();
+  return absl::OkStatus();
 }
 
 Status CheckStoreFormat(const backend::Backend& backend) {

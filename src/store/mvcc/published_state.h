@@ -10,6 +10,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <string_view>
 
 #include "store/backend/backend.h"
 #include "store/mvcc/held_views.h"
@@ -60,10 +61,22 @@ struct Shared {
   mutable std::atomic<uint64_t> removals_needed_from = UINT64_MAX;
 };
 
+// The totals of a set of tombstones.
+struct TombstoneTotals {
+  // Adds a tombstone of `key`, or removes it if `sign` is -1.
+  void Add(std::string_view key, const KeyVersion& tombstone, int64_t sign = 1) {
+    count += sign;
+    key_bytes += sign * std::ssize(key);
+    logical_bytes += sign * LogicalBytes(tombstone);
+  }
+  int64_t count = 0, key_bytes = 0, logical_bytes = 0;
+};
+
 // Running totals that are updated with every change to the index.
 struct IndexTotals {
   int64_t logical_bytes = 0;
   int64_t keys = 0, key_bytes = 0, versions = 0;  // These include deleted keys and tombstones.
+  TombstoneTotals leftover{};                     // See ReadView::leftover().
   int64_t history_memory = 0;                     // The sum of KeyRecord::history_memory().
   int64_t structure_bytes = 0;  // The memory of the tree and of LeasedKeys, as of Impl::State().
   // The number of versions in the index. Long keys count extra (see IndexWeight()).

@@ -68,6 +68,9 @@ void Store::Impl::DropVersions(const Position& position, const VersionCursor& fi
     totals.logical_bytes -= LogicalBytes(*v);
     totals.size -= IndexWeight(record.key());
     --totals.versions;
+    if (v->tombstone && v->mod == finished) {
+      totals.leftover.Add(record.key(), *v, -1);
+    }
   }
   record.ForEachBlock([this](const void* block, size_t bytes) { garbage.Add(block, bytes); });
   Replace(position, kept.Finish(record.key()));
@@ -521,6 +524,7 @@ void Store::CheckInvariants() const {
   MS_CHECK(usage == TotalUsage(s.tree.root()));
   MS_CHECK_EQ(usage.bytes(), s.totals.logical_bytes);
   MS_CHECK_EQ(size, s.totals.size);
+  MS_CHECK_EQ(s.FindLeftover().logical_bytes, s.totals.leftover.logical_bytes);
   MS_CHECK_EQ(history_memory, s.totals.history_memory);
   MS_CHECK(versions == s.totals.versions && key_bytes == s.totals.key_bytes);
   MS_CHECK((s.totals.keys == 0) == (s.tree.node_bytes() == 0));
@@ -528,6 +532,9 @@ void Store::CheckInvariants() const {
 
 int64_t Store::logical_bytes() const {
   return impl_->totals.logical_bytes;
+}
+int64_t Store::leftover_bytes() const {
+  return impl_->totals.leftover.logical_bytes;
 }
 int64_t Store::key_count() const {
   return TotalUsage(impl_->tree.root()).keys;

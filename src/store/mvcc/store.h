@@ -198,6 +198,8 @@ class ReadView {
   Usage UsageOfPrefix(std::string_view prefix) const;
   // Returns the size of the whole key index, in constant time.
   IndexSize index_size() const;
+  // Returns what remains of the leftover of the last finished compaction, in constant time.
+  Leftover leftover() const;
   // Returns the current version of `key`, without its value, or nullopt if the key does not exist.
   std::optional<KeyVersion> LiveVersion(std::string_view key) const;
   // Returns the first key at or after `key` that occupies space, or nullopt if there is none. A
@@ -271,8 +273,9 @@ class ReadView {
   };
   // Returns the lowest compaction that frees at least `bytes`. If none up to `revision_max` does,
   // returns the lowest of those that free the most. It scans the writes up to there without their
-  // values, and fails if the backend cannot be read. REQUIRES: No compaction is in progress.
-  StatusOr<Freed> PlanCompaction(int64_t bytes, int64_t revision_max) const;
+  // values, and fails if the backend cannot be read. Unless `counts_leftover`, the store is measured without its
+  // leftover, both before and after the compaction. REQUIRES: No compaction is in progress.
+  StatusOr<Freed> PlanCompaction(int64_t bytes, int64_t revision_max, bool counts_leftover) const;
 
   // The result of HashKv(), with the fields of etcd's HashKVResponse.
   struct KvHash {
@@ -539,6 +542,8 @@ class Store {
   // Returns the store's logical size, which is the space that all retained versions would occupy in
   // etcd's bbolt pages. Only the apply thread may call this.
   int64_t logical_bytes() const;
+  // Returns the part of logical_bytes() that is a Leftover. Only the apply thread may call this.
+  int64_t leftover_bytes() const;
   // Returns the number of keys that currently exist. Only the apply thread may call this.
   int64_t key_count() const;
   // Walks the whole index and aborts the process if the index is inconsistent. This method is for

@@ -141,6 +141,8 @@ struct Store::Impl {
   void ForEachLive(KeyRange range, absl::FunctionRef<bool(const KeyRecord*)> visit);
 
   // These functions implement the steps of a compaction. They are defined in compaction.cc.
+  // Returns the tombstones at the revision `finished`. It visits the keys that have changed since.
+  TombstoneTotals FindLeftover() const;
   bool ReadersAllowRemoval();
   std::optional<Revision> CompactKey(std::string_view key,
                                      int64_t at,
@@ -197,6 +199,7 @@ struct Store::Impl {
   std::optional<JournalSweep> job_journal;  // Follows `job` through the write journal.
   // Set while the key at `job` takes several steps. It is the next version whose entry must go.
   std::optional<Revision> job_version;
+  TombstoneTotals job_leftover;          // The tombstones at `job_to` that `job` has passed.
   std::vector<std::string> job_deletes;  // The backend keys that the current step deletes.
   // Only versions before this revision can have a kept record in the write journal.
   int64_t kept_records_end = -1;

@@ -37,6 +37,13 @@ struct IndexSize {
   int64_t history_memory_bytes = 0;  // The part of that memory that a compaction can free.
 };
 
+// The "leftover" consists of the tombstones that a compaction keeps, because a watch may start at the
+// compacted revision and must see its deletes. Only a compaction at a later revision frees them.
+struct Leftover {
+  int64_t bytes = 0;   // They are part of Usage::history_bytes.
+  int64_t memory = 0;  // It is part of IndexSize::history_memory_bytes.
+};
+
 // Returns the memory that the index needs for the newest versions of `keys` keys with a total length of
 // `key_bytes`. The allocator rounds sizes up by an eighth on average.
 constexpr int64_t IndexMemoryOf(int64_t keys, int64_t key_bytes) {

@@ -168,6 +168,12 @@ IndexSize ReadView::index_size() const {
           MemoryOfKeys(all, all.keys - live.keys, all.key_bytes - live.key_bytes) + old_versions};
 }
 
+Leftover ReadView::leftover() const {
+  const IndexTotals& all = published_->totals;
+  return {all.leftover.logical_bytes,
+          MemoryOfKeys(all, all.leftover.count, all.leftover.key_bytes)};
+}
+
 int64_t CountLive(const PublishedState& version, KeyRange range) {
   return UsageOfRange(version.root, range).keys;
 }
@@ -218,7 +224,9 @@ Status ReadView::ForEachWrite(int64_t from,
   return scan->status();
 }
 
-StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revision_max) const {
+StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes,
+                                                   int64_t revision_max,
+                                                   bool counts_leftover) const {
   Freed freed;
   int64_t scanned = 0;
   int64_t tombstones = 0;  // Those of the revision `scanned`. Only a later compaction frees them.
@@ -234,7 +242,11 @@ StatusOr<ReadView::Freed> ReadView::PlanCompaction(int64_t bytes, int64_t revisi
     const std::optional<KeyVersion> replaced =
         record != nullptr ? record->LiveAt(scanned - 1) : std::nullopt;
     gain += replaced ? LogicalBytes(*replaced) : 0;
-    tombstones += write.is_delete ? write.bytes : 0;
+    if (write.is_delete && counts_leftover) {
+      tombstones += write.bytes;
+    } else if (write.is_delete && scanned > compact_revision()) {
+      gain += write.bytes;
+    }
     if (gain > 0) {
       freed = {scanned, freed.bytes + gain};
     }

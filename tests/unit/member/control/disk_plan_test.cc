@@ -105,8 +105,6 @@ TEST(FillOf, TheScarcestResourceSetsTheLimit) {
       {{.memory = 800}, 5000, 2500, kMemory, false},
       {{.memory = 1000, .history_memory = 100}, 5000, 2000, kMemory, true},
       {{.memory = 1000, .leftover_memory = 1000}, 5000, 2500, kMemory, false},
-      {{.leftover_bytes = 5000}, kNoLimit, 10'625, kQuota, true},
-      {{.leftover_bytes = 9000}, kNoLimit, 11'500, kQuota, true},
   };
   for (const auto& row : rows) {
     const Fill fill =
@@ -116,6 +114,17 @@ TEST(FillOf, TheScarcestResourceSetsTheLimit) {
     EXPECT_EQ(fill.limiter, row.limiter) << row.limit;
     EXPECT_EQ(fill.HistoryMatters(1000), row.history_matters) << row.limit;
   }
+}
+
+TEST(FillOf, TheLeftoverOfACompactionTakesDiskSpaceButNoQuota) {
+  const StoreSizes sizes{.history_bytes = 9050, .leftover_bytes = 9000};
+  const Fill by_quota = FillOf(11'000, sizes, {.quota_bytes = 10'000});
+  EXPECT_EQ(by_quota.bytes, 2000);
+  EXPECT_EQ(by_quota.limit, 10'000);
+  EXPECT_FALSE(by_quota.HistoryMatters(sizes.history_bytes));
+  const Fill by_disk = FillOf(11'000, sizes, {.quota_bytes = 10'000, .disk_limit = 10'500});
+  EXPECT_TRUE(by_disk.full());
+  EXPECT_TRUE(by_disk.HistoryMatters(sizes.history_bytes));
 }
 
 TEST(JudgeDisks, OnlyTheRecentReportsOfAQuorumLimitAMember) {

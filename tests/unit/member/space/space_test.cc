@@ -142,19 +142,57 @@ TEST_F(SpaceBudgetTest, ConcurrentGrantsStayWithinTheBudgetOfLeases) {
   EXPECT_EQ(Put("key", "v").error, Error::kOk);
 }
 
-TEST_F(SpaceBudgetTest, AStoreThatWasEmptiedTakesWritesAlthoughItsTombstonesRemain) {
-  const auto put = [this](int i) {
-    return Try(RequestKind::kPut, PutBytes(std::string(5000, 'k') + std::to_string(i), ""));
-  };
-  int keys = 0;
-  while (keys < 100 && put(keys) == Error::kOk) {
-    ++keys;
+// The tombstones of these keys are about as large as the keys were.
+class LongKeysTest : public SpaceBudgetTest {
+ protected:
+  Error PutLongKey(int number) {
+    return Try(RequestKind::kPut, PutBytes(std::string(5000, 'k') + std::to_string(number), ""));
   }
-  ASSERT_EQ(put(keys), Error::kNoSpace);
-  ASSERT_EQ(Compact(Delete("k", "l").revision).error, Error::kOk);
-  Pass(std::chrono::seconds(1));
-  EXPECT_GT(server_->space().fill().bytes, options_.quota_backend_bytes);
-  EXPECT_EQ(put(0), Error::kOk);
+  // Puts keys until the member refuses one, and returns their number.
+  int FillStore() {
+    int keys = 0;
+    while (keys < 100 && PutLongKey(keys) == Error::kOk) {
+      ++keys;
+    }
+    EXPECT_EQ(PutLongKey(keys), Error::kNoSpace);
+    return keys;
+  }
+  void DeleteAndCompact() { ASSERT_EQ(Compact(Delete("k", "l").revision, true).error, Error::kOk); }
+};
+
+TEST_F(LongKeysTest, AnEmptiedStoreHasItsWholeQuotaAgainEvenAfterARestart) {
+  const int keys = FillStore();
+  DeleteAndCompact();
+  EXPECT_LT(server_->GetStatus().db_size_in_use_bytes, options_.quota_backend_bytes / 2);
+  ASSERT_EQ(Try(RequestKind::kPut, PutBytes("a", "")), Error::kOk);
+  Stop();
+  Start();
+  server_->CheckInvariants();
+  EXPECT_EQ(FillStore(), keys);
+  DeleteAndCompact();
+  server_->CheckInvariants();
+  EXPECT_EQ(FillStore(), keys);
+}
+
+TEST_F(LongKeysTest, AnEmptiedStoreTakesWritesAfterAStoredAlarmIsDisarmed) {
+  options_.managed_quota_bytes_min = options_.quota_backend_bytes + 1;
+  CrashAndRestart();
+  const int keys = FillStore();
+  DeleteAndCompact();
+  AlarmCall(etcdserverpb::AlarmRequest::DEACTIVATE, server_->Header().member_id.value(),
+            etcdserverpb::NOSPACE);
+  EXPECT_EQ(FillStore(), keys);
+}
+
+TEST_F(LongKeysTest, AnEmergencyCompactionFreesAnEmptiedStore) {
+  FillStore();
+  ASSERT_EQ(Delete("k", "l").error, Error::kOk);
+  Pass(2 * options_.emergency_retention);
+  ASSERT_EQ(PutLongKey(0), Error::kNoSpace);  // This put asks for the compaction.
+  for (int second = 0; second < 5; ++second) {
+    Pass(std::chrono::seconds(1));  // The pool, which plans the compaction, runs after each call.
+  }
+  EXPECT_EQ(PutLongKey(0), Error::kOk);
 }
 
 TEST_F(SpaceBudgetTest, TheStoreIsFullWhenTheIndexAndTheLeasesReachTheirMemory) {
@@ -231,11 +269,18 @@ TEST_F(SpaceBudgetTest, CompactionFreesWhatItsPlanSays) {
     i % 4 == 3 ? Delete(key) : Put(key, std::string(i, 'x'));
   }
   for (int round = 0; round < 8; ++round) {
-    const int64_t before = server_->space().fill().bytes;
-    const mvcc::ReadView::Freed freed = server_->View().PlanCompaction(300, Revision()).value();
-    EXPECT_LT(server_->View().PlanCompaction(300, freed.revision - 1)->bytes, 300);
+    const bool counts_leftover = round % 2 == 0;
+    const auto size = [&] {
+      return counts_leftover ? server_->space().store_bytes() : server_->space().fill().bytes;
+    };
+    const auto plan = [&](int64_t revision_max) {
+      return server_->View().PlanCompaction(300, revision_max, counts_leftover).value();
+    };
+    const int64_t before = size();
+    const mvcc::ReadView::Freed freed = plan(Revision());
+    EXPECT_LT(plan(freed.revision - 1).bytes, 300);
     ASSERT_EQ(Compact(freed.revision, true).error, Error::kOk);
-    EXPECT_EQ(before - server_->space().fill().bytes, freed.bytes);
+    EXPECT_EQ(before - size(), freed.bytes);
     EXPECT_GE(freed.bytes, 300);
   }
 }
