@@ -78,8 +78,10 @@ void ReplyFromLeases(const CallPtr& call, Build build) {
           }
         },
         [call, response] {
-          response->ok() ? ReplyWith(call, **response)
-                         : FinishInternalError(call, response->status());
+          if (!response->ok()) {
+            return FinishInternalError(call, response->status());
+          }
+          AfterRevocations(call, [call, response] { ReplyWith(call, **response); });
         });
   });
 }
@@ -100,9 +102,10 @@ std::map<const ClientName*, LeaseHolder> SumByConnection(const member::Server& s
   std::map<const ClientName*, LeaseHolder> sums;
   for (const LeaseId id : server.lessor().Leases()) {
     if (const std::optional<int64_t> ttl_seconds = server.lessor().GrantedTtl(id)) {
-      const std::vector<std::string> first = server.store().KeysOfLease(id, {}, /*bytes_max=*/1);
+      const mvcc::ReadView view = server.View();
+      const std::vector<std::string> first = view.KeysOfLease(id, {}, /*bytes_max=*/1);
       LeaseHolder one;
-      one.set_keys(server.store().UsageOfLease(id).keys);
+      one.set_keys(view.UsageOfLease(id).keys);
       one.set_longest_ttl_seconds(*ttl_seconds);
       one.set_example_key(first.empty() ? "" : member::PrintablePrefix(first.front()));
       one.set_leases(1);
@@ -165,8 +168,7 @@ LockQueues FindLockKeys(const member::Server& server,
   for (const LeaseId id : server.lessor().Leases()) {
     const std::string suffix = fmt::format("/{:x}", id.value());
     const int64_t ttl_seconds = server.lessor().GrantedTtl(id).value_or(0);
-    for (const std::string& key :
-         server.store().KeysOfLease(id, prefix, kLockKeyBytesPerLeaseMax)) {
+    for (const std::string& key : server.View().KeysOfLease(id, prefix, kLockKeyBytesPerLeaseMax)) {
       if (key.starts_with(prefix) && key.ends_with(suffix)) {
         ++*total;
         queues[key.substr(0, key.size() - suffix.size())].push_back({key, id, ttl_seconds});
@@ -196,7 +198,7 @@ StatusOr<LocksResponse> ListLocks(const member::Server& server,
       if (mvccpb::KeyValue kv; !encoded.empty() && wire::Parse(encoded.view(), &kv)) {
         by_revision.emplace(kv.create_revision(), &contender);
       } else {
-        --total;  // The key has been deleted meanwhile, or its write is not visible yet.
+        --total;  // The key has been deleted meanwhile.
       }
     }
     int64_t position = 0;

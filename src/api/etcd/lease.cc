@@ -127,8 +127,9 @@ struct LeaseListing {
   void ListKeysOf(LeaseId id) {
     const member::Operation admin{.access = member::Access::kAdmin};
     const bool is_root = server.Authorize(who, {&admin, 1}) == Error::kOk;
+    const mvcc::ReadView view = server.View();
     for (std::string from;;) {
-      const std::vector<std::string> keys = server.store().KeysOfLease(id, from, kListPartBytes);
+      const std::vector<std::string> keys = view.KeysOfLease(id, from, kListPartBytes);
       etcdserverpb::LeaseTimeToLiveResponse part;
       std::vector<member::Operation> operations;
       for (const std::string& key : keys) {
@@ -245,8 +246,8 @@ void TimeToLive(const CallPtr& call, const etcdserverpb::LeaseTimeToLiveRequest&
   if (!query.keys()) {
     return ReplyWithTimeToLive(call, id, {});
   }
-  // The keys come from this member's own store. The leader is asked afterward, so a revocation cannot cut
-  // the list short unnoticed.
+  // The keys come from this member's own store. The leader is asked afterward, so a revoked lease cannot
+  // appear as a live one without keys.
   AfterBarrier(call, [call, id] {
     const mvcc::Usage keys = ServerOf(*call).store().UsageOfLease(id);
     ListInPool(
@@ -264,7 +265,9 @@ void Leases(const CallPtr& call, const etcdserverpb::LeaseLeasesRequest&) {
       call, kListedLeaseBytes * std::ssize(ServerOf(*call).lessor()),
       [](LeaseListing& listing) { listing.ListLeases(); },
       [call](BufferChain listed) {
-        ReplyWithList(call, etcdserverpb::LeaseLeasesResponse(), std::move(listed));
+        AfterRevocations(call, [call, leases = std::move(listed)]() mutable {
+          ReplyWithList(call, etcdserverpb::LeaseLeasesResponse(), std::move(leases));
+        });
       });
 }
 

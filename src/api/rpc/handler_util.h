@@ -184,6 +184,15 @@ void AfterBarrier(const CallPtr& call, Then then) {
   }
 }
 
+// Runs `then` once a list of leases that was made before this call may be sent (see
+// Server::AwaitRevocations()). An error ends the call instead.
+template <class Then>
+void AfterRevocations(const CallPtr& call, Then then) {
+  call->loop().stalls().Track(*call, Awaits::kDisk);
+  auto on_reply = [next = std::move(then)](const CallPtr&, member::Reply&&) mutable { next(); };
+  ServerOf(*call).AwaitRevocations(RespondTo(call, std::move(on_reply)));
+}
+
 // A read that visits more than this many bytes of stored data waits in Services::long_reads().
 inline constexpr int64_t kShortReadBytesMax = 1 << 20;
 

@@ -219,7 +219,6 @@ void Applier::StopAt(ApplyItem& item, Status why) {
 }
 
 bool Applier::ApplyRequest(ApplyItem& item) {
-  const MonoTime start = c_.clock.Now();
   const Index index = item.entry.index;
   DecodedEntry entry;
   const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
@@ -236,6 +235,16 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (decoded && entry.kind == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
     listener_.BeforePublish(item.entry.data.view());
   }
+  if (decoded) {
+    OrderBehindKeys(entry.kind);
+  }
+  if (c_.shared.fatal.raised()) {
+    if (item.waiter) {
+      item.waiter->responder.Send(Error::kStopped);
+    }
+    return false;
+  }
+  const MonoTime start = c_.clock.Now();
   ApplyEffects effects;
   const int64_t revision_before = p_.state.store.revision();
   Reply reply =
@@ -283,6 +292,19 @@ bool Applier::ApplyRequest(ApplyItem& item) {
         .push_back({*std::move(item.waiter), std::move(reply)});
   }
   return effects.corruption_cleared;
+}
+
+// Only the keys are read through a view. Readers see all other state as soon as it changes.
+void Applier::OrderBehindKeys(uint32_t kind) {
+  if (kind == static_cast<uint32_t>(RequestKind::kLeaseRevoke)) {
+    return revocations_.Close();
+  }
+  const RequestScope scope = FindRequestKind(kind)->scope;
+  const bool shows_at_once = scope == RequestScope::kAuth || scope == RequestScope::kCluster;
+  if (shows_at_once && p_.state.store.View().revision() != p_.state.store.revision()) {
+    Commit();
+    unhashed_from_ = batch_.count();
+  }
 }
 
 // Notes whether the store has a compaction to finish. If it had none before, one has begun `now`.
@@ -340,6 +362,7 @@ void Applier::Commit() {
     written_ = last_;
     Publish();
   }
+  revocations_.Open(Error::kOk);
   SendReplies();
 }
 
@@ -560,9 +583,10 @@ void Applier::FailAll(Error error) {
   FailWaiting(error);
 }
 
-// Fails three kinds of waiting request with `error`: writes whose batch is not written yet,
-// physical compactions that are still running, and linearizable reads.
+// Fails the waiting requests with `error`: writes whose batch is not written yet, physical compactions
+// that are still running, linearizable reads, and those at the RevocationBarrier.
 void Applier::FailWaiting(Error error) {
+  revocations_.Open(error);
   for (std::vector<PendingReply>* replies : {&pending_replies_, &physical_waiting_}) {
     for (PendingReply& pending : *replies) {
       replies_.Add(pending.waiter.responder, error);

@@ -12,6 +12,8 @@
 //                index, send the replies.
 //             I4 Every entry advances the applied index in the backend, even if it changes nothing
 //                else.
+//             I5 No client learns of a revocation, or of a change to users, alarms or members, before
+//                readers see the keys as of that entry.
 // Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
 //             that thread has stopped. The other methods are thread-safe.
 // Errors      A malformed entry has no effect. An unknown request type or a backend failure is
@@ -35,6 +37,7 @@
 #include "member/apply/apply_metrics.h"
 #include "member/apply/compaction_hashes.h"
 #include "member/apply/expansion_guard.h"
+#include "member/apply/revocation_barrier.h"
 #include "member/apply/state_hash.h"
 #include "member/apply/state_machine.h"
 #include "member/context/context.h"
@@ -87,6 +90,7 @@ class Applier : public Task {
   // Returns a consistent view of the member's whole state, as readers currently see it. The view
   // stays valid and unchanged while later entries are applied.
   PinnedState Pin() const;
+  RevocationBarrier& revocations() { return revocations_; }
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
   // Returns the term and the Raft configuration as of `index`. Returns nullopt if a snapshot with a
   // higher index has replaced the store. `index` must not exceed the applied index, and must not be
@@ -127,6 +131,8 @@ class Applier : public Task {
   // caller must then discard the past state checksums with StateHash::Forget(). Otherwise the
   // members would find the old mismatch again and raise a new alarm.
   bool ApplyRequest(ApplyItem& item);
+  // Keeps clients from seeing the effect of a request of `kind` before they can see the keys that go with it.
+  void OrderBehindKeys(uint32_t kind);
   void TrackCompaction(MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
   void StopAt(ApplyItem& item, Status why);
@@ -168,6 +174,7 @@ class Applier : public Task {
   Params p_;
   std::atomic<bool> is_learner_{false};
   ApplyMetrics metrics_;
+  RevocationBarrier revocations_;
 
   // ---- Used only on the apply thread
   std::shared_ptr<backend::Backend> backend_;  // The backend of the current store.

@@ -123,7 +123,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
       space_monitor(context, space, *boot.store, *boot.alarms),
       emergency_compactor(context, space, *boot.store, proposer),
       quota_repeater(context, space, proposer),
-      leases(context, *boot.lessor, proposer, leader_calls),
+      leases(context, *boot.lessor, applier.revocations(), proposer, leader_calls),
       lease_handover(context, *boot.lessor, proposer),
       changes(context, proposer),
       snapshot_sender(context, *this, driver),

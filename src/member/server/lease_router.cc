@@ -60,6 +60,15 @@ Buffer ClearCheckpointRequest(LeaseId id) {
 
 }  // namespace
 
+void LeaseRouter::ReportMissing(ReplyBody body, Responder responder) {
+  auto report = [this, result = std::move(body),
+                 client = std::move(responder)](Reply&& passed) mutable {
+    client.Send(passed.error == Error::kOk ? CurrentReply(c_.shared, std::move(result))
+                                           : std::move(passed));
+  };
+  revocations_.Pass(Responder::Calling(std::move(report)));
+}
+
 bool LeaseRouter::ApplyLags() const {
   const uint64_t applied = c_.shared.applied_index.load(std::memory_order_acquire);
   return c_.shared.commit_index.load(std::memory_order_acquire) > applied;
@@ -114,7 +123,10 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     if (!reliable) {
       result.outcome = kNotPrimary;
     }
-    if (result.outcome == kRenewed || (result.outcome == kNotFound && (waited || !ApplyLags()))) {
+    if (result.outcome == kNotFound && (waited || !ApplyLags())) {
+      co_return ReportMissing(LeaseRenewResult{0}, std::move(responder));
+    }
+    if (result.outcome == kRenewed) {
       reply.body = LeaseRenewResult{result.granted_ttl_seconds};
       co_return responder.Send(std::move(reply));
     }
@@ -174,7 +186,7 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
       co_return responder.Send(error);
     }
   }
-  Reply reply = CurrentReply(c_.shared, LeaseTimeToLiveResult{});
+  Reply reply = CurrentReply(c_.shared);
   MS_FAILPOINT(beforeLookupWhenLeaseTimeToLive);
   bool primary = false;
   std::optional<lease::TimeToLive> found = lessor_.GetTimeToLive(id, c_.clock.Now(), &primary);
@@ -183,9 +195,10 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
   if (!c_.shared.leadership.leads() || (found && !primary)) {
     co_return responder.Send(Error::kLeaderChanged);
   }
-  if (found) {
-    reply.body = LeaseTimeToLiveResult{found->remaining_ttl_seconds, found->granted_ttl_seconds};
+  if (!found) {
+    co_return ReportMissing(LeaseTimeToLiveResult{}, std::move(responder));
   }
+  reply.body = LeaseTimeToLiveResult{found->remaining_ttl_seconds, found->granted_ttl_seconds};
   responder.Send(std::move(reply));
 }
 

@@ -11,6 +11,7 @@
 // Errors      See Server::LeaseRenew() and Server::LeaseTimeToLive().
 #pragma once
 
+#include "member/apply/revocation_barrier.h"
 #include "member/context/context.h"
 #include "member/context/sequence.h"
 #include "member/replication/consensus.h"
@@ -25,9 +26,14 @@ class LeaseRouter {
   enum class From { kClient, kMember };
   LeaseRouter(const Context& context,
               lease::Lessor& lessor,
+              RevocationBarrier& revocations,
               Consensus& consensus,
               LeaderCalls& leader_calls)
-      : c_(context), lessor_(lessor), consensus_(consensus), leader_calls_(leader_calls) {}
+      : c_(context),
+        lessor_(lessor),
+        revocations_(revocations),
+        consensus_(consensus),
+        leader_calls_(leader_calls) {}
 
   // Renews the lease and responds with a LeaseRenewResult, whose TTL is 0 if the lease does not
   // exist.
@@ -36,12 +42,15 @@ class LeaseRouter {
   Sequence TimeToLive(LeaseId id, From from, Responder responder);
 
  private:
+  // Responds with `body`, which says that a lease does not exist, once its keys are gone too.
+  void ReportMissing(ReplyBody body, Responder responder);
   bool ApplyLags() const;
   bool MustConfirmLeadership() const;
   bool MayBeRevoked(LeaseId id) const;
 
   const Context& c_;
   lease::Lessor& lessor_;
+  RevocationBarrier& revocations_;
   Consensus& consensus_;
   LeaderCalls& leader_calls_;
 };

@@ -204,7 +204,7 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   // Only etcd and Mainstay 0.3.0 ask for the keys.
   const auto write = [&boot = member.boot, id, keys](const Reply& reply) -> CallResponse {
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
-    const auto attached = boot.store->KeysOfLease(id, {}, keys ? SIZE_MAX : 0);
+    const auto attached = boot.store->View().KeysOfLease(id, {}, keys ? SIZE_MAX : 0);
     // A revocation removes the lease before its keys, so it cannot cut the list short unnoticed.
     return result.ttl_s < 0 || !boot.lessor->Exists(id)
                ? TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound))

@@ -308,6 +308,10 @@ const lease::Lessor& Server::lessor() const {
   return *parts_->boot.lessor;
 }
 
+void Server::AwaitRevocations(Responder responder) {
+  parts_->applier.revocations().Pass(std::move(responder));
+}
+
 const mvcc::Store& Server::store() const {
   return *parts_->boot.store;
 }

@@ -282,6 +282,9 @@ class Server {
   void LeaseTimeToLive(LeaseId id, Responder responder);
   // Returns this member's copy of the leases. Reading it is not linearizable.
   const lease::Lessor& lessor() const;
+  // Responds once View() lacks the keys of every lease that lessor() has dropped. Call this method between
+  // listing the leases and telling a client. Fails with kTooManyRequests, kStoreFault or kStopped.
+  void AwaitRevocations(Responder responder);
   // Returns this member's store, which knows the keys of each lease.
   const mvcc::Store& store() const;
 

@@ -8,7 +8,7 @@ namespace mainstay::mvcc {
 namespace {
 
 // The memory for a lease that has keys, and for each of its keys in a B-tree that is half full.
-constexpr int64_t kKeySetBytes = 112, kSlotBytes = 16;
+constexpr int64_t kKeySetBytes = 128, kSlotBytes = 16;
 // List() releases the lock after it has copied this much.
 constexpr size_t kListedBytesPerLock = 64 << 10;
 
@@ -37,8 +37,10 @@ void LeasedKeys::Replace(const KeyRecord* before, const KeyRecord* after) {
     }
     keys.slots.erase(slot);
     keys.key_bytes -= std::ssize(before->key());
+    keys.changed_at = after != nullptr ? after->newest.mod : keys.changed_at;
     memory_bytes_ -= kSlotBytes;
     if (keys.slots.empty()) {
+      emptied_at_[EmptiedSlotOf(from)] = keys.changed_at;
       leases_.erase(from);
       memory_bytes_ -= kKeySetBytes;
     }
@@ -48,6 +50,7 @@ void LeasedKeys::Replace(const KeyRecord* before, const KeyRecord* after) {
     memory_bytes_ += kSlotBytes + (keys.slots.empty() ? kKeySetBytes : 0);
     keys.slots.insert(keys.slots.end(), Slot{after});  // Startup adds the keys in order.
     keys.key_bytes += std::ssize(after->key());
+    keys.changed_at = std::max(keys.changed_at, after->newest.mod);
   }
 }
 
@@ -55,6 +58,13 @@ const KeyRecord* LeasedKeys::First(LeaseId lease) const {
   MutexLock lock(mu_);
   const auto found = leases_.find(lease);
   return found != leases_.end() ? found->second.slots.begin()->record : nullptr;
+}
+
+bool LeasedKeys::ChangedAfter(LeaseId lease, int64_t revision) const {
+  MutexLock lock(mu_);
+  const auto found = leases_.find(lease);
+  return (found != leases_.end() ? found->second.changed_at : emptied_at_[EmptiedSlotOf(lease)]) >
+         revision;
 }
 
 Usage LeasedKeys::UsageOf(LeaseId lease) const {

@@ -7,6 +7,7 @@
 //             thread-safe. No method holds the lock for a time that grows with the number of keys.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -31,6 +32,9 @@ class LeasedKeys {
   // Returns the memory that this object uses, in bytes.
   int64_t memory_bytes() const { return memory_bytes_; }
 
+  // Returns true if a write after `revision` may have attached a key to the lease or detached one. If not,
+  // the results of earlier calls for that lease are those of `revision`.
+  bool ChangedAfter(LeaseId lease, int64_t revision) const;
   // Implements Store::UsageOfLease().
   Usage UsageOf(LeaseId lease) const;
   // Implements Store::KeysOfLease().
@@ -49,11 +53,19 @@ class LeasedKeys {
   struct Keys {
     absl::btree_set<Slot, ByKey> slots;
     int64_t key_bytes = 0;
+    int64_t changed_at = 0;  // The newest revision that has attached or detached a key.
   };
+  static constexpr size_t kEmptiedSlots =
+      1021;  // A prime number spreads the IDs that clients choose.
+  static size_t EmptiedSlotOf(LeaseId lease) {
+    return static_cast<uint64_t>(lease.value()) % kEmptiedSlots;
+  }
 
   int64_t memory_bytes_ = 0;
   mutable Mutex mu_;
   std::map<LeaseId, Keys> leases_ ABSL_GUARDED_BY(mu_);  // Only the leases that have keys.
+  // The newest revision at which a lease lost its last key. Several leases share each slot.
+  std::array<int64_t, kEmptiedSlots> emptied_at_ ABSL_GUARDED_BY(mu_) = {};
 };
 
 }  // namespace mainstay::mvcc

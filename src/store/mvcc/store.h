@@ -202,6 +202,12 @@ class ReadView {
   Leftover leftover() const;
   // Returns the current version of `key`, without its value, or nullopt if the key does not exist.
   std::optional<KeyVersion> LiveVersion(std::string_view key) const;
+  // Like the two methods of Store with these names, but the results are exactly those of this view's
+  // revision. If a later write has attached or detached a key of that lease, they scan the whole key index.
+  Usage UsageOfLease(LeaseId lease) const;
+  std::vector<std::string> KeysOfLease(LeaseId lease,
+                                       std::string_view from = {},
+                                       size_t bytes_max = SIZE_MAX) const;
   // Returns the first key at or after `key` that occupies space, or nullopt if there is none. A
   // deleted key occupies space until it is compacted. The result is valid as long as this view.
   std::optional<std::string_view> FirstKeyFrom(std::string_view key) const;
@@ -610,7 +616,7 @@ class Store {
   Usage UsageOfLease(LeaseId lease) const;
   // Returns the lease's keys from the key `from` on, in ascending order. Stops once the result uses
   // `bytes_max` of memory, so 1 asks for one key. Writes go on during a long call. A key that they
-  // attach or detach may or may not be in the result.
+  // attach or detach may or may not be in the result, so a client must get ReadView::KeysOfLease().
   std::vector<std::string> KeysOfLease(LeaseId lease,
                                        std::string_view from = {},
                                        size_t bytes_max = SIZE_MAX) const;

@@ -29,6 +29,20 @@ int64_t MemoryOfKeys(const IndexTotals& all, int64_t keys, int64_t key_bytes) {
          all.structure_bytes / std::max<int64_t>(all.keys, 1) * keys;
 }
 
+// Calls `visit` for each key from `from` on that has `lease` in `state`, until it returns false.
+void ScanForLease(const PublishedState& state,
+                  LeaseId lease,
+                  std::string_view from,
+                  absl::FunctionRef<bool(std::string_view)> visit) {
+  TreeCursor cursor(state.root);
+  for (cursor.Seek(from); cursor.Valid(); cursor.Next()) {
+    const std::optional<KeyVersion> v = cursor.record()->LiveAt(state.revision);
+    if (v && v->lease != 0 && LeaseId(v->lease) == lease && !visit(cursor.record()->key())) {
+      return;
+    }
+  }
+}
+
 }  // namespace
 
 Usage UsageOfRange(const Node* root, KeyRange range) {
@@ -184,6 +198,35 @@ Usage ReadView::UsageOf(KeyRange range) const {
 
 Usage ReadView::UsageOfPrefix(std::string_view prefix) const {
   return UsageOf({prefix, RangeEndOfPrefix(prefix)});
+}
+
+Usage ReadView::UsageOfLease(LeaseId lease) const {
+  const LeasedKeys& newest = published_->shared->leased_keys;
+  Usage usage = newest.UsageOf(lease);
+  if (newest.ChangedAfter(lease, revision())) {
+    usage = {};
+    ScanForLease(*published_, lease, "", [&usage](std::string_view key) {
+      usage += {.keys = 1, .key_bytes = std::ssize(key)};
+      return true;
+    });
+  }
+  return usage;
+}
+
+std::vector<std::string> ReadView::KeysOfLease(LeaseId lease,
+                                               std::string_view from,
+                                               size_t bytes_max) const {
+  const LeasedKeys& newest = published_->shared->leased_keys;
+  std::vector<std::string> keys = newest.List(lease, from, bytes_max);
+  if (bytes_max > 0 && newest.ChangedAfter(lease, revision())) {
+    keys.clear();
+    size_t bytes = 0;
+    ScanForLease(*published_, lease, from, [&](std::string_view key) {
+      bytes += sizeof(std::string) + keys.emplace_back(key).size();
+      return bytes < bytes_max;
+    });
+  }
+  return keys;
 }
 
 std::optional<std::string_view> ReadView::FirstKeyFrom(std::string_view key) const {

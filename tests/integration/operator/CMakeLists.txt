@@ -4,6 +4,7 @@ add_dependencies(quick_tier damage_store load)
 
 foreach(name
     advice
+    atomic_leases
     audit
     clients
     connections

@@ -318,6 +318,56 @@ TEST_F(MemberRequestsTest, RevokeTakesARevisionOnlyForKeys) {
   EXPECT_EQ(Revoke(lease).error, Error::kLeaseNotFound);
 }
 
+// The lessor drops a lease before the applier deletes its keys. These tests act at that moment.
+class RevocationTest : public MemberTest {
+ protected:
+  static constexpr int64_t kLease = 7;
+  void SetUp() override {
+    MemberTest::SetUp();
+    Start();
+    Pass(lease::kExpiryRound / 4);  // The lease then expires between two rounds.
+    ASSERT_EQ(Grant(2, kLease).error, Error::kOk);
+    ASSERT_EQ(Put("leased", "v", kLease).error, Error::kOk);
+  }
+  void DuringRevocation(absl::AnyInvocable<void()> action) {
+    ASSERT_TRUE(server_->components().boot.lessor->WaitSettled(LeaseId(kLease), std::move(action)));
+  }
+  // Returns a Responder that stores in `seen_` what a reader finds when the reply arrives.
+  Responder ReadingOnReply() {
+    return Responder::Calling([this](Reply&& reply) {
+      EXPECT_EQ(reply.error, Error::kOk);
+      seen_ = Get("leased");
+    });
+  }
+  std::string seen_ = "no reply";
+};
+
+TEST_F(RevocationTest, AListWithoutTheLeaseWaitsUntilItsKeysAreGone) {
+  DuringRevocation([this] { server_->AwaitRevocations(ReadingOnReply()); });
+  ASSERT_EQ(Revoke(kLease).error, Error::kOk);
+  EXPECT_EQ(seen_, "<none>");
+}
+
+TEST_F(RevocationTest, ARenewalReportsTheExpiryOnlyWhenTheKeysAreGone) {
+  Pass(std::chrono::milliseconds(2001));
+  ASSERT_EQ(Get("leased"), "v");
+  server_->LeaseRenew(LeaseId(kLease), ReadingOnReply());
+  Pass(std::chrono::seconds(1));
+  EXPECT_EQ(seen_, "<none>");
+}
+
+TEST_F(RevocationTest, AnAlarmDoesNotAppearBeforeAnEarlierPut) {
+  DuringRevocation([this] {
+    EXPECT_TRUE(server_->stored_alarms().no_space());
+    seen_ = Get("earlier");
+  });
+  Propose(RequestKind::kPut, PutBytes("earlier", "v"));
+  Propose(RequestKind::kAlarm,
+          AlarmBytes(etcdserverpb::AlarmRequest::ACTIVATE, 1, etcdserverpb::NOSPACE));
+  ASSERT_EQ(Revoke(kLease).error, Error::kOk);
+  EXPECT_EQ(seen_, "v");
+}
+
 // Leases with negative IDs must work normally, including after a restart. The test also checks the
 // errors for a duplicate lease ID and for a TTL that is too large.
 TEST_F(MemberRequestsTest, NegativeLeaseIdsSurviveARestart) {

@@ -360,6 +360,22 @@ TEST_F(StoreTest, ALeaseHasTheKeysWhoseNewestVersionNamesIt) {
   }
 }
 
+TEST_F(StoreTest, AViewListsTheKeysThatALeaseHadAtItsRevision) {
+  using ::testing::ElementsAre;
+  const LeaseId lease(17);
+  Put("a", "", 17);
+  Put("b", "");
+  Put("c", "", 17);
+  const ReadView view = store_->View();
+  Put("b", "", 17);
+  EXPECT_THAT(view.KeysOfLease(lease), ElementsAre("a", "c"));
+  Delete("a", "d");
+  EXPECT_THAT(view.KeysOfLease(lease), ElementsAre("a", "c"));
+  EXPECT_THAT(view.KeysOfLease(lease, "", 1), ElementsAre("a"));
+  EXPECT_THAT(view.KeysOfLease(lease, "b"), ElementsAre("c"));
+  EXPECT_THAT(store_->View().KeysOfLease(lease), ElementsAre());
+}
+
 TEST_F(StoreTest, ADeleteInStepsIsAtomicForReadersWatchersAndCrashes) {
   options_.step_bytes = 4000;
   Reopen();
@@ -378,6 +394,8 @@ TEST_F(StoreTest, ADeleteInStepsIsAtomicForReadersWatchersAndCrashes) {
     EXPECT_EQ(store_->View().Count({"k", "l"}), 100);
     EXPECT_EQ(store_->View().Hold().Resume()->Range(all).value()->count, 100);
     EXPECT_TRUE(store_->View().LiveVersion("k0") && !store_->View().LiveVersion("new"));
+    EXPECT_EQ(store_->View().KeysOfLease(LeaseId(17)).size(), 100U);
+    EXPECT_EQ(store_->View().UsageOfLease(LeaseId(17)).keys, 100);
     EXPECT_EQ(store_->reader_costs().retained_bytes, 0U);
     backend_->RequestFlush();
     crashes.push_back(backend_->AfterCrash());

@@ -1,0 +1,39 @@
+#include "member/apply/revocation_barrier.h"
+
+#include <utility>
+
+#include "base/common/limits.h"
+
+namespace mainstay::member {
+
+void RevocationBarrier::Pass(Responder responder) {
+  Error outcome = Error::kOk;
+  {
+    MutexLock lock(mu_);
+    if (closed_ && waiting_.size() < kReadsPendingMax) {
+      waiting_.push_back(std::move(responder));
+      return;
+    }
+    outcome = closed_ ? Error::kTooManyRequests : Error::kOk;
+  }
+  responder.Send(outcome);
+}
+
+void RevocationBarrier::Close() {
+  MutexLock lock(mu_);
+  closed_ = true;
+}
+
+void RevocationBarrier::Open(Error outcome) {
+  std::vector<Responder> waiting;
+  {
+    MutexLock lock(mu_);
+    closed_ = false;
+    waiting.swap(waiting_);
+  }
+  for (Responder& responder : waiting) {
+    responder.Send(outcome);
+  }
+}
+
+}  // namespace mainstay::member
