@@ -167,13 +167,18 @@ void PlanBallast(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
   plan.refills_wal_ballast = !r.one_disk && may_refill(r.files.wal_ballast, r.wal_free);
 }
 
-// Returns the highest `amount` that enough other voters have reported to form a quorum with this
-// member, or kNoLimit if too few have reported.
-int64_t QuorumAmount(const Readings& r, int64_t SpaceLimits::* amount) {
+// What a voter counts as if it has sent no recent report.
+enum class SilentVoter : uint8_t { kAbsent, kUnlimited };
+
+// Returns the highest `amount` that enough other voters have to form a quorum with this member, or
+// kNoLimit if there are too few.
+int64_t QuorumAmount(const Readings& r, int64_t SpaceLimits::* amount, SilentVoter silent) {
   std::vector<int64_t> amounts{kNoLimit};
   for (const PeerReading& peer : r.peers) {
     if (peer.voter && peer.latest.recent) {
       amounts.push_back(peer.latest.report->space.*amount);
+    } else if (peer.voter && silent == SilentVoter::kUnlimited) {
+      amounts.push_back(kNoLimit);
     }
   }
   std::ranges::sort(amounts, std::greater());
@@ -211,12 +216,15 @@ DiskPlan PlanDisk(DiskHistory& history, const DiskPlan& previous, const DiskRead
 
 DiskVerdict JudgeDisks(const Readings& r) {
   const Span wait_max = kDiskWaitMax * r.election_timeout;
+  // Let A and B be large, and let the store have outgrown the limits of the small C, which still takes
+  // entries. While B restarts, the limits of C must not stop the writes through A. Only a put that really
+  // does not fit the disk of C is refused then, because it could not commit.
   DiskVerdict verdict{
       .full = r.rejecting_for >= wait_max || r.apply_waits_for_space,
       .commit_stalled = r.commit_still >= r.election_timeout / 2 && r.unapplied_cost > r.disk_unit,
-      .quorum_put_cost_max = QuorumAmount(r, &SpaceLimits::put_cost_max),
-      .quorum_disk_limit = QuorumAmount(r, &SpaceLimits::disk_limit),
-      .quorum_index_budget = QuorumAmount(r, &SpaceLimits::index_budget)};
+      .quorum_put_cost_max = QuorumAmount(r, &SpaceLimits::put_cost_max, SilentVoter::kAbsent),
+      .quorum_disk_limit = QuorumAmount(r, &SpaceLimits::disk_limit, SilentVoter::kUnlimited),
+      .quorum_index_budget = QuorumAmount(r, &SpaceLimits::index_budget, SilentVoter::kUnlimited)};
   for (const PeerReading& peer : r.peers) {
     if (r.disk_short && peer.recently_active && peer.match_still < wait_max) {
       verdict.followers_index = std::min(verdict.followers_index, peer.match);

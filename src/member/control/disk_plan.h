@@ -144,8 +144,8 @@ struct DiskVerdict {
   Index followers_index{UINT64_MAX};
   // On a leader, the log index of the slowest follower that may still return from a reboot.
   Index awaited_index{UINT64_MAX};
-  // The highest `put_cost_max`, `disk_limit` and `index_budget` that enough other voters have recently
-  // reported to form a quorum with this member. One small member therefore limits nobody else.
+  // The highest `put_cost_max`, `disk_limit` and `index_budget` that enough other voters have to form a
+  // quorum with this member. One small member therefore limits nobody else. See JudgeDisks().
   int64_t quorum_put_cost_max = kNoLimit, quorum_disk_limit = kNoLimit,
           quorum_index_budget = kNoLimit;
 };

@@ -127,15 +127,26 @@ TEST(FillOf, TheLeftoverOfACompactionTakesDiskSpaceButNoQuota) {
   EXPECT_TRUE(by_disk.HistoryMatters(sizes.history_bytes));
 }
 
-TEST(JudgeDisks, OnlyTheRecentReportsOfAQuorumLimitAMember) {
+TEST(JudgeDisks, OnlyTheRecentReportsOfAQuorumRefuseAPut) {
   Readings r = CalmLeader();
-  r.peers[0].latest.report->space.disk_limit = 10;
-  r.peers[1].latest.report->space.disk_limit = 20;
-  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, 20);
+  r.peers[0].latest.report->space.put_cost_max = 10;
+  r.peers[1].latest.report->space.put_cost_max = 20;
+  EXPECT_EQ(JudgeDisks(r).quorum_put_cost_max, 20);
   r.peers[1].latest.recent = false;
-  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, 10);
+  EXPECT_EQ(JudgeDisks(r).quorum_put_cost_max, 10);
   r.peers[0].latest = {.runs_etcd = true};
-  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, kNoLimit);
+  EXPECT_EQ(JudgeDisks(r).quorum_put_cost_max, kNoLimit);
+}
+
+TEST(JudgeDisks, OneSmallMemberSetsNoLimitWhileALargeOneRestarts) {
+  Readings r = CalmLeader();
+  r.peers[0].latest.report->space = {.disk_limit = 10, .index_budget = 1};
+  r.peers[1].latest.report->space = {.disk_limit = 20, .index_budget = 2};
+  EXPECT_EQ(JudgeDisks(r).quorum_disk_limit, 20);
+  EXPECT_EQ(JudgeDisks(r).quorum_index_budget, 2);
+  r.peers[1].latest.recent = false;
+  EXPECT_GE(JudgeDisks(r).quorum_disk_limit, 20);
+  EXPECT_GE(JudgeDisks(r).quorum_index_budget, 2);
 }
 
 TEST(JudgeDisks, ALeaderAwaitsAFollowerForTenMinutes) {
