@@ -165,6 +165,14 @@ bool IsLocal(int fd) {
          std::ranges::count(kTypes, static_cast<uint32_t>(disk.f_type)) > 0;
 }
 
+// Returns true if `path` is on ext4, or in a container's overlay, which reports the numbers of the file
+// system below it.
+bool MayHaveRootReserve(const std::string& path) {
+  struct statfs disk{};
+  return ::statfs(path.c_str(), &disk) == 0 &&
+         (disk.f_type == EXT4_SUPER_MAGIC || disk.f_type == OVERLAYFS_SUPER_MAGIC);
+}
+
 // Returns true if this process is known to have the use of the blocks that ext4 reserves for root.
 bool OwnsRootReserve(FileSystem& files) {
   const StatusOr<std::string> users = ReadWholeFile(files, "/proc/self/uid_map", 1 << 20);
@@ -479,7 +487,7 @@ class Posix : public FileSystem {
   bool Exists(const std::string& path) override { return ::access(path.c_str(), F_OK) == 0; }
   std::optional<uint64_t> FreeBytes(const std::string& path) override {
     struct statvfs disk{};
-    if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0) {
+    if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0 || disk.f_frsize == 0) {
       return std::nullopt;
     }
     if (disk.f_favail == 0 && ProcessSpareInodes().AlmostUsedUp(path)) {
@@ -487,13 +495,14 @@ class Posix : public FileSystem {
     }
     static const bool owns_reserve = OwnsRootReserve(*this);
     uint64_t blocks = disk.f_bavail;
-    if (struct statfs kind{};
-        owns_reserve && ::statfs(path.c_str(), &kind) == 0 && kind.f_type == EXT4_SUPER_MAGIC) {
+    if (owns_reserve && MayHaveRootReserve(path)) {
       // ext4 keeps 2% even from root, but at most 4096 clusters. Allow for clusters of 16 blocks.
       const uint64_t kept = std::min<uint64_t>({disk.f_blocks / 40, 1 << 16, disk.f_bfree});
       blocks = std::max<uint64_t>(blocks, disk.f_bfree - kept);
     }
-    return blocks * disk.f_frsize;
+    // Some network file systems express "unlimited" by a number of blocks whose size would overflow.
+    return blocks <= UINT64_MAX / disk.f_frsize ? std::optional(blocks * disk.f_frsize)
+                                                : std::nullopt;
   }
   void HoldInodes(const std::string& dir) override { ProcessSpareInodes().Refill(dir); }
   StatusOr<std::vector<FileSize>> ListSizes(const std::string& dir) override {

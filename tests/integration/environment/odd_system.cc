@@ -4,6 +4,7 @@
 //   ODD_ERRNO      The optional system calls fail with this errno value.
 //   ODD_SMB        A directory cannot be renamed while the process has a file open in it.
 //   ODD_SLOW_SYNC  Syncs take 300 ms for the files whose path contains this text.
+//   ODD_BLOCKS     statvfs() reports no inodes, and "SIZE TOTAL FREE" for the blocks.
 //   ODD_PID_1      getpid() returns 1.
 //   ODD_ETC        A directory that replaces /etc for fopen() of hosts and resolv.conf.
 //   ODD_DNS_PORT   Replaces port 53.
@@ -16,6 +17,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <sys/prctl.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -23,6 +25,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
+#include <sstream>
 #include <string>
 #include <vector>
 
@@ -30,6 +33,8 @@
 extern "C" {
 int OddRename(const char* from, const char* to) __asm__("rename");
 int OddDataSync(int fd) __asm__("fdatasync");
+int OddDiskSpace(const char* path, struct statvfs* out) __asm__("statvfs");
+int OddDiskSpace64(const char* path, struct statvfs* out) __asm__("statvfs64");
 pid_t OddGetPid() __asm__("getpid");
 FILE* OddOpen(const char* path, const char* mode) __asm__("fopen");
 FILE* OddOpen64(const char* path, const char* mode) __asm__("fopen64");
@@ -100,6 +105,20 @@ int OddDataSync(int fd) {
     ::usleep(300'000);
   }
   return Real(OddDataSync, "fdatasync")(fd);
+}
+
+int OddDiskSpace(const char* path, struct statvfs* out) {
+  const int result = Real(OddDiskSpace, "statvfs")(path, out);
+  if (const char* const blocks = std::getenv("ODD_BLOCKS"); blocks != nullptr && result == 0) {
+    std::istringstream(blocks) >> out->f_frsize >> out->f_blocks >> out->f_bfree;
+    out->f_bavail = out->f_bfree;
+    out->f_files = out->f_ffree = out->f_favail = 0;
+  }
+  return result;
+}
+
+int OddDiskSpace64(const char* path, struct statvfs* out) {
+  return OddDiskSpace(path, out);
 }
 
 pid_t OddGetPid() {

@@ -113,6 +113,22 @@ class NetworkTest(FastTestCase):
 
 
 class FileSystemTest(FastTestCase):
+    def test_unusual_reports_of_free_space_refuse_no_write(self):
+        reports = {
+            'a petabyte of which 2 GiB are free': f'4096 {1 << 38} {1 << 19}',
+            'more bytes than 64 bits can count': f'4096 {1 << 52} {1 << 52}',
+            'no blocks': '4096 0 0',
+            'no block size': '0 1000 1000',
+        }
+        for name, blocks in reports.items():
+            with self.subTest(name):
+                member, = self.cluster(1).members
+                member.environment = odd(blocks=blocks)
+                member.start()
+                written = member.put({'key': 'value'})
+                self.assertEqual(member.contents(), written)
+                self.assertNotIn('disk space is short', member.log())
+
     def test_a_member_needs_none_of_the_optional_system_calls(self):
         for error in errno.ENOSYS, errno.EPERM, errno.EOPNOTSUPP:
             member, = self.cluster(1).members
