@@ -13,7 +13,7 @@
 #include "api/rpc/handler_util.h"
 #include "base/common/coding.h"
 #include "base/common/utf8.h"
-#include "base/fetch/grpc_call.h"
+#include "net/client/grpc_call.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::api {
@@ -251,13 +251,11 @@ RecordQueue::Params SpanQueueParams(TracerOptions options, MetricRegistry& metri
     if (batch.count == 0) {
       return uint64_t{0};
     }
-    const net::Url& to = options.collector;
-    MS_ASSIGN_OR_RETURN(
-        const std::string response,
-        fetch::CallGrpc("http://" + to.authority() + std::string(otlp::kExportMethod),
-                        to.unix_socket ? to.host : "",
-                        otlp::EncodeExportRequest(options.resource, options.version, batch.bytes),
-                        kExportTimeout));
+    const net::GrpcRequest request{
+        .method = std::string(otlp::kExportMethod),
+        .message = otlp::EncodeExportRequest(options.resource, options.version, batch.bytes),
+        .timeout = kExportTimeout};
+    MS_ASSIGN_OR_RETURN(const std::string response, net::CallGrpc(options.collector, request));
     return otlp::RejectedSpans(response);
   };
   return {.bytes_max = 8 << 20,

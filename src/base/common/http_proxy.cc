@@ -8,6 +8,7 @@
 
 #include "absl/strings/ascii.h"
 
+#include "base/common/percent.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "base/common/variables.h"
@@ -77,18 +78,6 @@ bool Excludes(std::string_view entry, std::string_view host, std::string_view po
   pattern.remove_prefix(pattern.starts_with("*.") ? 1 : 0);
   return pattern.starts_with('.') ? host.ends_with(pattern)
                                   : host == pattern || host.ends_with("." + std::string(pattern));
-}
-
-std::string PercentDecoded(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    const std::optional<uint8_t> byte = text[i] == '%' && i + 2 < text.size()
-                                            ? ToInteger<uint8_t>(text.substr(i + 1, 2), 16)
-                                            : std::nullopt;
-    out += byte ? static_cast<char>(*byte) : text[i];
-    i += byte ? 2 : 0;
-  }
-  return out;
 }
 
 // Parses a proxy URL. Like grpc-go, this ignores the scheme and defaults to port 443.

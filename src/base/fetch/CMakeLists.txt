@@ -1,6 +1,6 @@
 find_package(CURL 7.88 REQUIRED)
 find_package(OpenSSL REQUIRED)
 mainstay_library(fetch
-  SRCS grpc_call.cc http_client.cc
+  SRCS http_client.cc
   DEPS common
   LIBS CURL::libcurl OpenSSL::Crypto)

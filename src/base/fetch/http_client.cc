@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include <array>
-#include <thread>
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
@@ -152,7 +151,7 @@ class CurlClient : public HttpClient {
     SetConnectionOptions(proxy);
     SetRequestOptions(request, headers, receiver);
     if (failure_ == CURLE_OK) {
-      MS_RETURN_IF_ERROR(Transfer(request.http2, control));
+      MS_RETURN_IF_ERROR(Transfer(control));
     }
     const std::string server = fmt::format("{}://{}", url.scheme, url.host_port);
     if (receiver.too_large) {
@@ -203,13 +202,8 @@ class CurlClient : public HttpClient {
                          const HeaderList& headers,
                          Receiver& receiver) {
     Set(CURLOPT_URL, request.url.c_str());
-    Set(CURLOPT_HTTP_VERSION,
-        request.http2 ? long{CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE} : long{CURL_HTTP_VERSION_1_1});
-    if (request.unix_socket.empty()) {
-      Set(CURLOPT_SOCKOPTFUNCTION, &LimitUnackedTime);
-    } else {
-      Set(CURLOPT_UNIX_SOCKET_PATH, request.unix_socket.c_str());
-    }
+    Set(CURLOPT_HTTP_VERSION, long{CURL_HTTP_VERSION_1_1});
+    Set(CURLOPT_SOCKOPTFUNCTION, &LimitUnackedTime);
     Set(CURLOPT_PATH_AS_IS, 1L);
     Set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
     Set(CURLOPT_NOBODY, request.method == "HEAD" ? 1L : 0L);
@@ -228,24 +222,16 @@ class CurlClient : public HttpClient {
   }
 
   // Runs the transfer until it ends, and stores libcurl's result in `failure_`.
-  Status Transfer(bool http2, const WorkControl& control) {
+  Status Transfer(const WorkControl& control) {
     CURLMcode code = curl_multi_add_handle(multi_, easy_);
     const auto remove = absl::MakeCleanup([this] { curl_multi_remove_handle(multi_, easy_); });
     int count = 0;
-    curl_off_t sent = 0;
     while (code == CURLM_OK && (code = curl_multi_perform(multi_, &count)) == CURLM_OK) {
       if (const CURLMsg* const done = curl_multi_info_read(multi_, &count)) {
         failure_ = done->data.result;
         return absl::OkStatus();
       }
       MS_RETURN_IF_ERROR(control.Check());
-      // While HTTP/2's flow control blocks a request, curl_multi_poll() of libcurl 7.88 returns at
-      // once. Without this pause, a server that hangs would keep one core busy.
-      const curl_off_t sent_before = sent;
-      curl_easy_getinfo(easy_, CURLINFO_SIZE_UPLOAD_T, &sent);
-      if (http2 && sent == sent_before) {
-        std::this_thread::sleep_for(std::chrono::milliseconds(2));
-      }
       code = curl_multi_poll(multi_, nullptr, 0, kControlCheckPeriodMs, nullptr);
     }
     return Unavailable(fmt::format("libcurl failed: {}", curl_multi_strerror(code)));

@@ -45,8 +45,6 @@ struct HttpRequest {
   // The time limit for the name lookup, the connection and the TLS handshake.
   std::chrono::milliseconds connect_timeout = std::chrono::seconds(10);
   size_t response_bytes_max = 1 << 20;
-  bool http2 = false;         // Speaks HTTP/2 from the first byte, instead of HTTP/1.1.
-  std::string unix_socket{};  // If set, the path to connect to instead of the URL's host.
 };
 
 struct HttpResponse {

@@ -12,18 +12,19 @@
 
 #include "base/common/status.h"
 #include "base/env/name_service.h"
+#include "cmd/bootstrap/cluster_client.h"
 #include "cmd/bootstrap/running_cluster.h"
 #include "cmd/config/config.h"
 #include "member/state/options.h"
 
 namespace mainstay::cmd {
 
-// The DNS, HTTP and sleep functions that a member uses to find its cluster when it starts for the
-// first time. Tests replace them with fakes.
+// The DNS, network and sleep functions that a member uses to find its cluster when it starts for
+// the first time. Tests replace them with fakes.
 struct FirstBootTools {
   NameService& names;
   UrlCaller call_peer;
-  UrlCaller call_discovery;
+  GrpcCaller call_discovery;
   std::function<void(std::chrono::nanoseconds)> sleep;
 };
 

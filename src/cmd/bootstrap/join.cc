@@ -17,7 +17,7 @@
 #include "base/common/log_limit.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
-#include "cmd/bootstrap/gateway_client.h"
+#include "cmd/bootstrap/cluster_client.h"
 #include "cmd/bootstrap/join_advice.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
@@ -51,28 +51,24 @@ constexpr char kReplaceStartedFile[] = "/member/replace.started";
 constexpr char kReplaceRefusedFile[] = "/member/replace.refused";
 
 constexpr std::string_view kCredentialsAdvice =
-    "set --join-credentials-file to a file with NAME:PASSWORD of a user with the root role";
+    "set --join-credentials-file to a file with NAME:PASSWORD of a user with the root role, or "
+    "--client-cert-file and --client-key-file to a certificate of such a user";
 // The errors that a retry cannot fix, each with the next step.
 constexpr std::pair<Error, std::string_view> kPermanentJoinErrors[] = {
     {Error::kUserEmpty, kCredentialsAdvice},
     {Error::kPermissionDenied, kCredentialsAdvice},
     {Error::kAuthFailed, kCredentialsAdvice},
-    {Error::kCommonNameAtGateway,
-     "with authentication, --join needs a certificate without a common name; create one with "
-     "`mainstayutl cert server`, and set --client-cert-file and --client-key-file"},
-    {Error::kPageNotFound,
-     "--join needs a client URL that serves the JSON gateway (--enable-grpc-gateway)"},
 };
 
-// Sends one request to `endpoint`, as the user in --join-credentials-file. Returns
-// FailedPrecondition if a retry cannot help.
+// Sends one request to `endpoint`, as the user in --join-credentials-file, or else as the user that
+// the client certificate names. Returns FailedPrecondition if a retry cannot help.
 Status AskCluster(const Config& config,
                   const JoinTools& tools,
                   const std::string& endpoint,
-                  const std::string& action,
-                  const google::protobuf::Message& request,
-                  google::protobuf::Message* response) {
-  GatewayClient client{tools.call_client, {endpoint}, {}, {}, kJoinRequestTimeout};
+                  const std::string& method,
+                  const google::protobuf::MessageLite& request,
+                  google::protobuf::MessageLite* response) {
+  ClusterClient client{tools.call_grpc, {endpoint}, {}, {}, kJoinRequestTimeout};
   if (const std::string& path = config.join_credentials_file; !path.empty()) {
     const StatusOr<std::string> text = ReadWholeFile(tools.files, path, kJoinFileBytesMax);
     if (!text.ok()) {
@@ -88,7 +84,7 @@ Status AskCluster(const Config& config,
     client.user = line.substr(0, colon);
     client.password = line.substr(colon + 1);
   }
-  Status status = client.Call("/v3/cluster/member/" + action, request, response);
+  Status status = client.Call("Cluster/" + method, request, response);
   for (const auto& [error, advice] : kPermanentJoinErrors) {
     if (EtcdErrorOf(status) == error) {
       return Annotate(absl::StatusCode::kFailedPrecondition, status, "",
@@ -223,7 +219,7 @@ class Joiner {
     size_t peer_ports = 0;
     for (const std::string& endpoint : ClusterEndpoints(config_, members_)) {
       etcdserverpb::MemberListResponse response;
-      Status status = AskCluster(config_, tools_, endpoint, "list", request, &response);
+      Status status = AskCluster(config_, tools_, endpoint, "MemberList", request, &response);
       if (status.ok()) {
         endpoint_ = endpoint;
         endpoint_id_ = MemberId(response.header().member_id());
@@ -231,8 +227,7 @@ class Joiner {
         return status;
       }
       const std::string_view advice = JoinAdvice(config_, endpoint, status);
-      if ((!advice.empty() || EtcdErrorOf(status) == Error::kPageNotFound) &&
-          IsPeerPort(endpoint)) {
+      if (!advice.empty() && IsPeerPort(endpoint)) {
         ++peer_ports;
         errors.push_back(endpoint +
                          " is a peer port; --join needs a client URL, usually on port 2379");
@@ -317,7 +312,9 @@ class Joiner {
   }
 
   // Finds out whether `member` runs. This host may be unable to reach a member that is alive, so
-  // the function also asks the voters whether they are connected to it.
+  // the function also asks the voters whether they are connected to it. A voter whose client URL
+  // serves only gRPC cannot tell. It still counts as a witness, because it shows that this host
+  // reaches the cluster, and no member of such a cluster could be replaced otherwise.
   StatusOr<Liveness> Probe(const membership::Member& member) const {
     if (member.id == endpoint_id_) {
       return Liveness::kResponds;
@@ -336,16 +333,18 @@ class Joiner {
         continue;
       }
       const auto got = tools_.call_client(endpoint, {.path = "/metrics"}, kJoinProbeTimeout);
-      if (got.ok() && got->response.status == kHttpOk) {
-        if (ShowsConnectionTo(got->response.body, member.id)) {
-          return Liveness::kConnected;
-        }
-        for (const membership::Member& voter : members_) {
-          if (!voter.is_learner &&
-              (endpoint == endpoint_ ? voter.id == endpoint_id_
-                                     : Overlap({endpoint}, voter.client_urls))) {
-            witnesses.insert(voter.id);
-          }
+      const bool has_page = got.ok() && got->response.status == kHttpOk;
+      if (has_page && ShowsConnectionTo(got->response.body, member.id)) {
+        return Liveness::kConnected;
+      }
+      if (!has_page && !ServesOnlyGrpc(endpoint, got)) {
+        continue;
+      }
+      for (const membership::Member& voter : members_) {
+        const bool is_at_endpoint = endpoint == endpoint_ ? voter.id == endpoint_id_
+                                                          : Overlap({endpoint}, voter.client_urls);
+        if (!voter.is_learner && is_at_endpoint) {
+          witnesses.insert(voter.id);
         }
       }
     }
@@ -353,11 +352,27 @@ class Joiner {
     const auto voters = std::ranges::count(members_, false, &membership::Member::is_learner);
     if (std::ssize(witnesses) < membership::QuorumOf(voters)) {
       return Unavailable(
-          fmt::format("cannot tell whether {} is dead: only {} of {} voters serve /metrics at "
-                      "their client URLs",
+          fmt::format("cannot tell whether {} is dead: only {} of {} voters respond at their "
+                      "client URLs; let this host reach a majority of them",
                       Label(member), witnesses.size(), voters));
     }
     return Liveness::kDead;
+  }
+
+  // Returns true if `endpoint` has rejected the HTTP request for `page`, but serves gRPC. A member
+  // with --listen-client-http-urls does that. A timeout or an overloaded server is no rejection.
+  bool ServesOnlyGrpc(const std::string& endpoint,
+                      const StatusOr<transport::UrlResponse>& page) const {
+    const bool is_rejected =
+        page.ok() ? page->response.status == kHttpNotFound : absl::IsUnavailable(page.status());
+    if (!is_rejected) {
+      return false;
+    }
+    // Any response of a member will do, also one that asks for a login.
+    const net::GrpcRequest request{
+        .method = "/etcdserverpb.Cluster/MemberList", .message = "", .timeout = kJoinProbeTimeout};
+    const Status status = tools_.call_grpc(endpoint, request).status();
+    return status.ok() || EtcdErrorOf(status).has_value();
   }
 
   Status CheckIsDead(const membership::Member& member) {
@@ -425,7 +440,7 @@ class Joiner {
     etcdserverpb::MemberRemoveRequest request;
     request.set_id(member.id.value());
     etcdserverpb::MemberRemoveResponse response;
-    MS_RETURN_IF_ERROR(AskCluster(config_, tools_, endpoint_, "remove", request, &response));
+    MS_RETURN_IF_ERROR(AskCluster(config_, tools_, endpoint_, "MemberRemove", request, &response));
     MS_LOG(kWarn, "removed a member to take its place")
         .Str("removed", Label(member))
         .Str("reason", reason);
@@ -439,7 +454,7 @@ class Joiner {
                                     config_.initial_advertise_peer_urls.end());
     request.set_islearner(true);
     etcdserverpb::MemberAddResponse response;
-    const Status status = AskCluster(config_, tools_, endpoint_, "add", request, &response);
+    const Status status = AskCluster(config_, tools_, endpoint_, "MemberAdd", request, &response);
     if (EtcdErrorOf(status) == Error::kUnhealthy) {
       return Annotate(
           absl::StatusCode::kUnavailable, status, "",
@@ -495,8 +510,11 @@ class Joiner {
 
 }  // namespace
 
-JoinTools SystemJoinTools(UrlCaller call_client, UrlCaller call_peer) {
-  return {PosixFileSystem(), std::move(call_client), std::move(call_peer),
+JoinTools SystemJoinTools(GrpcCaller call_grpc, UrlCaller call_client, UrlCaller call_peer) {
+  return {PosixFileSystem(),
+          std::move(call_grpc),
+          std::move(call_client),
+          std::move(call_peer),
           [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); },
           [] { return SystemClock().Now(); }};
 }
@@ -555,7 +573,8 @@ void Promoter::WarnIfRemoved() const {
   request.set_linearizable(true);
   for (const std::string& endpoint : ClusterEndpoints(config_, {})) {
     etcdserverpb::MemberListResponse response;
-    if (const Status status = AskCluster(config_, tools_, endpoint, "list", request, &response);
+    if (const Status status =
+            AskCluster(config_, tools_, endpoint, "MemberList", request, &response);
         !status.ok()) {
       MS_LOG(kWarn, "this member has no data yet, and cannot reach --join").Error(Message(status));
     } else if (std::ranges::count(MembersIn(response), self.member_id, &membership::Member::id) ==
@@ -581,8 +600,8 @@ Status Promoter::Promote() {
   etcdserverpb::MemberPromoteRequest request;
   request.set_id(server_.Header().member_id.value());
   etcdserverpb::MemberPromoteResponse response;
-  const Status status = AskCluster(config_, tools_, endpoints[turn % endpoints.size()], "promote",
-                                   request, &response);
+  const Status status = AskCluster(config_, tools_, endpoints[turn % endpoints.size()],
+                                   "MemberPromote", request, &response);
   // The cluster may have promoted this member before this member has applied the promotion.
   return EtcdErrorOf(status) == Error::kMemberNotLearner ? absl::OkStatus() : status;
 }

@@ -26,6 +26,7 @@
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "base/env/file_system.h"
+#include "cmd/bootstrap/cluster_client.h"
 #include "cmd/bootstrap/running_cluster.h"
 #include "cmd/config/config.h"
 #include "member/server/server.h"
@@ -35,13 +36,14 @@ namespace mainstay::cmd {
 // The functions through which a joining member reaches the outside. Tests replace them with fakes.
 struct JoinTools {
   FileSystem& files;
-  UrlCaller call_client;  // Sends a request to a client URL.
-  UrlCaller call_peer;    // Sends a request to a peer URL.
+  GrpcCaller call_grpc;   // Makes a gRPC call to a client URL.
+  UrlCaller call_client;  // Sends an HTTP request to a client URL, which may serve only gRPC.
+  UrlCaller call_peer;    // Sends an HTTP request to a peer URL.
   std::function<void(std::chrono::nanoseconds)> sleep;
   std::function<MonoTime()> now;
 };
 // Returns the tools for a real process.
-JoinTools SystemJoinTools(UrlCaller call_client, UrlCaller call_peer);
+JoinTools SystemJoinTools(GrpcCaller call_grpc, UrlCaller call_client, UrlCaller call_peer);
 
 // Removes the member that --replace names, if any, and adds this member as a learner. Returns the
 // cluster with the ID of this member. Waits while another running learner takes the place.

@@ -11,6 +11,7 @@
 #include "base/common/url.h"
 #include "base/x509/files.h"
 #include "base/x509/names.h"
+#include "net/client/grpc_call.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -61,14 +62,18 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
   if (says("connection refused")) {
     return "--join needs the client URL of a running member";
   }
+  if (says("i/o timeout") || says("did not respond in time")) {
+    return "--join needs a member with a quorum; check the cluster's health and the firewall";
+  }
   if (says("etcdserver: no leader")) {
     return "--join needs a quorum; if this member is one of two voters and has lost its data, "
            "start it without --join, with --initial-cluster-state existing and both voters in "
            "--initial-cluster";
   }
   if (!SplitUrl(endpoint).is_tls()) {
-    return says("connection reset") || says(": EOF") || says("HTTPS server")
-               ? "if the cluster uses TLS, write https:// in --join and set --certs-dir"
+    return says(net::kNoGrpcResponse)
+               ? "if the cluster uses TLS, write https:// in --join and set --certs-dir; otherwise "
+                 "use a URL from its --listen-client-urls, because only those serve gRPC"
                : "";
   }
   if (says("certificate is valid for")) {
@@ -85,6 +90,10 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
   if (says("remote error: tls")) {
     return "the cluster refuses this member's server certificate, which must be valid, come from "
            "the cluster's CA and allow client authentication";
+  }
+  if (says(net::kNoGrpcResponse)) {
+    return "--join needs a URL from the cluster's --listen-client-urls, because only those serve "
+           "gRPC, and a client certificate that the cluster accepts";
   }
   return says("does not look like a TLS handshake") || says("tls: EOF")
              ? "if the cluster does not use TLS, write http:// in --join and omit --certs-dir"

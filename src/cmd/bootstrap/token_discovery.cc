@@ -6,9 +6,10 @@
 #include "fmt/ranges.h"
 
 #include "base/common/backoff.h"
+#include "base/common/error_table.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
-#include "cmd/bootstrap/gateway_client.h"
+#include "cmd/bootstrap/cluster_client.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::cmd {
@@ -19,6 +20,11 @@ using std::chrono::seconds;
 constexpr std::chrono::nanoseconds kPoll = seconds(1);
 constexpr char kSizeKeyAdvice[] =
     "put the number of members into /_etcd/registry/TOKEN/_config/size of the discovery cluster";
+constexpr std::string_view kEndpointAdvice =
+    "--discovery-endpoints needs URLs from the discovery cluster's --listen-client-urls; with TLS, "
+    "also check --discovery-cacert, --discovery-cert and --discovery-key";
+constexpr std::string_view kClusterAdvice =
+    "check the health of the discovery cluster, and --discovery-user and --discovery-password";
 
 struct Registered {
   std::string key;
@@ -28,9 +34,9 @@ struct Registered {
 
 class Discovery {
  public:
-  Discovery(const DiscoveryParams& params, MemberId id, const UrlCaller& call_url)
+  Discovery(const DiscoveryParams& params, MemberId id, const GrpcCaller& call_grpc)
       : params_(params),
-        gateway_{call_url, params.endpoints, params.user, params.password, params.request_timeout},
+        cluster_{call_grpc, params.endpoints, params.user, params.password, params.request_timeout},
         prefix_("/_etcd/registry/" + params.token),
         own_key_(fmt::format("{}/members/{:x}", prefix_, id.value())) {}
 
@@ -68,7 +74,8 @@ class Discovery {
       MS_LOG(kWarn, "retry connecting to discovery service")
           .Str("reason", step)
           .Duration("backoff", pause)
-          .Error(Message(status));
+          .Error(Message(status))
+          .Str("advice", EtcdErrorOf(status) ? kClusterAdvice : kEndpointAdvice);
       params_.sleep(pause);
     }
   }
@@ -90,7 +97,7 @@ class Discovery {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix_ + "/_config/size");
     etcdserverpb::RangeResponse response;
-    MS_RETURN_IF_ERROR(gateway_.Call("/v3/kv/range", request, &response));
+    MS_RETURN_IF_ERROR(cluster_.Call("KV/Range", request, &response));
     if (response.kvs().empty()) {
       return WithAdvice(FailedPrecondition("discovery: size key not found"), kSizeKeyAdvice);
     }
@@ -108,7 +115,7 @@ class Discovery {
     // follows '/' in ASCII.
     request.set_range_end(prefix_ + "/members0");
     etcdserverpb::RangeResponse response;
-    MS_RETURN_IF_ERROR(gateway_.Call("/v3/kv/range", request, &response));
+    MS_RETURN_IF_ERROR(cluster_.Call("KV/Range", request, &response));
     members_.clear();
     for (const mvccpb::KeyValue& kv : response.kvs()) {
       if (kv.value().find('=') == std::string::npos) {
@@ -131,11 +138,11 @@ class Discovery {
     request.set_key(own_key_);
     request.set_value(member);
     etcdserverpb::PutResponse response;
-    return gateway_.Call("/v3/kv/put", request, &response);
+    return cluster_.Call("KV/Put", request, &response);
   }
 
   const DiscoveryParams& params_;
-  const GatewayClient gateway_;
+  const ClusterClient cluster_;
   const std::string prefix_;
   const std::string own_key_;
   size_t size_ = 0;
@@ -147,8 +154,8 @@ class Discovery {
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,
-                                      const UrlCaller& call_url) {
-  return Discovery(params, id, call_url).Join(member);
+                                      const GrpcCaller& call_grpc) {
+  return Discovery(params, id, call_grpc).Join(member);
 }
 
 }  // namespace mainstay::cmd

@@ -1,8 +1,6 @@
 // Implements etcd's v3 discovery. The members of a new cluster share a token, and find each other
 // by registering keys under that token in an existing etcd or Mainstay cluster.
 //
-// Role        The requests go to the discovery cluster's JSON gateway, because the server binary
-//             has no gRPC client.
 // Threads     As in etcd, DiscoverCluster() blocks the caller until all members have registered.
 // Errors      DiscoverCluster() returns FailedPrecondition, with etcd's text, if the cluster is
 //             full or the key with the expected cluster size is missing or invalid. Other errors
@@ -17,7 +15,7 @@
 
 #include "base/common/status.h"
 #include "base/common/types.h"
-#include "cmd/bootstrap/running_cluster.h"
+#include "cmd/bootstrap/cluster_client.h"
 
 namespace mainstay::cmd {
 
@@ -35,6 +33,6 @@ struct DiscoveryParams {
 StatusOr<std::string> DiscoverCluster(const DiscoveryParams& params,
                                       MemberId id,
                                       const std::string& member,
-                                      const UrlCaller& call_url);
+                                      const GrpcCaller& call_grpc);
 
 }  // namespace mainstay::cmd

@@ -131,4 +131,13 @@ UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip) {
       };
 }
 
+GrpcCaller GrpcCallerWith(net::ClientTlsOptions tls) {
+  tls.watch = {};  // CallGrpc() also reads the TLS files anew each time.
+  return [tls = std::move(tls)](const std::string& url,
+                                const net::GrpcRequest& request) -> StatusOr<std::string> {
+    MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
+    return net::CallGrpc(parsed, request, tls);
+  };
+}
+
 }  // namespace mainstay::cmd::main

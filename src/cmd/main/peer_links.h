@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/common/status.h"
+#include "cmd/bootstrap/cluster_client.h"
 #include "cmd/bootstrap/running_cluster.h"
 #include "cmd/config/config.h"
 #include "member/transport/network.h"
@@ -26,5 +27,8 @@ net::ClientTlsOptions JoinTls(const Config& config);
 // Returns a function that sends one HTTP request to a URL, using the TLS options `tls`.
 // It connects from `source_ip`, unless that is empty.
 UrlCaller UrlCallerWith(net::ClientTlsOptions tls, std::string source_ip = {});
+
+// Returns a function that makes one gRPC call to a URL, using the TLS options `tls`.
+GrpcCaller GrpcCallerWith(net::ClientTlsOptions tls);
 
 }  // namespace mainstay::cmd::main

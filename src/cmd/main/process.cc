@@ -441,8 +441,7 @@ class Process {
                "etcd has one slot by default, which `kubeadm join` needs; remove the shadow before "
                "a join, or raise --max-learners on all members and the shadow");
     } else if (!config_.join_urls.empty()) {
-      promoter_.emplace(config_, SystemJoinTools(UrlCallerWith(JoinTls(config_)), call_peer_),
-                        SystemClock(), *server_);
+      promoter_.emplace(config_, ToolsForJoin(), SystemClock(), *server_);
       observers_.push_back(executor_->Start("promote", *promoter_));
     }
     if (!tls_monitor_->empty()) {
@@ -502,6 +501,11 @@ class Process {
     return absl::OkStatus();
   }
 
+  JoinTools ToolsForJoin() const {
+    const net::ClientTlsOptions tls = JoinTls(config_);
+    return SystemJoinTools(GrpcCallerWith(tls), UrlCallerWith(tls), call_peer_);
+  }
+
   // Sets the initial cluster in `options`. For a new member, this may involve discovery or requests
   // to a running cluster.
   Status SetBootstrapOptions(member::Options* options) {
@@ -509,9 +513,7 @@ class Process {
       SetSystemdStatus("Looking for the other members");
       if (!config_.join_urls.empty()) {
         step_ = kJoin;
-        MS_ASSIGN_OR_RETURN(
-            options->join,
-            JoinCluster(config_, SystemJoinTools(UrlCallerWith(JoinTls(config_)), call_peer_)));
+        MS_ASSIGN_OR_RETURN(options->join, JoinCluster(config_, ToolsForJoin()));
         return absl::OkStatus();
       }
       const bool discovers = !config_.discovery_endpoints.empty() || !config_.discovery_srv.empty();
@@ -519,7 +521,7 @@ class Process {
       const FirstBootTools tools{
           .names = SystemNames(),
           .call_peer = call_peer_,
-          .call_discovery = UrlCallerWith(DiscoveryTls(config_)),
+          .call_discovery = GrpcCallerWith(DiscoveryTls(config_)),
           .sleep = [](std::chrono::nanoseconds pause) { std::this_thread::sleep_for(pause); }};
       return SetFirstBoot(config_, tools, options);
     }

@@ -435,7 +435,7 @@ class Pod {
     if (record.cluster_id != 0 && record.cluster_id != list->header().cluster_id()) {
       return Unavailable("a member of another cluster has responded; DNS may be out of date");
     }
-    // The server's --join is of no use, because the JSON gateway accepts no certificate as a login.
+    // The server's --join is of no use, because a voter that has lost its data must keep its ID.
     auto members = list->members();
     const auto is_own = [this](const pb::Member& member) { return OrdinalOf(member) == ordinal_; };
     if (const auto own = std::ranges::find_if(members, is_own);

@@ -54,7 +54,10 @@ class ProxyHttpHandler::HttpRequest : public net::StreamSink, public net::Respon
   }
   void OnEnd(const net::Ended& ended) override {
     ended.ok() ? Respond(status_, body_, kMetricsType)
-               : Respond(kHttpInternalError, ended.reason + "\n");
+               : Respond(kHttpInternalError,
+                         ended.reason +
+                             "; check that the member is up, or scrape it directly if it serves "
+                             "/metrics only at --listen-client-http-urls\n");
   }
 
  private:

@@ -8,12 +8,14 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <system_error>
 #include <utility>
 
 #include "fmt/format.h"
 
+#include "net/client/http2_request.h"
 #include "net/http/http1_parser.h"
 #include "net/io/socket_io.h"
 #include "net/io/unix_address.h"
@@ -110,6 +112,7 @@ class Exchange::Connection : public Pollable {
   void Opened();
   void Read();
   void Feed(std::string_view input);
+  void FeedHttp2(std::string_view input);
   void Complete();
   // Keeps this connection for a later request, or closes it if there are enough idle ones.
   void Keep();
@@ -127,6 +130,7 @@ class Exchange::Connection : public Pollable {
   Exchange* user_ = nullptr;
   Phase phase_ = Phase::kConnecting;
   Http1Parser parser_;
+  std::optional<Http2Request> http2_;  // Replaces `parser_` if the request uses HTTP/2.
   OutQueue out_;
   LoopTimer deadline_;
   MonoTime idle_since_{};
@@ -240,6 +244,11 @@ void Exchange::Connection::Connected() {
   }
   SSL_set_connect_state(*ssl);
   io_.StartTls(*ssl);
+  static constexpr std::array<unsigned char, 3> kOnlyHttp2 = {2, 'h', '2'};
+  if (user_->request_.http2 &&
+      SSL_set_alpn_protos(*ssl, kOnlyHttp2.data(), kOnlyHttp2.size()) != 0) {
+    return Fail(ENOMEM, "tls: cannot offer HTTP/2");
+  }
   phase_ = Phase::kHandshake;
   deadline_.Set(client_.options_.handshake_timeout,
                 [this] { Fail(ETIMEDOUT, "tls: handshake timeout"); });
@@ -275,6 +284,10 @@ void Exchange::Connection::Serve(Exchange& user) {
   response_started_ = false;
   drained_ = false;
   const ClientRequest& request = user.request_;
+  if (request.http2) {
+    http2_.emplace(user.url_, request);
+    return FeedHttp2({});
+  }
   std::string head = fmt::format("{} {} HTTP/1.1\r\n", request.method, request.path);
   // Add a Host header unless the caller has supplied one. The S3 client supplies its own, because
   // Host is part of the S3 request signature.
@@ -347,7 +360,7 @@ void Exchange::Connection::Read() {
         readable_ = false;
         return;
       case IoResult::kClosed:
-        if (user_ != nullptr && parser_.EndsAtClose() && io_.error() == 0) {
+        if (user_ != nullptr && !http2_ && parser_.EndsAtClose() && io_.error() == 0) {
           return Complete();
         }
         if (io_.ssl() != nullptr && io_.error() == EPROTO) {
@@ -373,6 +386,9 @@ void Exchange::Connection::Read() {
 
 void Exchange::Connection::Feed(std::string_view input) {
   response_started_ = true;
+  if (http2_) {
+    return FeedHttp2(input);
+  }
   // Check in every iteration that the connection is still open. A ResponseSink callback may cancel
   // the request, and canceling closes this connection.
   while (phase_ == Phase::kOpen) {
@@ -398,6 +414,26 @@ void Exchange::Connection::Feed(std::string_view input) {
       case Http1Parser::Event::kBad:
         return Lose(Ended::Kind::kBadResponse, "malformed HTTP response");
     }
+  }
+}
+
+void Exchange::Connection::FeedHttp2(std::string_view input) {
+  const StatusOr<std::string> output = http2_->Advance(input);
+  if (!output.ok()) {
+    return Lose(Ended::Kind::kBadResponse, std::string(Message(output.status())));
+  }
+  if (!http2_->complete()) {
+    out_.Copy(*output);
+    return WantFlush();
+  }
+  // Each callback may cancel the request, which closes this connection.
+  const Http2Request::Response response = http2_->TakeResponse();
+  user_->sink_.OnHead(response.status, response.headers);
+  if (phase_ == Phase::kOpen) {
+    user_->sink_.OnBody(response.body);
+  }
+  if (phase_ == Phase::kOpen) {
+    Complete();
   }
 }
 

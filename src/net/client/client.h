@@ -1,5 +1,5 @@
-// net::Client is an asynchronous HTTP/1.1 client that runs on an event loop. A member uses it to
-// reach its peers and the backup target.
+// net::Client is an asynchronous HTTP client that runs on an event loop. A member uses it to reach
+// its peers over HTTP/1.1, and for single gRPC calls over HTTP/2 (grpc_call.h).
 //
 // Role        The client resolves the host name in the background, connects (net/io/dial.h),
 //             performs the TLS handshake, and sends the request. It streams the response to a
@@ -72,6 +72,10 @@ struct ClientRequest {
   // If true, the request may reuse an idle connection, and its connection is kept open for later
   // requests.
   bool reuse = false;
+  // If true, the request uses HTTP/2 on a connection of its own, so `reuse` and `body_bytes` must
+  // keep their defaults. The sink gets the response only when it is complete, with the trailers
+  // among the header fields. See http2_request.h for the limit on its size.
+  bool http2 = false;
 };
 
 // Describes how an HTTP request ended.

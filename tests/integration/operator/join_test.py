@@ -17,8 +17,11 @@ def cert(directory, *arguments):
 
 
 class JoinTest(FastTestCase):
-    def secure_cluster(self, size):
-        """Returns members with mutual TLS. Only the first runs, and the others have the flags to join it."""
+    def secure_cluster(self, size, *flags):
+        """Returns members with mutual TLS, which have the flags to join the first.
+
+        Only the first runs, and it also gets `flags`.
+        """
         cluster = self.cluster(size)
         first = cluster.members[0]
         cert(cluster.work, 'client', 'admin')
@@ -37,7 +40,7 @@ class JoinTest(FastTestCase):
         for prefix, stem in (('--', 'server'), ('--peer-', 'peer')):
             first.flags += [f'{prefix}cert-file={own / stem}.crt', f'{prefix}key-file={own / stem}.key',
                             f'{prefix}trusted-ca-file={own}/ca.crt', f'{prefix}client-cert-auth']
-        first.start()
+        first.start(*flags)
         return cluster.members
 
     def ctl(self, member, *arguments):
@@ -106,6 +109,58 @@ class JoinTest(FastTestCase):
         m2.expect_log(VOTER)
         self.assertCountEqual(self.voters(m1), ['m1', 'm2'])
         self.assertNotIn('secret', m2.log())
+
+    def test_a_certificate_of_root_is_enough_to_join_without_a_json_gateway(self):
+        m1, m2 = self.secure_cluster(2, '--enable-grpc-gateway=false')
+        cert(m1.cluster.work, 'client', 'root')
+        root = m1.cluster.work / 'certs/root'
+        for command in 'user add root --no-password', 'user grant-role root root', 'auth enable':
+            done = self.ctl(m1, *command.split())
+            self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn('--client-cert-file', m2.startup_error())
+        m2.start(f'--client-cert-file={root}/client.crt', f'--client-key-file={root}/client.key')
+        m2.expect_log(VOTER)
+
+    def test_members_are_added_and_replaced_where_client_urls_serve_only_grpc(self):
+        cluster = self.cluster(3)
+        m1, m2, m3 = cluster.members
+        m1.binary = os.environ.get('MAINSTAY_ETCD', m1.binary)
+        m1.flags += ['--initial-cluster', f'm1={m1.peer_url}']
+        for member in m2, m3:
+            member.flags += ['--join', f'http://{m1.address}']
+        for member in cluster.members:
+            member.start(f'--listen-client-http-urls=http://127.0.0.1:{cluster.reserve_port()}')
+            if member is not m1:
+                member.expect_log(VOTER)
+        m3.lose_disk()
+        m3.start('--replace=m3', '--replace-wait=1s')
+        m3.expect_log('removed a member to take its place')
+        m3.expect_log(VOTER)
+
+    def test_a_url_that_serves_only_http_is_explained(self):
+        http_url = f'https://127.0.0.1:{self.cluster(0).reserve_port()}'
+        _, m2 = self.secure_cluster(2, '--listen-client-http-urls', http_url)
+        m2.launch('--join', http_url)
+        error = m2.wait_for_entry('cannot join the cluster yet; retrying')['error']
+        self.assertIn('the server sent no gRPC response', error)
+        self.assertIn("needs a URL from the cluster's --listen-client-urls", error)
+
+    def test_discovery_logs_in_over_a_unix_socket_without_a_json_gateway(self):
+        registry, = self.cluster(1).members
+        registry.binary = os.environ.get('MAINSTAY_ETCD', registry.binary)
+        socket_url = f'unix://{registry.cluster.work}/registry:0'
+        registry.start('--enable-grpc-gateway=false',
+                       f'--listen-client-urls=http://{registry.address},{socket_url}')
+        for command in ('put /_etcd/registry/token/_config/size 1', 'user add root:secret',
+                        'user grant-role root root', 'auth enable'):
+            wait_until(lambda: registry.try_ctl(*command.split()).returncode == 0, registry.log)
+        member, = self.cluster(1).members
+        flags = member.identity_flags()
+        member.identity_flags = lambda: flags[:flags.index('--initial-cluster')]
+        member.start('--discovery-token=token', '--discovery-endpoints', socket_url,
+                     '--discovery-user=root', '--discovery-password=secret')
+        registered = registry.ctl('--user=root:secret', 'get', '--prefix', '/_etcd/registry/token')
+        self.assertIn(f'm1={member.peer_url}', registered)
 
     def test_a_wrong_port_or_certificate_is_explained_and_changes_nothing(self):
         m1, m2 = self.secure_cluster(2)

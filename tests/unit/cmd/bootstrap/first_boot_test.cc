@@ -9,7 +9,6 @@
 #include <map>
 #include <vector>
 
-#include "api/http/json.h"
 #include "base/common/coding.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/membership/member.h"
@@ -47,8 +46,9 @@ class FirstBootTest : public ::testing::Test {
       }
       return transport::UrlResponse{{200, "application/json", at->second}, cluster_};
     };
-    const UrlCaller discovery = [this](const std::string& url, const transport::Call& call,
-                                       std::chrono::nanoseconds) { return Registry(url, call); };
+    const GrpcCaller discovery = [this](const std::string& url, const net::GrpcRequest& call) {
+      return Registry(url, call);
+    };
     return SetFirstBoot(config_,
                         {names_, ask, discovery,
                          [this](std::chrono::nanoseconds pause) {
@@ -59,23 +59,22 @@ class FirstBootTest : public ::testing::Test {
   }
   std::string BootError() { return std::string(Message(Boot())); }
 
-  // Acts as the JSON gateway of a discovery cluster whose keys are in `registry_`.
-  StatusOr<transport::UrlResponse> Registry(const std::string& url, const transport::Call& call) {
+  // Acts as a discovery cluster whose keys are in `registry_`.
+  StatusOr<std::string> Registry(const std::string& url, const net::GrpcRequest& call) {
     EXPECT_EQ(url, "http://10.9.9.9:2379");
-    EXPECT_EQ(call.method, "POST");
     if (registry_down_ > 0) {
       --registry_down_;
       return Unavailable("connection refused");
     }
-    if (call.path == "/v3/kv/put") {
+    if (call.method == "/etcdserverpb.KV/Put") {
       etcdserverpb::PutRequest put;
-      EXPECT_TRUE(put.ParseFromString(*http::JsonToBytes("etcdserverpb.PutRequest", call.body)));
+      EXPECT_TRUE(put.ParseFromString(call.message));
       Register(put.key(), put.value());
-      return transport::UrlResponse{{200, "application/json", "{}"}, {}};
+      return std::string();
     }
-    EXPECT_EQ(call.path, "/v3/kv/range");
+    EXPECT_EQ(call.method, "/etcdserverpb.KV/Range");
     etcdserverpb::RangeRequest range;
-    EXPECT_TRUE(range.ParseFromString(*http::JsonToBytes("etcdserverpb.RangeRequest", call.body)));
+    EXPECT_TRUE(range.ParseFromString(call.message));
     etcdserverpb::RangeResponse found;
     for (const mvccpb::KeyValue& kv : registry_) {
       if (range.range_end().empty() ? kv.key() == range.key()
@@ -83,10 +82,7 @@ class FirstBootTest : public ::testing::Test {
         *found.add_kvs() = kv;
       }
     }
-    return transport::UrlResponse{
-        {200, "application/json",
-         *http::BytesToJson("etcdserverpb.RangeResponse", found.SerializeAsString())},
-        {}};
+    return found.SerializeAsString();
   }
   void Register(const std::string& key, const std::string& value) {
     mvccpb::KeyValue& kv = registry_.emplace_back();

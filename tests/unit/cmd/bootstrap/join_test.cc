@@ -9,8 +9,7 @@
 
 #include "fmt/format.h"
 
-#include "api/http/json.h"
-#include "base/common/json.h"
+#include "base/common/error_table.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
 namespace mainstay::cmd {
@@ -56,9 +55,8 @@ class JoinTest : public ::testing::Test {
   std::string JoinError() {
     const JoinTools tools{
         PosixFileSystem(),
-        [this](const std::string& url, const transport::Call& call, auto) {
-          return Client(url, call);
-        },
+        [this](const std::string& url, const net::GrpcRequest& call) { return Grpc(url, call); },
+        [this](const std::string& url, const transport::Call&, auto) { return Metrics(url); },
         [this](const std::string& url, const transport::Call&, auto) { return Peer(url); },
         [this](std::chrono::nanoseconds) { on_pause_(++pauses_); },
         [this] { return MonoTime(std::chrono::seconds(pauses_)); }};
@@ -70,8 +68,8 @@ class JoinTest : public ::testing::Test {
     return std::string(Message(joined.status()));
   }
 
-  static StatusOr<transport::UrlResponse> Body(std::string text, int status = 200) {
-    return transport::UrlResponse{{status, "", std::move(text)}, {}};
+  static StatusOr<transport::UrlResponse> Body(std::string text) {
+    return transport::UrlResponse{{200, "", std::move(text)}, {}};
   }
   StatusOr<transport::UrlResponse> Peer(const std::string& url) const {
     if (!reachable_.contains(url)) {
@@ -79,39 +77,51 @@ class JoinTest : public ::testing::Test {
     }
     return Body(version_);
   }
-  StatusOr<transport::UrlResponse> Client(const std::string& url, const transport::Call& call) {
+  StatusOr<transport::UrlResponse> Metrics(const std::string& url) const {
     if (url == unreachable_client_url_) {
       return Unavailable("no route to host");
     }
-    if (call.path == "/metrics") {
-      return Body(fmt::format("etcd_network_active_peers{{Local=\"2\",Remote=\"3\"}} {:d}\n",
-                              m2_sees_m3_ && url == "http://10.0.0.2:2379"));
+    MS_RETURN_IF_ERROR(metrics_error_);
+    return Body(fmt::format("etcd_network_active_peers{{Local=\"2\",Remote=\"3\"}} {:d}\n",
+                            m2_sees_m3_ && url == "http://10.0.0.2:2379"));
+  }
+  StatusOr<std::string> Grpc(const std::string& url, const net::GrpcRequest& call) {
+    if (url == unreachable_client_url_) {
+      return Unavailable("no route to host");
     }
     if (steps_until_crash_-- == 0) {
       return Crash();
     }
-    const std::string action = call.path.substr(call.path.rfind('/') + 1);
-    const Json request(call.body);
-    // The other responses have the same JSON fields, apart from "member".
-    etcdserverpb::MemberAddResponse response;
-    if (action == "remove") {
-      const std::string id = request["ID"].String();
-      std::erase_if(members_, [&](auto& one) { return std::to_string(one.id()) == id; });
-      changes_.push_back("remove " + id);
-    } else if (action == "add") {
-      AddMember(next_id_++, request["peerURLs"].Strings().at(0))
-          .set_islearner(request["isLearner"].Bool());
-      *response.mutable_member() = members_.back();
-      changes_.emplace_back(members_.back().islearner() ? "add learner" : "add voter");
+    const std::string response = Execute(call);
+    return steps_until_crash_-- == 0 ? Crash() : response;
+  }
+  std::string Execute(const net::GrpcRequest& call) {
+    const auto with_members = [this](auto response) {
+      response.mutable_header()->set_member_id(1);
+      response.mutable_members()->Add(members_.begin(), members_.end());
+      return response.SerializeAsString();
+    };
+    if (call.method == "/etcdserverpb.Cluster/MemberRemove") {
+      etcdserverpb::MemberRemoveRequest request;
+      EXPECT_TRUE(request.ParseFromString(call.message));
+      std::erase_if(members_, [&](auto& one) { return one.id() == request.id(); });
+      changes_.push_back(fmt::format("remove {}", request.id()));
+      return with_members(etcdserverpb::MemberRemoveResponse());
     }
-    response.mutable_header()->set_member_id(1);
-    response.mutable_members()->Add(members_.begin(), members_.end());
-    return steps_until_crash_-- == 0 ? Crash()
-                                     : Body(*http::BytesToJson("etcdserverpb.MemberAddResponse",
-                                                               response.SerializeAsString()));
+    if (call.method == "/etcdserverpb.Cluster/MemberAdd") {
+      etcdserverpb::MemberAddRequest request;
+      EXPECT_TRUE(request.ParseFromString(call.message));
+      AddMember(next_id_++, request.peerurls(0)).set_islearner(request.islearner());
+      changes_.emplace_back(request.islearner() ? "add learner" : "add voter");
+      etcdserverpb::MemberAddResponse response;
+      *response.mutable_member() = members_.back();
+      return with_members(response);
+    }
+    EXPECT_EQ(call.method, "/etcdserverpb.Cluster/MemberList");
+    return with_members(etcdserverpb::MemberListResponse());
   }
   // Returns an error that ends the join at once, as a crash would.
-  static StatusOr<transport::UrlResponse> Crash() { return Body("404 page not found", 404); }
+  static StatusOr<std::string> Crash() { return EtcdStatus(Error::kPermissionDenied); }
 
   Config config_;
   std::vector<etcdserverpb::Member> members_;
@@ -120,6 +130,7 @@ class JoinTest : public ::testing::Test {
   std::string unreachable_client_url_ = "http://10.0.0.3:2379";
   std::string version_ = R"({"etcdcluster":"3.7.0"})";
   bool m2_sees_m3_ = false;
+  Status metrics_error_;  // How every request for /metrics ends, if that is an error.
   // Counts down before and after each membership request. The join ends when it reaches 0.
   int steps_until_crash_ = -1;
   uint64_t next_id_ = 100;
@@ -157,7 +168,7 @@ TEST_F(JoinTest, AReplacementContinuesAfterACrashAtAnyStep) {
       SCOPED_TRACE(fmt::format("m{} crashes at step {}", host, step));
       Reset();
       steps_until_crash_ = step;
-      EXPECT_THAT(JoinError(), HasSubstr("404"));
+      EXPECT_THAT(JoinError(), HasSubstr("permission denied"));
       ASSERT_EQ(JoinError(), "");
       ASSERT_EQ(members_.size(), 3u);
       EXPECT_EQ(changes_.front(), "remove 3");
@@ -189,6 +200,25 @@ TEST_F(JoinTest, OneOfThreeVotersCannotDeclareAMemberDead) {
   config_.replace = "m3";
   unreachable_client_url_ = "http://10.0.0.2:2379";
   EXPECT_THAT(JoinError(), HasSubstr("only 1 of 3 voters"));
+  EXPECT_THAT(changes_, IsEmpty());
+}
+
+TEST_F(JoinTest, VotersThatServeOnlyGrpcCountAsWitnessesIfTheyRespond) {
+  config_.replace = "m3";
+  metrics_error_ = Unavailable("EOF");
+  EXPECT_EQ(JoinError(), "");
+  EXPECT_THAT(changes_, ElementsAre("remove 3", "add learner"));
+
+  Reset();
+  unreachable_client_url_ = "http://10.0.0.2:2379";
+  EXPECT_THAT(JoinError(), HasSubstr("only 1 of 3 voters"));
+  EXPECT_THAT(changes_, IsEmpty());
+}
+
+TEST_F(JoinTest, VotersThatAreTooSlowToServeMetricsAreNoWitnesses) {
+  config_.replace = "m3";
+  metrics_error_ = absl::DeadlineExceededError("timeout");
+  EXPECT_THAT(JoinError(), HasSubstr("only 0 of 3 voters"));
   EXPECT_THAT(changes_, IsEmpty());
 }
 
