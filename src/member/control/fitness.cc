@@ -52,6 +52,7 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
     }
     without_leader += active && peer.id != r.leader && path.via != r.leader ? 1 : 0;
     rating.relayed |= path.via != MemberId(0);
+    rating.dials_all &= path.dialed || !active;
   }
   const size_t quorum = r.quorum();
   rating.quorum_without_leader = without_leader >= quorum;
@@ -92,6 +93,7 @@ Fitness RateFitness(FitnessHistory& history,
           .clean_quorum = links.clean_quorum,
           .relayed = links.relayed,
           .quorum_without_leader = links.quorum_without_leader,
+          .dials_all = links.dials_all,
           .delay = std::max(history.delay, history.earlier_delay),
           .round_trip = links.round_trip};
 }

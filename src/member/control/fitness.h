@@ -20,7 +20,7 @@ struct LinkRating {
   bool quorum_lossy = false;     // Every quorum needs a link that loses packets.
   bool quorum_unsteady = false;  // The same, but a single late message on a link is enough.
   // See the fields of Fitness that have the same names.
-  bool clean_quorum = false, relayed = false, quorum_without_leader = false;
+  bool clean_quorum = false, relayed = false, quorum_without_leader = false, dials_all = true;
   std::optional<Span> round_trip{};
 };
 

@@ -151,15 +151,31 @@ MemberId ForUndeliveredEntries(const Readings& r) {
   });
 }
 
-// Applies if nothing commits while a follower waits for a snapshot that this member cannot deliver.
-// A snapshot takes no detour, and its sender opens the connection.
-MemberId ForUndeliveredSnapshot(const Readings& r) {
-  const bool undelivered = std::ranges::any_of(r.peers, [&r](const PeerReading& peer) {
-    return Responds(r, peer) && peer.needs_snapshot &&
-           (peer.path.via != MemberId(0) || !peer.path.dialed);
+// Returns true if a follower waits for a snapshot that this member cannot deliver. A snapshot takes
+// no detour, and its sender opens the connection.
+bool HasUndeliveredSnapshot(const Readings& r) {
+  return std::ranges::any_of(r.peers, [&r](const PeerReading& peer) {
+    const bool out_of_reach = peer.path.via != MemberId(0) || !peer.path.dialed;
+    return Responds(r, peer) && peer.needs_snapshot && out_of_reach;
   });
+}
+
+// Applies if nothing commits without that follower. Any member that might reach it is worth a try.
+MemberId ForSnapshotThatCommitsAwait(const Readings& r) {
+  const bool applies = r.commit_still > Span(0) && HasUndeliveredSnapshot(r);
   return BestOf(r, [&](const PeerReading& peer) {
-    return undelivered && r.commit_still > Span(0) && IsReady(r, peer) && !peer.fitness().relayed;
+    return applies && IsReady(r, peer) && !peer.fitness().relayed;
+  });
+}
+
+// Applies even if the cluster works without that follower, so the successor must be known to reach
+// it. If a firewall closed C's port to everyone, A and B would otherwise take turns forever.
+MemberId ForUndeliveredSnapshot(const Readings& r) {
+  const bool applies = HasUndeliveredSnapshot(r);
+  return BestOf(r, [&](const PeerReading& peer) {
+    const Fitness its = peer.fitness();
+    const bool can_deliver = peer.latest.recent && its.dials_all && !its.relayed;
+    return applies && can_deliver && IsReady(r, peer);
   });
 }
 
@@ -245,7 +261,8 @@ std::optional<Handover> DueHandover(PlacementState& state,
       {{kCannotCommit, ForUndeliveredEntries(r), /*abdicates=*/true},
        timeout / 2,
        &state.stall_pause},
-      {{kCannotSendSnapshot, ForUndeliveredSnapshot(r)}, timeout, &state.stall_pause},
+      {{kCannotSendSnapshot, ForSnapshotThatCommitsAwait(r)}, timeout, &state.stall_pause},
+      {{kCannotSendSnapshot, ForUndeliveredSnapshot(r)}, 10 * timeout, &state.stall_pause},
       {{kSlowDisk, ForSlowDisk(state, r)}, tick, &state.placement_pause},
       {{kLossy, ForLoss(state, r, links, writes_wait), /*abdicates=*/hurries},
        hurries ? tick : 10 * timeout,

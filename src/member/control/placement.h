@@ -35,7 +35,7 @@ struct Placement {
 
 // What placement remembers. The times are values of Readings::time.
 struct PlacementState {
-  static constexpr size_t kRules = 9;
+  static constexpr size_t kRules = 10;
 
   explicit PlacementState(Span election_timeout);
 

@@ -23,6 +23,7 @@ struct Fitness {
   bool clean_quorum = false;     // It reaches a quorum over direct links that are free of loss.
   bool relayed = false;          // It reaches some voter only through another member.
   bool quorum_without_leader = false;  // It is connected to a quorum that excludes the leader.
+  bool dials_all = false;              // It has opened a connection to every voter that it hears.
   Span delay{0};  // The longest recent wait for its WAL, applier, watches or processor.
   std::optional<Span> round_trip{};  // The time in which it can hear from a quorum.
 };

@@ -47,6 +47,7 @@ void WriteReport(const member::Report& report, PeerReport& out) {
   out.set_clean_quorum(fitness.clean_quorum);
   out.set_relayed(fitness.relayed);
   out.set_quorum_without_leader(fitness.quorum_without_leader);
+  out.set_dials_all(fitness.dials_all);
   out.set_delay_ns(static_cast<uint64_t>(fitness.delay.count()));
   if (fitness.round_trip) {
     out.set_round_trip_ns(static_cast<uint64_t>(fitness.round_trip->count()));
@@ -70,6 +71,7 @@ member::Report ReadReport(const PeerReport& in) {
                       .clean_quorum = in.clean_quorum(),
                       .relayed = in.relayed(),
                       .quorum_without_leader = in.quorum_without_leader(),
+                      .dials_all = in.dials_all(),
                       .delay = span(in.delay_ns()),
                       .round_trip = in.has_round_trip_ns() ? std::optional(span(in.round_trip_ns()))
                                                            : std::nullopt},

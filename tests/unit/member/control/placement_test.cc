@@ -74,6 +74,12 @@ void TwoNeedsSnapshot(Readings& r) {
   r.peers[0].needs_snapshot = true;
   r.commit_still = 100ms;
 }
+void CommitsGoOn(Readings& r) {
+  r.commit_still = {};
+}
+void ThreeCannotDialTwo(Readings& r) {
+  Three(r).dials_all = false;
+}
 void TwoDown(Readings& r) {
   r.peers[0].silence = kNever;
   Three(r).quorum_without_leader = false;
@@ -149,6 +155,13 @@ TEST(PlaceLeader, HandsOverOnlyToAMemberThatIsClearlyBetter) {
        1s,
        kCannotSendSnapshot},
       {"a snapshot for a blocked port", {TwoNeedsSnapshot, TwoUndialable}, 1s, kCannotSendSnapshot},
+      {"a snapshot for a blocked port that the quorum does not need",
+       {TwoNeedsSnapshot, TwoUndialable, CommitsGoOn},
+       10s,
+       kCannotSendSnapshot},
+      {"a snapshot for a port that is blocked for everyone",
+       {TwoNeedsSnapshot, TwoUndialable, CommitsGoOn, ThreeCannotDialTwo}},
+      {"a blocked port and no snapshot", {TwoUndialable}},
       {"a snapshot on its way", {TwoNeedsSnapshot}},
       {"loss", {Lossy}, 10s, kLossy},
       {"loss that holds up writes", {Unsteady, LateCommits}, 100ms, kLossy, true},
@@ -176,6 +189,18 @@ TEST(PlaceLeader, HandsOverOnlyToAMemberThatIsClearlyBetter) {
       EXPECT_EQ(leader.handover->abdicates, row.abdicates);
     }
   }
+}
+
+TEST(PlaceLeader, AMemberReportsWhetherItDialsEveryVoterThatItHears) {
+  Leader member;
+  member.Tick();
+  EXPECT_TRUE(member.state.fitness.dials_all);
+  TwoUndialable(member.r);
+  member.Tick();
+  EXPECT_FALSE(member.state.fitness.dials_all);
+  member.r.peers[0].active_since = kNever;
+  member.Tick();
+  EXPECT_TRUE(member.state.fitness.dials_all);
 }
 
 TEST(PlaceLeader, PausesLongerAfterEachHandover) {

@@ -21,7 +21,8 @@ inline Readings CalmLeader() {
                     .seen_leader = true,
                     .led_for = 1min,
                     .commit = Index(10)};
-  const Fitness fit{.clean_quorum = true, .quorum_without_leader = true, .round_trip = 1ms};
+  const Fitness fit{
+      .clean_quorum = true, .quorum_without_leader = true, .dials_all = true, .round_trip = 1ms};
   for (const uint64_t id : {2U, 3U}) {
     readings.peers.push_back({.id = MemberId(id),
                               .active_since = 0s,

@@ -311,11 +311,13 @@ TEST_F(RouterTest, MuchDataBetweenTimelyPingsIsNoCongestion) {
 }
 
 TEST_F(RouterTest, AReportTakesAnyPathAndOutlivesAnOutageButNotARollback) {
-  At(kB).report = {{.unfit = true, .delay = std::chrono::hours(2)}, {.objection = "says no"}};
+  At(kB).report = {{.unfit = true, .dials_all = true, .delay = std::chrono::hours(2)},
+                   {.objection = "says no"}};
   drops_ = BetweenAAndB;
   Pass(kSwitch);
   const auto latest = [this] { return At(kA).router->ReportOf(kB); };
   EXPECT_TRUE(latest().recent && latest().report->fitness.unfit);
+  EXPECT_TRUE(latest().report->fitness.dials_all);
   EXPECT_EQ(latest().report->fitness.delay, std::chrono::hours(1));
   At(kB).paused = true;
   Pass(4 * kElection);
