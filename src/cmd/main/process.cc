@@ -555,7 +555,7 @@ class Process {
   StatusOr<std::unique_ptr<member::Server>> TryOpenServer(const member::Options& options) {
     FileSystem& files = DataFileSystem();
     backend::RocksOptions rocks;
-    store_disk_.sync_seconds = &AddBackendCommitMetric(*metrics_);
+    store_disk_.commit_seconds = &AddBackendCommitMetric(*metrics_);
     rocks.environment = &store_disk_;
     rocks.memtable_bytes = budgets_.memtable_bytes;
     rocks.open_files_max = open_files_.store;

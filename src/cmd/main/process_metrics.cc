@@ -121,9 +121,6 @@ void AddAlwaysZeroMetrics(MetricRegistry& registry) {
                     "Total number of current watchers coalescing");
   registry.AddGauge("etcd_server_snapshot_apply_in_progress_total",
                     "1 if the server is applying the incoming snapshot. 0 if none.");
-  registry.AddCounter(
-      "etcd_server_heartbeat_send_failures_total",
-      "The total number of leader heartbeat send failures (likely overloaded from slow disk).");
   registry.AddHistogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
                         "The latency distributions of commit.rebalance called by bboltdb backend.",
                         disk);

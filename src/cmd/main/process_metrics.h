@@ -12,8 +12,7 @@ void AddProcessMetrics(MetricRegistry& metrics);
 // etcd_server_version and mainstay_build_info. Also registers those of etcd that always stay 0.
 void AddBuildMetrics(MetricRegistry& metrics, const Config& config);
 
-// Adds etcd's histogram of backend commits, and returns it. It must receive only the store's syncs.
-// Writes to memory are far more frequent, and would keep a slow disk out of every percentile.
+// Adds etcd's histogram of backend commits, and returns it for RocksEnvironment::commit_seconds.
 Histogram& AddBackendCommitMetric(MetricRegistry& metrics);
 
 }  // namespace mainstay::cmd::main

@@ -14,7 +14,10 @@ Controller::Controller(DriverContext& context, ReplicationHost& host, MetricRegi
       host_(host),
       slow_disk_handovers_(metrics.AddCounter(
           "mainstay_leader_slow_disk_handovers_total",
-          "Times that this member began to hand over leadership because its disk was slow.")) {
+          "Times that this member began to hand over leadership because its disk was slow.")),
+      late_heartbeats_(metrics.AddCounter(
+          "etcd_server_heartbeat_send_failures_total",
+          "The total number of leader heartbeat send failures (likely overloaded from slow disk).")) {
   for (size_t i = 0; i < std::size(kLeaderChangeCauses); ++i) {
     if (const char* const label = kLeaderChangeCauses[i].label) {
       handovers_[static_cast<LeaderChangeCause>(i)] = &metrics.AddCounter(
@@ -32,6 +35,10 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   const Fitness fitness = RateFitness(fitness_history_, readings, health, links);
   const Placement placement = PlaceLeader(state_, readings, health, links, fitness);
 
+  // As in etcd, a heartbeat has failed if two intervals have passed since the previous one.
+  if (readings.led_for > readings.heartbeat && readings.tick_delay > readings.heartbeat) {
+    late_heartbeats_.Add(static_cast<double>(readings.peers.size()));
+  }
   c_.shared.disk.verdict.Set(JudgeDisks(readings));
   host_.OnHealth(health);
   c_.peers.Tick({state_.fitness, OwnSpaceLimits(c_.options, c_.shared.disk)});

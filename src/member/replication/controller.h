@@ -39,6 +39,7 @@ class Controller {
   DriverContext& c_;
   ReplicationHost& host_;
   Counter& slow_disk_handovers_;
+  Counter& late_heartbeats_;
   std::map<LeaderChangeCause, Counter*> handovers_;
   Sampler sampler_{c_};
   HealthHistory health_history_;

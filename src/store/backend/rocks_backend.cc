@@ -263,9 +263,22 @@ class Rocks : public Backend, public rocksdb::EventListener {
 
   Status Write(const WriteBatch& batch, AppliedPosition position) override {
     if (write_failure_.ok()) {
+      const auto began = std::chrono::steady_clock::now();
       write_failure_ = WriteOnce(batch, position);
+      ObserveWrite(began);
     }
     return write_failure_;
+  }
+  // Adds samples no more often than etcd commits. With a sample for every write, thousands of quick
+  // writes a second would keep a stall or a slow sync out of every percentile.
+  void ObserveWrite(std::chrono::steady_clock::time_point began) {
+    constexpr std::chrono::milliseconds kSamplePeriod(100);
+    const auto now = std::chrono::steady_clock::now();
+    longest_write_ = std::max<std::chrono::nanoseconds>(longest_write_, now - began);
+    if (environment_.commit_seconds != nullptr && now >= next_write_sample_) {
+      environment_.commit_seconds->Observe(Seconds(std::exchange(longest_write_, {})));
+      next_write_sample_ = now + kSamplePeriod;
+    }
   }
   Status WriteOnce(const WriteBatch& batch, AppliedPosition position) {
     if (absl::IsDataLoss(batch.status())) {
@@ -682,6 +695,8 @@ class Rocks : public Backend, public rocksdb::EventListener {
   // True once the first Write() has turned on RocksDB's compactions.
   bool auto_compaction_enabled_ = false;
   Status write_failure_;  // The error of the first failed Write(). Every later Write() returns it.
+  std::chrono::nanoseconds longest_write_{0};  // The longest Write() since the last sample.
+  std::chrono::steady_clock::time_point next_write_sample_;
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
   std::optional<ValueLog> value_log_;

@@ -30,8 +30,9 @@ struct RocksEnvironment {
   std::function<std::unique_ptr<rocksdb::Env>(const std::shared_ptr<rocksdb::FileSystem>&)> new_env;
   // The time that the backend gives the disk to recover before it repeats a failed check.
   std::chrono::microseconds recheck_pause = std::chrono::milliseconds(500);
-  // If not null, receives the duration of each sync of a RocksDB file.
-  Histogram* sync_seconds = nullptr;
+  // If not null, receives the duration of each sync of a RocksDB file, and of the longest
+  // Backend::Write() in every 100 ms that have one.
+  Histogram* commit_seconds = nullptr;
 };
 
 // Returns the environment of the real disk, which is never destroyed.

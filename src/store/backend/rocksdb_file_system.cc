@@ -212,7 +212,7 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
       : FileSystemWrapper(environment.rocksdb_files),
         files_(environment.files),
         retry_(environment.retry),
-        sync_seconds_(environment.sync_seconds),
+        sync_seconds_(environment.commit_seconds),
         sync_values_(std::move(sync_values)) {}
   const char* Name() const override { return "EngineFiles"; }
 

@@ -10,10 +10,13 @@ import socket
 import struct
 import subprocess
 import sys
+import time
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, main, paused, wait_until
 from tests.harness.dns import PTR, SRV, dns_name, dns_server
 from tests.harness.member_state import unpack_etcd_member
+
+COMMITS = 'etcd_disk_backend_commit_duration_seconds'
 
 
 def odd(**settings):
@@ -163,9 +166,31 @@ class FileSystemTest(FastTestCase):
         member.environment = odd(slow_sync='/member/store/')
         member.start()
         member.put({str(i): 'v' for i in range(20)})
-        buckets = dict(re.findall(r'etcd_disk_backend_commit_duration_seconds_bucket{le="(.*)"} (\d+)', member.metrics()))
-        self.assertEqual(buckets['0.256'], '0')
-        self.assertNotEqual(buckets['+Inf'], '0')
+        buckets = dict(re.findall(COMMITS + r'_bucket{le="(.*)"} (\d+)', member.metrics()))
+        self.assertGreater(int(buckets['+Inf']), int(buckets['0.256']))
+
+    def test_writes_show_in_the_backend_commit_histogram_without_a_flush(self):
+        member, = self.cluster(1).start()
+        began = time.monotonic()
+        before = member.metric(COMMITS + '_count')
+
+        def write_and_count_samples():
+            member.put({'key': 'value'})
+            return member.metric(COMMITS + '_count') - before
+
+        wait_until(lambda: write_and_count_samples() >= 10, member.log)
+        # A flush adds only a few samples, and writes add at most ten a second.
+        self.assertLess(write_and_count_samples(), 10 * (time.monotonic() - began) + 20)
+
+    def test_a_leader_that_was_suspended_counts_its_late_heartbeats(self):
+        leader, _ = self.cluster(2, '--election-timeout=3000').start()
+
+        def has_counted_a_suspension():
+            with paused(leader):
+                time.sleep(0.3)  # Three heartbeat intervals.
+            return leader.metric('etcd_server_heartbeat_send_failures_total') > 0
+
+        wait_until(has_counted_a_suspension, leader.log)
 
 
 class SignalTest(FastTestCase):

@@ -46,7 +46,7 @@ class ScriptedService : public GrpcRouter {
 class GrpcCallTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_TRUE(server_.Listen({.host = "127.0.0.1", .handler = handler_.get()}).ok());
+    ASSERT_TRUE(server_.Listen({.address = "127.0.0.1:0", .grpc = handler_.get()}).ok());
     ASSERT_TRUE(server_.Start().ok());
     server_.Accept();
   }
