@@ -1,4 +1,6 @@
 """Tests, through mainstayctl, that the waits of the client library end."""
+import signal
+
 from tests.harness import TIMEOUT_S, FastTestCase, main, run, wait_until
 
 
@@ -23,6 +25,35 @@ class WaitsTest(FastTestCase):
         done = run('mainstayctl', f'--endpoints={self.cluster(1).members[0].address}', '--command-timeout=1s', 'lease', 'keep-alive', '1')
         self.assertEqual((done.returncode, done.stdout), (2, ''))
         self.assertIn('cannot renew the lease', done.stderr)
+
+    def test_single_lease_requests_end_at_the_command_timeout(self):
+        absent, = self.cluster(1).members
+        for command in ['keep-alive', '--once', '1'], ['timetolive', '1'], ['list']:
+            done = absent.try_ctl('--command-timeout=100ms', 'lease', *command)
+            self.assertEqual(done.returncode, 2)
+            self.assertIn('context deadline exceeded', done.stderr)
+
+    def test_a_signal_ends_a_lock_or_campaign_that_reaches_no_member(self):
+        absent, = self.cluster(1).members
+        commands = ['lock', 'name'], ['lock', 'name', 'true'], ['elect', 'name', 'value']
+        for waiter in [absent.spawn_ctl(*command) for command in commands]:
+            waiter.expect_log('nothing listens there')
+            waiter.process.terminate()
+            self.assertEqual(waiter.process.wait(TIMEOUT_S), -signal.SIGTERM)
+
+    def test_one_signal_releases_a_lock_and_a_second_ends_a_release_that_hangs(self):
+        member = self.member()
+        first, second = holders = [member.spawn_ctl('lock', '--ttl=600', name) for name in 'ab']
+        for holder, name in zip(holders, 'ab'):
+            holder.expect_log(name + '/')
+        first.process.terminate()
+        self.assertEqual(first.process.wait(TIMEOUT_S), 0)
+        self.assertEqual([key[0] for key in member.contents()], ['b'])
+        member.kill()
+        second.process.terminate()
+        second.expect_log('Hint: ')
+        second.process.terminate()
+        self.assertEqual(second.process.wait(TIMEOUT_S), -signal.SIGTERM)
 
     def test_a_waiter_whose_lease_has_ended_does_not_get_the_lock(self):
         member = self.member()

@@ -3,8 +3,8 @@
 #include <spawn.h>
 #include <sys/wait.h>
 
+#include <atomic>
 #include <csignal>
-#include <thread>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/kv/distributed_lock.h"
@@ -18,44 +18,37 @@ namespace {
 constexpr std::string_view kConcurrencyGroup = "Concurrency commands";
 constexpr int64_t kElectionTtl = 60;
 
-// Blocks SIGINT and SIGTERM and, after Start(), calls `on_signal` on a background thread when the
-// first of them arrives. Construct it before starting any other thread, so that all threads inherit
-// the signal mask.
-class SignalWait {
+// While this object exists, SIGINT and SIGTERM interrupt a lock instead of ending the process.
+class LockSignals {
  public:
-  SignalWait() {
-    sigemptyset(&signals_);
-    sigaddset(&signals_, SIGINT);
-    sigaddset(&signals_, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &signals_, &before_);
-  }
-  void Start(std::function<void()> on_signal) {
-    thread_ = std::jthread([this, on_signal = std::move(on_signal)](std::stop_token stop) {
-      while (!stop.stop_requested()) {
-        const timespec slice{.tv_sec = 0, .tv_nsec = 100'000'000};
-        if (sigtimedwait(&signals_, nullptr, &slice) > 0) {
-          on_signal();
-          return;
-        }
+  // The lock cannot be released while the cluster is unreachable. With `second_signal_kills`, the
+  // user can still end the process by repeating the signal.
+  LockSignals(DistributedLock& lock, bool second_signal_kills) {
+    Target() = &lock;
+    struct sigaction action{};
+    action.sa_handler = [](int /*signal*/) {
+      if (DistributedLock* const target = Target()) {
+        target->Interrupt();
       }
-    });
+    };
+    action.sa_flags = static_cast<int>(SA_RESTART | (second_signal_kills ? SA_RESETHAND : 0));
+    sigaction(SIGINT, &action, nullptr);
+    sigaction(SIGTERM, &action, nullptr);
   }
-  // Returns the signal mask from before the construction, for use in child processes.
-  const sigset_t& before() const { return before_; }
+  LockSignals(const LockSignals&) = delete;
+  LockSignals& operator=(const LockSignals&) = delete;
+  ~LockSignals() { Target() = nullptr; }
 
  private:
-  sigset_t signals_{};
-  sigset_t before_{};
-  std::jthread thread_;
+  static std::atomic<DistributedLock*>& Target() {
+    static constinit std::atomic<DistributedLock*> target = nullptr;
+    return target;
+  }
 };
 
-// Runs `command` with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment and `mask` as its signal
-// mask, and waits for it. Stores its exit code in `code`. Returns 0, or an errno value if the
-// command could not be started.
-int RunWithLock(const std::vector<std::string>& command,
-                const DistributedLock& lock,
-                const sigset_t& mask,
-                int& code) {
+// Runs `command` with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment, and waits for it. Stores
+// its exit code in `code`. Returns 0, or an errno value if the command could not be started.
+int RunWithLock(const std::vector<std::string>& command, const DistributedLock& lock, int& code) {
   std::vector<std::string> variables{"ETCD_LOCK_KEY=" + lock.key(),
                                      fmt::format("ETCD_LOCK_REV={}", lock.revision())};
   for (char** entry = environ; *entry != nullptr; ++entry) {
@@ -69,14 +62,9 @@ int RunWithLock(const std::vector<std::string>& command,
     out.push_back(nullptr);
     return out;
   };
-  posix_spawnattr_t attributes;
-  posix_spawnattr_init(&attributes);
-  posix_spawnattr_setsigmask(&attributes, &mask);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
   pid_t child = 0;
-  const int error = posix_spawnp(&child, command[0].c_str(), nullptr, &attributes,
+  const int error = posix_spawnp(&child, command[0].c_str(), nullptr, nullptr,
                                  pointers(command).data(), pointers(variables).data());
-  posix_spawnattr_destroy(&attributes);
   if (error != 0) {
     return error;
   }
@@ -102,17 +90,17 @@ int RunLock(Invocation& in) {
     return Fail(kExitBadArguments,
                 "lock takes a lock name argument and an optional command to execute");
   }
-  SignalWait signals;
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   DistributedLock lock(*to.client);
   MS_RETURN_IF_FAILED(ExitAfterCall(lock.StartSession(in.flags.Int("ttl"))));
-  signals.Start([&] { lock.Interrupt(); });
+  // A command must never outlive this process, which keeps its lock alive.
+  const bool runs_command = in.args.size() > 1;
+  const LockSignals signals(lock, /*second_signal_kills=*/!runs_command);
   MS_RETURN_IF_FAILED(ExitAfterCall(lock.Acquire(in.args[0], "")));
-  if (in.args.size() > 1) {
+  if (runs_command) {
     int child_code = 0;
-    const int error =
-        RunWithLock({in.args.begin() + 1, in.args.end()}, lock, signals.before(), child_code);
+    const int error = RunWithLock({in.args.begin() + 1, in.args.end()}, lock, child_code);
     const absl::Status released = lock.Release();
     if (error != 0) {
       return Fail(kExitError,
@@ -131,12 +119,11 @@ int RunLock(Invocation& in) {
 }
 
 int Campaign(Invocation& in) {
-  SignalWait signals;
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
   DistributedLock leadership(*to.client);
   MS_RETURN_IF_FAILED(ExitAfterCall(leadership.StartSession(kElectionTtl)));
-  signals.Start([&] { leadership.Interrupt(); });
+  const LockSignals signals(leadership, /*second_signal_kills=*/true);
   MS_RETURN_IF_FAILED(ExitAfterCall(leadership.Acquire(in.args[0], in.args[1])));
   MS_RETURN_IF_FAILED(ShowKey(*to.client, to.session.printer(), leadership.key()));
   if (leadership.WaitUntilLost()) {

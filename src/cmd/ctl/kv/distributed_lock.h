@@ -3,8 +3,8 @@
 // lock. The keys have the same layout as in etcd's client/v3/concurrency package, so these commands
 // and etcd's clients can contend for the same lock.
 //
-// Threads     Interrupt() may be called from any thread. All other methods must be called from one
-//             thread.
+// Threads     Interrupt() may be called from any thread, and from a signal handler. All other
+//             methods must be called from one thread.
 #pragma once
 
 #include <atomic>

@@ -1,12 +1,18 @@
 // Implements the `lease` commands of mainstayctl.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <chrono>
+
 #include "base/common/go_text.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/session/session.h"
 
 namespace mainstay::cmd {
 namespace {
+
+// The least time in which `lease keep-alive` asks whether a lease that it could not renew exists.
+constexpr std::chrono::seconds kLastCheckMin{1};
 
 int ParseLease(const std::string& text, int64_t& id) {
   const Parsed<int64_t> parsed = GoParseInt(text, 16);
@@ -15,6 +21,11 @@ int ParseLease(const std::string& text, int64_t& id) {
              ? kExitOk
              : Fail(kExitBadArguments,
                     fmt::format("bad lease ID arg ({}), expecting ID in Hex", parsed.error));
+}
+
+// Returns the options for a single request that etcdctl sends without a time limit.
+client::CallOptions TimedUnlessEtcdctl(const Invocation& in, const Session& session) {
+  return ActsAsEtcdTool(in.program) ? client::CallOptions() : session.Timed();
 }
 
 int RunGrant(Invocation& in) {
@@ -56,7 +67,7 @@ int RunTimeToLive(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   MS_RETURN_IF_FAILED(ParseLease(in.args[0], id));
   const bool keys = in.flags.Bool("keys");
-  const auto response = to.client->LeaseTimeToLive(id, keys);
+  const auto response = to.client->LeaseTimeToLive(id, keys, TimedUnlessEtcdctl(in, to.session));
   return response.ok()
              ? to.session.ExitCode(Print(to.session.printer().LeaseTimeToLive(*response, keys)),
                                    response->ttl() < 0)
@@ -66,7 +77,7 @@ int RunTimeToLive(Invocation& in) {
 int RunLeaseList(Invocation& in) {
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.Open(in));
-  const auto response = to.client->LeaseList();
+  const auto response = to.client->LeaseList(TimedUnlessEtcdctl(in, to.session));
   return response.ok() ? Print(to.session.printer().LeaseList(*response))
                        : Fail(kExitBadConnection, ErrorText(response.status()));
 }
@@ -81,10 +92,11 @@ int RunKeepAlive(Invocation& in) {
   MS_RETURN_IF_FAILED(to.Open(in));
   const Printer& printer = to.session.printer();
   if (in.flags.Bool("once")) {
-    const auto response = to.client->LeaseKeepAliveOnce(id);
+    const auto response = to.client->LeaseKeepAliveOnce(id, TimedUnlessEtcdctl(in, to.session));
     return response.ok() ? Print(printer.LeaseKeepAlive(*response))
                          : Fail(kExitBadConnection, ErrorText(response.status()));
   }
+  const auto began = std::chrono::steady_clock::now();
   const std::unique_ptr<client::LeaseKeeper> keeper = to.client->KeepAlive(id);
   bool renewed = false;
   while (const auto response = keeper->Next()) {
@@ -97,7 +109,12 @@ int RunKeepAlive(Invocation& in) {
   // etcdctl reports an expiry even if no member has ever responded. After a renewal the holder must
   // learn of a possible expiry at once, so no further request is made.
   if (!renewed && !ActsAsEtcdTool(in.program)) {
-    if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false, to.session.Timed());
+    // The time that the keeper has spent counts against --command-timeout.
+    const std::chrono::nanoseconds timeout =
+        std::max<std::chrono::nanoseconds>(to.session.Timed().timeout.value_or(kLastCheckMin) -
+                                               (std::chrono::steady_clock::now() - began),
+                                           kLastCheckMin);
+    if (const auto left = to.client->LeaseTimeToLive(id, /*keys=*/false, {timeout});
         !left.ok() || left->ttl() > 0) {
       return Fail(kExitBadConnection, "cannot renew the lease: " +
                                           (left.ok() ? "it still exists, so run the command again"
