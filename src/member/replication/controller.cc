@@ -15,9 +15,9 @@ Controller::Controller(DriverContext& context, ReplicationHost& host, MetricRegi
       slow_disk_handovers_(metrics.AddCounter(
           "mainstay_leader_slow_disk_handovers_total",
           "Times that this member began to hand over leadership because its disk was slow.")),
-      late_heartbeats_(metrics.AddCounter(
-          "etcd_server_heartbeat_send_failures_total",
-          "The total number of leader heartbeat send failures (likely overloaded from slow disk).")) {
+      late_heartbeats_(metrics.AddCounter("etcd_server_heartbeat_send_failures_total",
+                                          "The total number of leader heartbeat send failures "
+                                          "(likely overloaded from slow disk).")) {
   for (size_t i = 0; i < std::size(kLeaderChangeCauses); ++i) {
     if (const char* const label = kLeaderChangeCauses[i].label) {
       handovers_[static_cast<LeaderChangeCause>(i)] = &metrics.AddCounter(
