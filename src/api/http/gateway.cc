@@ -11,6 +11,7 @@
 #include "api/http/json.h"
 #include "api/http/json_scan.h"
 #include "api/rpc/errors.h"
+#include "api/rpc/request_fields.h"
 #include "base/common/http_status.h"
 #include "base/common/json_writer.h"
 #include "base/common/limits.h"
@@ -242,6 +243,7 @@ class GatewaySink : public net::StreamSink {
  public:
   GatewaySink(api::Services& services, std::shared_ptr<GatewayCall> call, ExchangePtr exchange)
       : receive_bytes_max_(services.options().request_bytes_max + kGrpcOverheadBytes),
+        fields_max_(api::RequestFieldsMax(services.options().txn_ops_max)),
         splitter_(2 * receive_bytes_max_),
         call_(std::move(call)),
         exchange_(std::move(exchange)) {
@@ -360,7 +362,10 @@ class GatewaySink : public net::StreamSink {
     if (exchange_->alive()) {
       exchange_->stream().OnReceived();
     }
-    StatusOr<std::string> bytes = JsonToBytes(call_->method().request_type, json);
+    StatusOr<std::string> bytes = JsonToBytes(call_->method().request_type, json, fields_max_);
+    if (absl::IsResourceExhausted(bytes.status())) {
+      return call_->Finish(api::ToStatus(Error::kTooManyOps));
+    }
     if (!bytes.ok()) {
       return Refuse(mainstay::Message(bytes.status()));
     }
@@ -371,6 +376,7 @@ class GatewaySink : public net::StreamSink {
   }
 
   const size_t receive_bytes_max_;
+  const size_t fields_max_;
   DocumentSplitter splitter_;
   const std::shared_ptr<GatewayCall> call_;
   const ExchangePtr exchange_;

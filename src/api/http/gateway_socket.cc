@@ -75,9 +75,10 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     }
   }
   size_t held_bytes() const override {
-    return reader_.held_bytes() + (inner_ != nullptr ? inner_->held_bytes() : 0);
+    return reader_.held_bytes() + head_.headers.bytes() + line_.capacity() +
+           (inner_ != nullptr ? inner_->held_bytes() : 0);
   }
-  bool mid_message() const override { return reader_.held_bytes() > 0; }
+  bool mid_message() const override { return reader_.held_bytes() > 0 || mid_document(); }
   bool open_ended() const override { return true; }
   void OnClosed() override {
     outer_ = nullptr;
@@ -126,7 +127,10 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   }
 
  private:
+  // Returns true if complete messages have carried only the beginning of a JSON document.
+  bool mid_document() const { return received_any_ && !closed_ && inner_->mid_message(); }
   void OnMessage(std::string_view message) {
+    received_any_ = true;
     inner_->OnBody(Buffer::Copy(message));
     // Add a newline, so that a number or literal at the end of this message does not merge with the
     // next message.
@@ -200,6 +204,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
   bool inner_paused_ = false, output_full_ = false, paused_ = false;
   bool closed_ = false;  // True after the close frame was sent or the connection was lost.
   bool cancelled_ = false;
+  bool received_any_ = false;
 };
 
 }  // namespace

@@ -28,7 +28,7 @@ std::unique_ptr<pb::Message> NewMessage(std::string_view type) {
 
 }  // namespace
 
-StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json) {
+StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json, size_t fields_max) {
   const std::unique_ptr<pb::Message> message = NewMessage(type);
   DocumentSplitter splitter(json.size());
   splitter.Add(json);
@@ -37,7 +37,7 @@ StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json) 
     document = splitter.End();
   }
   if (document.has_value()) {
-    MS_RETURN_IF_ERROR(DecodeJson(*document, message.get()));
+    MS_RETURN_IF_ERROR(DecodeJson(*document, fields_max, message.get()));
   } else if (!splitter.error().empty()) {
     return InvalidArgument(splitter.error());
   } else if (splitter.pending()) {

@@ -5,6 +5,8 @@
 // Sources     etcd: registerGateway in server/embed/serve.go.
 #pragma once
 
+#include <cstddef>
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -22,8 +24,11 @@ inline constexpr int kMessageDepthMax = 400;
 // Fields can use their proto names or lowerCamelCase. Unknown fields and unknown enum names are
 // ignored, and empty input gives an empty message. Messages nested deeper than kMessageDepthMax are
 // left empty. Only transactions can nest, and the default --max-txn-ops rejects them long before
-// that depth.
-StatusOr<std::string> JsonToBytes(std::string_view type, std::string_view json);
+// that depth. Returns ResourceExhausted as soon as the message would have more than `fields_max` fields
+// and list elements.
+StatusOr<std::string> JsonToBytes(std::string_view type,
+                                  std::string_view json,
+                                  size_t fields_max = SIZE_MAX);
 // Converts an encoded message of type `type` to JSON. The output uses proto field names, omits
 // default values, and writes 64-bit integers as strings and bytes as base64.
 StatusOr<std::string> BytesToJson(std::string_view type, std::string_view bytes);

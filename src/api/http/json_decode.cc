@@ -168,10 +168,11 @@ struct Token {
 // checked the syntax. It only adds the checks for valid UTF-8 and surrogate pairs in strings.
 class Decoder {
  public:
-  explicit Decoder(std::string_view json) : json_(json) {}
+  Decoder(std::string_view json, size_t fields_max) : json_(json), fields_max_(fields_max) {}
   // Decodes the next JSON object into `message`. On failure, returns false and sets error().
   bool Message(pb::Message* message, int depth);
   const std::string& error() const { return error_; }
+  bool too_many_fields() const { return fields_ > fields_max_; }
 
  private:
   bool Next(Token* token);
@@ -199,6 +200,8 @@ class Decoder {
   }
 
   const std::string_view json_;
+  const size_t fields_max_;
+  size_t fields_ = 0;
   size_t at_ = 0;
   std::string error_;
 };
@@ -387,6 +390,9 @@ bool Decoder::List(pb::Message* message, const FieldDescriptor& field, int depth
 }
 
 bool Decoder::Field(pb::Message* message, const FieldDescriptor& field, int depth) {
+  if (++fields_ > fields_max_) {
+    return Error("too many fields");
+  }
   const pb::Reflection& r = *message->GetReflection();
   if (field.cpp_type() != FieldDescriptor::CPPTYPE_MESSAGE) {
     return Scalar(message, field);
@@ -472,9 +478,13 @@ bool Decoder::Scalar(pb::Message* message, const FieldDescriptor& field) {
 
 }  // namespace
 
-Status DecodeJson(std::string_view json, pb::Message* message) {
-  Decoder decoder(json);
-  return decoder.Message(message, 1) ? Status() : InvalidArgument(decoder.error());
+Status DecodeJson(std::string_view json, size_t fields_max, pb::Message* message) {
+  Decoder decoder(json, fields_max);
+  if (decoder.Message(message, 1)) {
+    return absl::OkStatus();
+  }
+  return decoder.too_many_fields() ? absl::ResourceExhaustedError(decoder.error())
+                                   : InvalidArgument(decoder.error());
 }
 
 }  // namespace mainstay::http

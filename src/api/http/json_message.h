@@ -13,9 +13,9 @@
 
 namespace mainstay::http {
 
-// Decodes `json` into `message`, or returns InvalidArgument. REQUIRES: `json` is one document that
+// Decodes `json` into `message`, or returns an error as JsonToBytes() does. REQUIRES: `json` is one document that
 // DocumentSplitter has returned.
-Status DecodeJson(std::string_view json, google::protobuf::Message* message);
+Status DecodeJson(std::string_view json, size_t fields_max, google::protobuf::Message* message);
 // Returns `message` as JSON. Fails if a string field is not valid UTF-8.
 StatusOr<std::string> EncodeJson(const google::protobuf::Message& message);
 

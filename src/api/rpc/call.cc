@@ -7,6 +7,7 @@
 #include "api/rpc/handler_util.h"
 #include "api/rpc/loop.h"
 #include "api/rpc/method.h"
+#include "api/rpc/request_fields.h"
 #include "api/rpc/services.h"
 #include "base/wire/describe.h"
 #include "base/wire/parse.h"
@@ -25,12 +26,6 @@ void Count(Counter* counter, double n = 1) {
   if (counter != nullptr) {
     counter->Add(n);
   }
-}
-
-// Returns the maximum number of protobuf fields in one request. The limit leaves space for a
-// transaction with `txn_ops_max` entries in each of its three lists, and 16 fields per entry.
-size_t RequestFieldsMax(size_t txn_ops_max) {
-  return std::max(wire::kRequestFieldsMax, 3 * 16 * std::min<size_t>(txn_ops_max, UINT32_MAX));
 }
 
 // Returns the status for a request that cannot be decoded. The texts match those of etcd.

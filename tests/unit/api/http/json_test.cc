@@ -179,6 +179,12 @@ TEST(JsonTest, HandlesTheDeepestTxnThatTheServerAccepts) {
                  {{NestedTxn(3333), "invalid character '[' exceeded max depth"}});
 }
 
+TEST(JsonTest, StopsDecodingAtTheLimitOnFields) {
+  const std::string json = R"({"compare":[{},{},{"key":"YQ=="}]})";
+  EXPECT_TRUE(JsonToBytes("etcdserverpb.TxnRequest", json, 4).ok());
+  EXPECT_TRUE(absl::IsResourceExhausted(JsonToBytes("etcdserverpb.TxnRequest", json, 3).status()));
+}
+
 TEST(JsonTest, PrintsProtoNamesWithoutDefaults) {
   etcdserverpb::RangeResponse response;
   response.mutable_header()->set_cluster_id(14841639068965178418u);
