@@ -17,8 +17,10 @@
 //             - Above 3/4 for three seconds, connections that use more than an equal share must
 //               cancel requests.
 //             - Above the full budget, no account may grow beyond kSmallAccountBytes.
+//             - Thousands of such accounts add up, so above 5/4 that size drops to a quarter.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -62,6 +64,11 @@ class MemoryBudget {
   friend class MemoryAccount;
   bool ResponsesWait(int futile_seconds) const;
   bool scarce() const { return used() > paced_bytes_ / 2; }
+  bool overdrawn() const {
+    constexpr size_t kOverdraftBytesMin = 8 << 20;
+    return used() > bytes_max_ &&
+           used() - bytes_max_ > std::max(bytes_max_ / 4, kOverdraftBytesMin);
+  }
 
   const size_t bytes_max_;
   const size_t paced_bytes_;
@@ -86,13 +93,13 @@ class MemoryAccount {
   size_t used() const { return used_; }
   size_t bytes_max() const { return budget_.bytes_max() / 2; }
   // Returns true if this connection could use `headroom` more bytes without exceeding its own limit
-  // or the server's budget. A connection that uses very little memory (at most kSmallAccountBytes)
-  // always gets true.
+  // or the server's budget. A connection that uses very little memory always gets true.
   bool Fits(size_t headroom = 0) const {
-    return used_ <= kSmallAccountBytes ||
+    return used_ <= (budget_.overdrawn() ? kSmallAccountBytes / 4 : kSmallAccountBytes) ||
            (used_ + headroom <= bytes_max() && budget_.used() + headroom <= budget_.bytes_max());
   }
   bool budget_half_used() const { return budget_.used() > budget_.bytes_max() / 2; }
+  bool budget_exhausted() const { return budget_.used() > budget_.bytes_max(); }
   // Returns true if this connection should slow down, because it or the server is nearing its limit.
   bool scarce() const {
     return budget_.paces() && (used_ > budget_.paced_bytes_ / 8 * 3 || budget_.scarce());

@@ -1,6 +1,7 @@
 #include "net/server/connection.h"
 
 #include <openssl/err.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -12,6 +13,8 @@
 
 #include "base/common/log.h"
 #include "base/x509/verify.h"
+#include "net/tls/tls_handshake.h"
+#include "net/tls/tls_memory.h"
 
 namespace mainstay::net {
 namespace {
@@ -33,9 +36,22 @@ constexpr std::chrono::nanoseconds kHangupGrace = std::chrono::milliseconds(750)
 constexpr std::chrono::nanoseconds kReadTimePerWakeup = std::chrono::microseconds(400);
 constexpr size_t kSmallReadBytes = 2 << 10;
 constexpr size_t kBytesPerWrite = 128 << 10;
+// Replaces kBytesPerWrite while the memory budget is exhausted. Output that has left the session can
+// no longer be canceled.
+constexpr size_t kBytesPerScarceWrite = 4 << 10;
+// What OpenSSL and nghttp2 hold for an idle connection, rounded up. The limit on connections pays
+// for this much, and the OverheadBudget for the rest.
+constexpr size_t kIdleTlsBytes = 24 << 10;
+constexpr size_t kIdleSessionBytes = 32 << 10;
+// An honest handshake arrives in a few pieces. A client that sends more is dripping its input.
+constexpr int kHandshakeReadsMax = 8;
 // The server starts closing idle connections when the ConnectionLimit has room for fewer than this
 // many new connections.
 constexpr size_t kFewSlots = 4;
+
+size_t Beyond(size_t allowance, size_t bytes) {
+  return bytes - std::min(bytes, allowance);
+}
 
 }  // namespace
 
@@ -44,12 +60,14 @@ Connection::Connection(int fd,
                        const ServerOptions& options,
                        const ListenerOptions& listener,
                        MemoryBudget& budget,
+                       LoopLimits& limits,
                        std::string address,
                        absl::AnyInvocable<void()> on_gone)
     : io_(fd),
       loop_(loop),
       options_(options),
       listener_(listener),
+      limits_(limits),
       on_gone_(std::move(on_gone)),
       memory_(budget) {
   peer_.opened = loop.clock().Now();
@@ -60,6 +78,10 @@ Connection::Connection(int fd,
 }
 
 Connection::~Connection() {
+  LeaveGate(/*succeeded=*/false);
+  if (overhead_bytes_ > 0) {
+    limits_.overhead.Release(number_);
+  }
   if (address_check_gate_ != nullptr) {
     address_check_gate_->Close();
   }
@@ -69,10 +91,59 @@ Connection::~Connection() {
   on_gone_();
 }
 
+void Connection::Start(std::string source) {
+  number_ = limits_.overhead.NextNumber();
+  if (listener_.tls != nullptr) {
+    ticket_ = limits_.handshakes.Enter(*this, std::move(source));
+  }
+}
+
 void Connection::Close() {
   if (!closed_) {
     closed_ = true;
+    LeaveGate(/*succeeded=*/false);
+    ChargeOverhead();
     loop_.Remove(this);
+  }
+}
+
+void Connection::LeaveGate(bool succeeded) {
+  if (const std::optional<HandshakeGate::Ticket> ticket = std::exchange(ticket_, std::nullopt)) {
+    limits_.handshakes.Leave(*ticket, succeeded);
+  }
+}
+
+void Connection::OnAdmitted() {
+  readable_ = true;
+  WantFlush();
+}
+
+bool Connection::AwaitsTurn() const {
+  int unread = 0;
+  return handshake_reads_ < kHandshakeReadsMax && ::ioctl(io_.fd(), FIONREAD, &unread) == 0 &&
+         unread > 0;
+}
+
+template <class Call>
+auto Connection::Measured(Call call) {
+  const int64_t before = TlsBytesOfThread();
+  auto result = call();
+  tls_bytes_ = std::max<int64_t>(tls_bytes_ + TlsBytesOfThread() - before, 0);
+  return result;
+}
+
+void Connection::ChargeOverhead() {
+  const size_t session_bytes = session_ != nullptr ? session_->overhead_bytes() : 0;
+  const size_t bytes = closed_ ? 0
+                               : Beyond(kIdleTlsBytes, static_cast<size_t>(tls_bytes_)) +
+                                     Beyond(kIdleSessionBytes, session_bytes);
+  if (std::exchange(overhead_bytes_, bytes) == bytes) {
+    return;
+  }
+  if (bytes == 0) {
+    limits_.overhead.Release(number_);
+  } else {
+    limits_.overhead.Charge(number_, *this, bytes);
   }
 }
 
@@ -123,8 +194,13 @@ bool Connection::Sniff() {
       Close();
       return false;
     }
+    LeaveGate(/*succeeded=*/true);
     phase_ = Phase::kPreface;
     return true;
+  }
+  if (!ticket_ || !limits_.handshakes.Admit(*ticket_)) {
+    readable_ = false;
+    return false;
   }
   const StatusOr<SSL*> ssl = listener_.tls->NewServer();
   if (!ssl.ok()) {
@@ -133,15 +209,42 @@ bool Connection::Sniff() {
     return false;
   }
   SSL_set_accept_state(*ssl);
+  SSL_set_msg_callback(*ssl, OnTlsMessage);
+  SSL_set_msg_callback_arg(*ssl, this);
   io_.StartTls(*ssl);
   peer_.tls = true;
   phase_ = Phase::kHandshake;
   return true;
 }
 
+// OpenSSL calls this function after it has received a message, and before it parses the message.
+void Connection::OnTlsMessage(
+    int sent, int, int type, const void* data, size_t size, SSL* ssl, void* self) {
+  Connection& me = *static_cast<Connection*>(self);
+  if (sent != 0 || type != SSL3_RT_HANDSHAKE || !me.ticket_) {
+    return;
+  }
+  const std::chrono::nanoseconds cost =
+      LargeMessageCost({static_cast<const char*>(data), size}, SSL_version(ssl) == TLS1_3_VERSION);
+  if (cost.count() > 0 && !me.limits_.handshakes.AdmitLargeMessage(*me.ticket_, cost)) {
+    me.message_refused_ = true;
+    RefuseNextTlsAllocation(true);
+  }
+}
+
 bool Connection::Handshake() {
   ERR_clear_error();
-  const int n = SSL_do_handshake(io_.ssl());
+  BIO* const input = SSL_get_rbio(io_.ssl());
+  const uint64_t read_before = BIO_number_read(input);
+  const int n = Measured([this] { return SSL_do_handshake(io_.ssl()); });
+  handshake_reads_ += BIO_number_read(input) > read_before ? 1 : 0;
+  if (message_refused_) {
+    RefuseNextTlsAllocation(false);
+    RejectLog(
+        "tls: handshakes with unusually large messages are paused, because one has just failed");
+    Close();
+    return false;
+  }
   if (n == 1) {
     HandshakeDone();
     return !closed_;
@@ -149,6 +252,9 @@ bool Connection::Handshake() {
   const int error = SSL_get_error(io_.ssl(), n);
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) {
     readable_ = false;
+    if (ticket_) {
+      limits_.handshakes.Charge(*ticket_, static_cast<size_t>(tls_bytes_));
+    }
     return false;
   }
   if (const std::string failure = TlsFailure(io_.ssl()); failure.empty()) {
@@ -163,6 +269,14 @@ bool Connection::Handshake() {
 }
 
 void Connection::HandshakeDone() {
+  LeaveGate(/*succeeded=*/true);
+  SSL_set_msg_callback(io_.ssl(), nullptr);
+  const size_t saved_chain_bytes = Measured([this] { return ReleaseParsedChain(io_.ssl()); });
+  tls_bytes_ += static_cast<int64_t>(saved_chain_bytes);
+  ChargeOverhead();
+  if (closed_) {
+    return;
+  }
   X509* const leaf = SSL_get0_peer_certificate(io_.ssl());
   if (leaf != nullptr && listener_.address_check != nullptr) {
     phase_ = Phase::kAddressCheck;
@@ -261,9 +375,13 @@ std::chrono::nanoseconds Connection::TimedFeed(std::string_view bytes) {
   return took;
 }
 
+size_t Connection::WriteBytes() const {
+  return memory_.budget_exhausted() ? kBytesPerScarceWrite : kBytesPerWrite;
+}
+
 void Connection::CollectOutput() {
   if (dirty_ && session_ != nullptr && !closing_) {
-    closing_ = !session_->FillOutput(&out_, kBytesPerWrite);
+    closing_ = !session_->FillOutput(&out_, WriteBytes());
     out_charge_.Set(out_.size());
   }
 }
@@ -274,6 +392,11 @@ bool Connection::InputWaits() const {
 }
 
 void Connection::Read() {
+  ReadAvailable();
+  ChargeOverhead();
+}
+
+void Connection::ReadAvailable() {
   static thread_local ScratchBytes<kReadChunk> buffer;
   size_t total = 0;
   std::chrono::nanoseconds spent{0};
@@ -286,7 +409,7 @@ void Connection::Read() {
     }
     const size_t wanted = read_bytes_;
     size_t got = 0;
-    switch (io_.Receive(buffer.data(), wanted, &got)) {
+    switch (Measured([&] { return io_.Receive(buffer.data(), wanted, &got); })) {
       case IoResult::kAgain:
         readable_ = false;
         return;
@@ -401,11 +524,17 @@ void Connection::OnWritable() {
 }
 
 bool Connection::Write() {
-  const bool open = session_->FillOutput(&out_, kBytesPerWrite);
+  const size_t wanted = WriteBytes();
+  const bool open = session_->FillOutput(&out_, wanted);
   const size_t before = out_.size();
-  const IoResult result = io_.Write(out_);
+  const IoResult result = Measured([this] { return io_.Write(out_); });
   out_charge_.Set(out_.size());
-  if (result == IoResult::kClosed || (result == IoResult::kAgain && session_->aborted())) {
+  if (memory_.budget_half_used()) {
+    out_.Trim();
+  }
+  ChargeOverhead();
+  if (closed_ || result == IoResult::kClosed ||
+      (result == IoResult::kAgain && session_->aborted())) {
     Close();
     return false;
   }
@@ -419,7 +548,7 @@ bool Connection::Write() {
   if (result == IoResult::kAgain) {
     // The socket's buffer is full. OnWritable() resumes writing.
     stalled_since_ = std::min(stalled_since_, loop_.now());
-  } else if (before >= kBytesPerWrite) {
+  } else if (before >= wanted) {
     WantFlush();  // Yield, so that a large response does not delay the other connections.
   }
   closing_ = closing_ || !open;
@@ -439,6 +568,8 @@ void Connection::OnFlush() {
       Close();
     } else if (phase_ == Phase::kPreface) {
       Read();
+    } else if (phase_ == Phase::kSniff && readable_) {
+      OnReadable();  // The HandshakeGate has admitted this connection.
     }
     return;
   }

@@ -5,12 +5,15 @@
 //                reset, unless the client is still reading a response of finite length.
 //             I2 A connection spends about 0.4 ms per loop iteration on input, and then yields to the
 //                other connections.
+//             I3 What OpenSSL and the session hold is measured after each call. The HandshakeGate
+//                limits it during the handshake, and the OverheadBudget afterwards.
 // Threads     Any thread may construct a Connection. It is used and destroyed on its event loop.
 // Limits      See ServerOptions. The connection is closed if its output makes no progress for two
 //             minutes.
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/functional/any_invocable.h"
@@ -19,11 +22,24 @@
 #include "net/io/loop_gate.h"
 #include "net/io/loop_timer.h"
 #include "net/io/socket_io.h"
+#include "net/server/handshake_gate.h"
+#include "net/server/overhead_budget.h"
 #include "net/server/session.h"
 
 namespace mainstay::net {
 
-class Connection : public Pollable, public SessionHost {
+// The limits that the connections of one event loop share.
+struct LoopLimits {
+  LoopLimits(Loop& loop, size_t handshake_bytes, size_t overhead_bytes, const std::string& port)
+      : handshakes(loop, handshake_bytes, port), overhead(overhead_bytes, port) {}
+  HandshakeGate handshakes;
+  OverheadBudget overhead;
+};
+
+class Connection : public Pollable,
+                   public SessionHost,
+                   public HandshakeGate::Entrant,
+                   public OverheadBudget::Holder {
  public:
   // Takes ownership of `fd`. The destructor calls `on_gone`.
   Connection(int fd,
@@ -31,6 +47,7 @@ class Connection : public Pollable, public SessionHost {
              const ServerOptions& options,
              const ListenerOptions& listener,
              MemoryBudget& budget,
+             LoopLimits& limits,
              std::string address,
              absl::AnyInvocable<void()> on_gone);
   ~Connection() override;
@@ -50,10 +67,17 @@ class Connection : public Pollable, public SessionHost {
   const Peer& peer() override { return peer_; }
   MemoryAccount& memory() override { return memory_; }
 
+  // ---- HandshakeGate::Entrant
+  void OnAdmitted() override;
+  bool AwaitsTurn() const override;
+
+  // Registers the connection with its LoopLimits. Call it right after adding the connection to its
+  // loop. `source` is the client's IP address.
+  void Start(std::string source);
   // Returns true once peer() is final, which is after the TLS handshake if there is one.
   bool identified() const { return phase_ == Phase::kPreface || phase_ == Phase::kServing; }
   // Closes the connection at once, which cancels the requests in progress.
-  void Close();
+  void Close() override;
   // Closes the connection gracefully, once the requests in progress have finished. If the client
   // has not sent any HTTP data yet, closes the connection immediately.
   void Shutdown();
@@ -68,6 +92,7 @@ class Connection : public Pollable, public SessionHost {
   enum class Phase { kSniff, kHandshake, kAddressCheck, kPreface, kServing, kLinger };
   bool InputWaits() const;
   void Read();
+  void ReadAvailable();
   // Processes the input `bytes` with Feed(), and returns how long that took. Read() uses the time
   // to keep one connection from monopolizing the event loop. Small inputs are not timed, and count
   // as zero.
@@ -82,7 +107,17 @@ class Connection : public Pollable, public SessionHost {
   bool ShouldYieldSlot();
   bool Sniff();
   bool Handshake();
+  static void OnTlsMessage(
+      int sent, int version, int type, const void* data, size_t size, SSL* ssl, void* self);
   void HandshakeDone();
+  void LeaveGate(bool succeeded);
+  // Runs `call`, which uses OpenSSL, and adds what it leaves allocated to tls_bytes_.
+  template <class Call>
+  auto Measured(Call call);
+  // Reports this connection's memory to the OverheadBudget, which may close the connection.
+  void ChargeOverhead();
+  // Returns how much output to take from the session at a time.
+  size_t WriteBytes() const;
   void OnAddressChecked(const std::string& refusal);
   void Feed(std::string_view bytes);
   void FeedSession(std::string_view bytes);
@@ -95,7 +130,14 @@ class Connection : public Pollable, public SessionHost {
   Loop& loop_;
   const ServerOptions& options_;
   const ListenerOptions& listener_;
+  LoopLimits& limits_;
   absl::AnyInvocable<void()> on_gone_;
+  std::optional<HandshakeGate::Ticket> ticket_;  // Set until the TLS handshake has ended.
+  int handshake_reads_ = 0;                      // How many steps of the handshake had input.
+  bool message_refused_ = false;                 // True if the gate has refused a large message.
+  int64_t tls_bytes_ = 0;                        // The memory that TLS holds for this connection.
+  uint64_t number_ = 0;                          // Identifies it in the OverheadBudget.
+  size_t overhead_bytes_ = 0;                    // What the OverheadBudget was last told.
   Peer peer_;
   Phase phase_ = Phase::kSniff;
   // Lets the DNS lookup thread of an AddressCheck post its result to this connection's event loop.

@@ -95,11 +95,12 @@ class Http1Session : public Session {
       input_.Append(bytes);
       ParseQueued();
     }
-    if (state_ == State::kResponding && open_ended() && input_.size() > kPipelinedBytesMax) {
+    Recount();
+    if (state_ == State::kResponding && !input_.empty() && !MayKeepPipelined()) {
       close_ = true;
       input_.clear();
+      Recount();
     }
-    Recount();
     if (mid_message() && !host_.memory().Fits()) {
       RefuseForMemory();
     }
@@ -185,6 +186,10 @@ class Http1Session : public Session {
     }
     return state_ == State::kHead;
   }
+  // Returns true if there is room for the requests that wait behind the current response.
+  bool MayKeepPipelined() const {
+    return host_.memory().Fits() && !(open_ended() && input_.size() > kPipelinedBytesMax);
+  }
   bool BodyPaused() const {
     return stream_ != nullptr && (stream_->input_paused_ || stream_->permits_.input_blocked()) &&
            state_ != State::kResponding;
@@ -194,7 +199,11 @@ class Http1Session : public Session {
   void Recount() {
     size_t bytes = input_.held_bytes() + parser_.held_bytes();
     if (stream_ != nullptr) {
-      bytes += stream_->head_.headers.bytes() + stream_->reserved_;
+      // The head counts twice, because a string's capacity can be twice its size.
+      const RequestHead& head = stream_->head_;
+      bytes += 2 * (head.headers.bytes() + head.path.size() + head.query.size() +
+                    head.authority.size() + head.method.size());
+      bytes += stream_->reserved_;
       bytes += sink() != nullptr ? sink()->held_bytes() : 0;
       bytes += stream_->exempt_ ? 0 : output_bytes_ + output_.size() * kBufferOverheadBytes;
     }
@@ -315,6 +324,10 @@ class Http1Session : public Session {
     stream_->keep_alive_ = parser_.keep_alive();
     state_ = State::kBody;
     since_ = host_.loop().now();
+    Recount();
+    if (!host_.memory().Fits()) {
+      return RefuseForMemory();
+    }
     if (parser_.body_bytes_left() != 0U &&
         absl::EqualsIgnoreCase(ToAbsl(stream_->head_.headers.Get("expect")), "100-continue")) {
       Write(Buffer::Static("HTTP/1.1 100 Continue\r\n\r\n"));

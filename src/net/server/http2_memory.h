@@ -1,7 +1,9 @@
-// An allocator that makes nghttp2 use the block cache in net/io/block_cache.h. nghttp2 does not
-// pass the size when it frees memory, so each block stores its size in a prefix.
+// The allocator of one nghttp2 session. It counts the session's memory, and uses the block cache in
+// net/io/block_cache.h. nghttp2 does not pass the size when it frees memory, so each block stores its
+// size in a prefix.
 //
-// Threads     All functions are thread-safe.
+// Threads     It is used on the session's thread.
+// Ownership   It must outlive the session.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -18,12 +20,14 @@ namespace mainstay::net {
 
 class Http2Memory {
  public:
-  // Returns the allocator for a new nghttp2 session. In builds without the per-thread cache of
-  // memory blocks (net/io/block_cache.h), returns null so that nghttp2 uses malloc().
-  static nghttp2_mem* Functions() {
-    static nghttp2_mem functions = {nullptr, Malloc, Free, Calloc, Realloc};
-    return kCachedBlocksMax > 0 ? &functions : nullptr;
-  }
+  Http2Memory() = default;
+  Http2Memory(const Http2Memory&) = delete;
+  Http2Memory& operator=(const Http2Memory&) = delete;
+
+  // Returns the functions to create the session with.
+  nghttp2_mem* functions() { return &functions_; }
+  // Returns the memory that the session holds.
+  size_t bytes() const { return bytes_; }
 
  private:
   struct alignas(std::max_align_t) SizeTag {
@@ -31,31 +35,36 @@ class Http2Memory {
   };
   static SizeTag* TagBefore(void* data) { return static_cast<SizeTag*>(data) - 1; }
 
-  static void* Malloc(size_t bytes, void*) {
+  static void* Malloc(size_t bytes, void* self) {
     if (bytes > PTRDIFF_MAX - sizeof(SizeTag)) {
       return nullptr;
     }
+    static_cast<Http2Memory*>(self)->bytes_ += sizeof(SizeTag) + bytes;
     return new (TakeBlock(sizeof(SizeTag) + bytes)) SizeTag{bytes} + 1;
   }
-  static void Free(void* data, void*) {
+  static void Free(void* data, void* self) {
     if (data != nullptr) {
-      ReturnBlock(TagBefore(data), sizeof(SizeTag) + TagBefore(data)->bytes);
+      const size_t bytes = sizeof(SizeTag) + TagBefore(data)->bytes;
+      static_cast<Http2Memory*>(self)->bytes_ -= bytes;
+      ReturnBlock(TagBefore(data), bytes);
     }
   }
-  static void* Calloc(size_t count, size_t each, void*) {
+  static void* Calloc(size_t count, size_t each, void* self) {
     size_t bytes = 0;
-    void* const data =
-        __builtin_mul_overflow(count, each, &bytes) ? nullptr : Malloc(bytes, nullptr);
+    void* const data = __builtin_mul_overflow(count, each, &bytes) ? nullptr : Malloc(bytes, self);
     return data != nullptr ? std::memset(data, 0, bytes) : nullptr;
   }
-  static void* Realloc(void* old, size_t bytes, void*) {
-    void* const data = Malloc(bytes, nullptr);
+  static void* Realloc(void* old, size_t bytes, void* self) {
+    void* const data = Malloc(bytes, self);
     if (data != nullptr && old != nullptr) {
       std::memcpy(data, old, std::min(bytes, TagBefore(old)->bytes));
-      Free(old, nullptr);
+      Free(old, self);
     }
     return data;
   }
+
+  nghttp2_mem functions_ = {this, Malloc, Free, Calloc, Realloc};
+  size_t bytes_ = 0;
 };
 
 }  // namespace mainstay::net

@@ -44,6 +44,10 @@ constexpr size_t kSmallRequestBytes = 4 << 10;
 // The server stops reading from a client while more than this many outgoing frames are queued for
 // it. Otherwise a client that sends requests but never reads could grow the queue without limit.
 constexpr size_t kQueuedFramesMax = 16384;
+// It also stops if frames are queued and the session's overhead_bytes() have reached this size.
+constexpr size_t kQueuedOverheadBytesMax = 1 << 20;
+// The part of kStreamOverheadBytes that pays for nghttp2's state and queued frames.
+constexpr size_t kLibraryBytesPerStream = 768;
 // Protects against floods of SETTINGS frames. Each such frame can make nghttp2 visit every open
 // stream. The connection is closed if (SETTINGS frames per second) * (open streams) exceeds this
 // limit.
@@ -78,7 +82,7 @@ class Http2Session : public Session {
     // Turn off automatic WINDOW_UPDATE frames, so that the client stops sending on paused streams.
     nghttp2_option_set_no_auto_window_update(option, 1);
     MS_CHECK(nghttp2_session_server_new3(&session_, callbacks, this, option,
-                                         Http2Memory::Functions()) == 0);
+                                         library_memory_.functions()) == 0);
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(callbacks);
     intake_.Start(session_, *config.options);
@@ -139,9 +143,23 @@ class Http2Session : public Session {
   }
   bool idle() const override { return streams_.empty(); }
   bool input_paused() const override {
+    const size_t queued = nghttp2_session_get_outbound_queue_size(session_);
+    if (queued > kQueuedFramesMax || (queued > 0 && overhead_bytes() > kQueuedOverheadBytesMax)) {
+      return true;
+    }
     // Waiting responses may need a WINDOW_UPDATE from the client.
-    return nghttp2_session_get_outbound_queue_size(session_) > kQueuedFramesMax ||
-           (waiting_.empty() && intake_.ShouldPause(host_.memory()));
+    return waiting_.empty() && intake_.ShouldPause(host_.memory());
+  }
+  size_t overhead_bytes() const override {
+    // Headers can be refused only once they are complete, and the client need not complete them.
+    const auto last = open_heads_ > 0 ? streams_.find(last_head_id_) : streams_.end();
+    const size_t open_head = last != streams_.end() ? last->second->fixed_bytes() : 0;
+    const size_t held = library_memory_.bytes() + open_head +
+                        refused_streams_ * sizeof(Http2Stream) +
+                        streams_.capacity() * sizeof(Streams::value_type) +
+                        written_.capacity() * sizeof(written_[0]);
+    const size_t paid = (streams_.size() - refused_streams_) * kLibraryBytesPerStream;
+    return held - std::min(held, paid);
   }
 
   bool OnTick(MonoTime now) override {
@@ -171,6 +189,7 @@ class Http2Session : public Session {
   void OnClosed() override {
     Streams streams;
     streams.swap(streams_);
+    refused_streams_ = 0;
     last_found_ = nullptr;
     for (auto& [id, stream] : streams) {
       if (stream->sink_ != nullptr) {
@@ -466,6 +485,7 @@ class Http2Session : public Session {
     }
     std::unique_ptr<Http2Stream> stream = std::move(found->second);
     me.streams_.erase(found);
+    me.refused_streams_ -= stream->refused_ ? 1 : 0;
     me.last_found_ = nullptr;
     if (stream->peer_done_) {
       me.ids_.OnEndedByPeer(id);
@@ -574,8 +594,10 @@ class Http2Session : public Session {
 
   SessionHost& host_;
   const SessionConfig config_;
+  Http2Memory library_memory_;
   nghttp2_session* session_ = nullptr;
   Streams streams_;
+  size_t refused_streams_ = 0;  // How many of them only wait for their last frame to be sent.
   Http2Stream* last_found_ = nullptr;  // Cache for Find(): null or an entry of streams_.
   // The unsent response bytes of all streams, plus the bytes that handlers are about to read from
   // the store (see Expect()). Output with its own limit, such as watch events, does not count.
@@ -664,10 +686,10 @@ void Http2Stream::ResetIfOverBudget() {
 void Http2Stream::FreeHead() {
   const RequestHead freed = std::exchange(head_, {});
   header_bytes_ = 0;
-  // Stop counting this rejected stream toward the memory budget. This is safe because the stream
-  // only waits for its last frame to be sent, and kQueuedFramesMax limits the number of such
-  // frames.
+  // This rejected stream only waits for its last frame to be sent. It now counts as the session's
+  // overhead, so that it takes nothing from the requests that were accepted.
   charge_.Set(0);
+  session_.refused_streams_ += std::exchange(refused_, true) ? 0 : 1;
 }
 
 void Http2Stream::Refuse() {

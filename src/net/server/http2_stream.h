@@ -86,6 +86,7 @@ class Http2Stream final : public Stream, public InCachedBlock {
   bool head_sent_ = false;
   bool ended_ = false;
   bool reset_ = false;
+  bool refused_ = false;  // True if the stream has stopped counting toward the memory budget.
   bool deferred_ = false;
   bool input_paused_ = false;
   uint32_t intake_ticket_ = 0;  // From Http2Intake::OnRequest().

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -27,6 +28,7 @@
 #include "base/common/mutex.h"
 #include "base/env/address.h"
 #include "net/server/connection.h"
+#include "net/tls/tls_memory.h"
 
 namespace mainstay::net {
 namespace {
@@ -36,6 +38,13 @@ constexpr int kBacklog = 4096;
 // connections cannot starve the open ones.
 constexpr int kAcceptsPerWakeup = 256;
 constexpr std::chrono::nanoseconds kAcceptPause = std::chrono::milliseconds(50);
+// How long new connections wait for unfinished handshakes to give up their slots, between attempts.
+constexpr std::chrono::nanoseconds kSlotPause = std::chrono::milliseconds(5);
+// The least size of each of the LoopLimits, even with a small --max-client-memory-bytes.
+constexpr size_t kLoopLimitBytesMin = 2 << 20;
+// The overhead of a connection that waits for the rest of a TLS record, or for room to send one.
+// All connections may be in that state at once.
+constexpr size_t kUsualOverheadBytes = 8 << 10;
 
 // The server's memory and connection counters. They are held by a shared_ptr, because the metric
 // registry reads them and outlives the server.
@@ -64,6 +73,17 @@ struct Server::Impl {
                     std::string client,
                     ConnectionLimit::Slot slot);
   void StartAcceptors();
+  // Asks the event loops to close overdue handshakes. Returns false if there are no unfinished ones.
+  bool FreeSlots() {
+    bool any = false;
+    for (size_t i = 0; i < loops.size(); ++i) {
+      if (HandshakeGate& gate = limits[i]->handshakes; gate.size() > 0) {
+        any = true;
+        loops[i]->Post([&gate] { gate.FreeSlots(); });
+      }
+    }
+    return any;
+  }
   // Counts a new connection from the IP address `client`. Returns false if that address has reached
   // connections_per_client_max.
   bool Admit(const std::string& client) {
@@ -100,6 +120,7 @@ struct Server::Impl {
   std::atomic<bool> stopping{false};
   std::atomic<bool> trickling{false};  // True between Trickle() and Accept().
   std::atomic<std::chrono::nanoseconds> trickle_period{};
+  std::vector<std::unique_ptr<LoopLimits>> limits;  // One for each loop.
   // This field is declared last so that it is destroyed first. Destroying a loop destroys its
   // connections, whose destructors update the fields above.
   std::vector<std::unique_ptr<Loop>> loops;
@@ -149,6 +170,9 @@ class Server::Impl::Acceptor : public Pollable {
         // Leave further connections in the kernel's backlog, where they take no slot.
         return resume_.Set(kAcceptPause, [this] { OnReadable(); });
       }
+      if (WaitsForSlot() && server_.FreeSlots()) {
+        return resume_.Set(kSlotPause, [this] { OnReadable(); });
+      }
       SocketAddress from;
       from.length = sizeof from.storage;
       const int fd = ::accept4(fd_, reinterpret_cast<sockaddr*>(&from.storage), &from.length,
@@ -165,6 +189,13 @@ class Server::Impl::Acceptor : public Pollable {
       }
       return;  // EAGAIN: the backlog is empty.
     }
+  }
+  // Returns true if a connection waits in the kernel's backlog, and no slot is free for it.
+  bool WaitsForSlot() const {
+    const ServerOptions& options = server_.options;
+    pollfd backlog{.fd = fd_, .events = POLLIN, .revents = 0};
+    return options.connections != nullptr && options.connections->Available(options.kind) == 0 &&
+           ::poll(&backlog, 1, 0) == 1;
   }
   void OnAccepted(int fd, const SocketAddress& from) {
     std::string address = listener_.unix_socket ? listener_.address : from.text();
@@ -233,22 +264,28 @@ void Server::Impl::AssignToLoop(int fd,
                                 std::string address,
                                 std::string client,
                                 ConnectionLimit::Slot slot) {
-  Loop& loop = *loops[next.fetch_add(1) % loops.size()];
+  const size_t index = next.fetch_add(1) % loops.size();
+  Loop& loop = *loops[index];
   usage->connections.fetch_add(1);
   // Construct the Connection here instead of on the event loop. If the loop stops before it runs
   // the posted work, the Connection's destructor still closes the socket and releases `slot`.
   auto connection = std::make_unique<Connection>(
-      fd, loop, options, listener, usage->memory, std::move(address),
-      [this, client = std::move(client), slot = std::move(slot)] { Gone(client); });
+      fd, loop, options, listener, usage->memory, *limits[index], std::move(address),
+      [this, client, slot = std::move(slot)] { Gone(client); });
   if (trickling.load()) {
     connection->ShutdownAfterFirstRequest();
   }
-  loop.Post([this, &loop, connection = std::move(connection)]() mutable {
-    Connection* raw = connection.get();
-    if (loop.Add(std::move(connection)) && stopping.load()) {
-      raw->Shutdown();
-    }
-  });
+  loop.Post(
+      [this, &loop, connection = std::move(connection), client = std::move(client)]() mutable {
+        Connection* raw = connection.get();
+        if (!loop.Add(std::move(connection))) {
+          return;
+        }
+        raw->Start(std::move(client));
+        if (stopping.load()) {
+          raw->Shutdown();
+        }
+      });
 }
 
 size_t MemoryForRequests(size_t request_bytes_max) {
@@ -263,9 +300,15 @@ void SetMemoryBudget(size_t bytes, size_t request_bytes_max, ServerOptions* opti
 Server::Server(ServerOptions options, Clock& clock)
     : impl_(std::make_unique<Impl>(std::move(options), clock)) {
   const ServerOptions& o = impl_->options;
-  for (int i = 0; i < std::max(1, o.loops); ++i) {
+  const auto loops = static_cast<size_t>(std::max(1, o.loops));
+  const size_t slots = o.connections != nullptr ? o.connections->Available(o.kind) : 0;
+  const size_t handshake_bytes = std::max(o.memory_bytes_max / 4 / loops, kLoopLimitBytesMin);
+  const size_t overhead_bytes = std::max(handshake_bytes, slots * kUsualOverheadBytes / loops);
+  for (size_t i = 0; i < loops; ++i) {
     const std::string name = o.loop_name.empty() ? "loop-" + std::to_string(i) : o.loop_name;
-    impl_->loops.push_back(std::make_unique<Loop>(name, clock));
+    Loop& loop = *impl_->loops.emplace_back(std::make_unique<Loop>(name, clock));
+    impl_->limits.push_back(
+        std::make_unique<LoopLimits>(loop, handshake_bytes, overhead_bytes, o.name));
   }
 }
 
@@ -405,6 +448,10 @@ void Server::AddMetrics(MetricRegistry& registry) {
 }
 
 Status Server::Listen(ListenerOptions listener) {
+  if (listener.tls != nullptr && !TlsMemoryIsMeasured()) {
+    MS_LOG(kWarn, "cannot measure OpenSSL's memory, so large TLS handshakes are not limited")
+        .Str("advice", "do not preload a library that uses OpenSSL");
+  }
   Impl::Bound bound;
   Status status = listener.unix_socket
                       ? BindUnix(listener, &bound.fd)

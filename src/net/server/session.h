@@ -51,6 +51,8 @@ class Session {
   virtual void OnHangup() {}
   // Returns true if the response was aborted, so the queued output can be discarded.
   virtual bool aborted() const { return false; }
+  // Returns the memory that the protocol holds and that no request pays for (see OverheadBudget).
+  virtual size_t overhead_bytes() const { return 0; }
   // Called once a second. Returns false if the client has timed out and the connection must be
   // closed.
   virtual bool OnTick(MonoTime now) = 0;

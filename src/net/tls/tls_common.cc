@@ -261,15 +261,17 @@ int VerifyOtherEnd(X509_STORE_CTX* store, void*) {
   for (int i = 0; i < sk_X509_num(sent); ++i) {
     X509_up_ref(presented.emplace_back(sk_X509_value(sent, i), X509_free).get());
   }
-  if (SSL_is_server(ssl) == 0 && !presented.empty()) {
-    AllowSigning(presented[0].get());
-  }
   const x509::Verdict verdict =
       x509::Verify(state.loaded->policy, presented, state.server_name, state.Now());
   state.refusal = verdict.reason;
   X509_STORE_CTX_set_error(store, verdict.error);
   if (!verdict.ok()) {
     return 0;
+  }
+  // This makes OpenSSL decode the leaf's extensions, so it must follow the verification. A crafted
+  // list of CRL distribution points would take gigabytes.
+  if (SSL_is_server(ssl) == 0) {
+    AllowSigning(presented[0].get());
   }
   state.issuer = IssuerText(*verdict.authority);
   state.intermediates = EncodeDer(std::span(presented).subspan(1));
@@ -341,6 +343,10 @@ Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory
   MS_ASSIGN_OR_RETURN(loaded.ctx, NewSslContext(side));
   SSL_CTX* const ctx = loaded.ctx.get();
   SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+  // Like Go, accept no compressed certificates. Their size would be known only after parsing.
+  SSL_CTX_set_options(ctx, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
   SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                             SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
   // Enable read-ahead, so that one recv() fetches all available TLS records. Without it, OpenSSL
@@ -571,6 +577,10 @@ std::string RecheckTls(const SSL* ssl, MonoTime tick) {
 
 std::string TrustedIssuer(const SSL* ssl) {
   return HandshakeState::Of(ssl).issuer;
+}
+
+size_t SavedChainBytes(const SSL* ssl) {
+  return HandshakeState::Of(ssl).intermediates.capacity();
 }
 
 std::string LastTlsError() {

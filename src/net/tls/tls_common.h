@@ -27,6 +27,9 @@ namespace mainstay::net {
 // queue.
 std::string LastTlsError();
 
+// Returns the size of the encoded intermediate certificates that `ssl` keeps for RecheckTls().
+size_t SavedChainBytes(const SSL* ssl);
+
 // Returns the wall time in seconds since the Unix epoch.
 std::time_t UnixSeconds(const Clock& clock);
 

@@ -10,11 +10,14 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <future>
+#include <list>
 
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/x509/files.h"
 #include "base/x509/names.h"
+#include "net/tls/tls_memory.h"
 #include "net/tls/tls_monitor.h"
 #include "tests/integration/net/fixture.h"
 #include "tests/support/authority.h"
@@ -64,7 +67,7 @@ class TlsTest : public NetTest {
     auto made = NewTlsContext(options);
     ASSERT_TRUE(made.ok()) << made.status().ToString();
     tls = *std::move(made);
-    Serve({.loops = 1}, {.address = {}, .tls = tls.get()});
+    Serve(server_options, {.address = {}, .tls = tls.get()});
   }
   struct Result {
     bool connected = false, resumed = false;
@@ -122,6 +125,7 @@ class TlsTest : public NetTest {
     return out;
   }
   TlsLog log;
+  ServerOptions server_options{.loops = 1};
   uint64_t client_options = 0;
   std::unique_ptr<TlsContext> tls;
 };
@@ -368,6 +372,103 @@ class TlsMonitorTest : public ClientCertTest {
   MetricRegistry metrics;
   TlsMonitor monitor{clock, metrics};
 };
+
+// Tests what a client can make the server spend before its first request.
+class HandshakeCostTest : public TlsMonitorTest {
+ protected:
+  static constexpr int64_t kHandshakeBytesMax = 2 << 20;
+  HandshakeCostTest() { server_options.memory_bytes_max = 4 * kHandshakeBytesMax; }
+  ~HandshakeCostTest() override { server = nullptr; }
+
+  // Returns the memory that OpenSSL holds for the server's connections.
+  int64_t ServerTlsBytes() {
+    std::promise<int64_t> bytes;
+    server->loops()[0]->Post([&bytes] { bytes.set_value(TlsBytesOfThread()); });
+    return bytes.get_future().get();
+  }
+  // Appends 150 needless certificates to the chain of `own`.
+  void Pad(const std::string& own) {
+    std::ofstream chain(dir + "/" + own + ".cert", std::ios::app);
+    for (int i = 0; i < 150; ++i) {
+      chain << std::ifstream(dir + "/bob.cert").rdbuf();
+    }
+  }
+  // Opens `count` connections that send `bytes` and nothing more.
+  void Flood(int count, std::string_view bytes) {
+    for (int i = 0; i < count; ++i) {
+      flood.emplace_back(port).Send(bytes);
+    }
+  }
+
+  ConnectionLimit few_slots{32};
+  std::list<Socket> flood;
+};
+
+TEST_F(HandshakeCostTest, AnnouncedHellosTakeBoundedMemoryAndGiveWay) {
+  ServeTls({.ca_file = authority.ca_file()});
+  OpenConnection bob(port, dir + "/bob");
+  const int64_t before = ServerTlsBytes();
+  Flood(200, "\x16\x03\x01\x00\x04\x01\x01\xff\x00"s);
+  EXPECT_TRUE(Eventually([&] { return Served("alice"); }));
+  EXPECT_LE(ServerTlsBytes() - before, kHandshakeBytesMax);
+  EXPECT_TRUE(log.HasLine("closed an unfinished TLS handshake"));
+  EXPECT_TRUE(bob.Works());
+}
+
+TEST_F(HandshakeCostTest, SilentConnectionsGiveUpTheirSlots) {
+  server_options.connections = &few_slots;
+  server_options.handshake_timeout = std::chrono::hours(1);
+  ServeTls({.ca_file = authority.ca_file()});
+  OpenConnection bob(port, dir + "/bob");
+  Flood(static_cast<int>(few_slots.Available(ConnectionKind::kClient)), "");
+  ASSERT_TRUE(Eventually([&] { return server->connection_count() == flood.size() + 1; }));
+  EXPECT_TRUE(bob.Works());
+  EXPECT_THAT(RoundTrip("", 0, "alice").text, HasSubstr("/tls"));
+  EXPECT_TRUE(bob.Works());
+}
+
+TEST_F(HandshakeCostTest, APaddedChainIsAcceptedButNotKept) {
+  Pad("alice");
+  ServeTls({.ca_file = authority.ca_file()});
+  const OpenConnection first(port, dir + "/alice");
+  const int64_t before = ServerTlsBytes();
+  const OpenConnection second(port, dir + "/alice");
+  EXPECT_LT(ServerTlsBytes() - before, 64 << 10);
+}
+
+TEST_F(HandshakeCostTest, AFailedLongChainBrieflyPausesOnlyLongChains) {
+  Authority stranger(Subdirectory("other"), nullptr, {{"other"}});
+  stranger.Issue("eve", {});
+  Pad("other/eve");
+  Pad("alice");
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_TRUE(Eventually([&] { return !Served("other/eve") && log.HasLine("are paused"); }));
+  EXPECT_TRUE(Served("bob"));
+  clock.Advance(seconds(5));
+  EXPECT_TRUE(Served("alice"));
+}
+
+TEST_F(HandshakeCostTest, AcceptsACertificateWithThousandsOfNames) {
+  std::string names = "DNS:first.example";
+  for (int i = 0; i < 3000; ++i) {
+    names += ",DNS:node-" + std::to_string(i) + ".example";
+  }
+  authority.Issue("many", "many", names, 5);
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_TRUE(Served("many"));
+}
+
+TEST_F(HandshakeCostTest, AnnouncedHeaderFieldsCloseTheNewestConnections) {
+  ServeTls({.ca_file = authority.ca_file()});
+  OpenConnection bob(port, dir + "/bob");
+  // After the preface and the settings, a HEADERS frame announces a value of 65,535 bytes.
+  Flood(100,
+        "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
+        "\0\0\7\1\0\0\0\0\1\0\1x\x7f\x80\xff\x03"s);
+  EXPECT_TRUE(Eventually([&] { return log.HasLine("hold incomplete input"); }));
+  EXPECT_TRUE(Eventually([&] { return server->connection_count() < 50; }));
+  EXPECT_TRUE(bob.Works());
+}
 
 TEST_F(TlsMonitorTest, AnOpenConnectionEndsWhenItsCertificateIsRevokedOrUntrusted) {
   Authority other(Subdirectory("other"), nullptr, {{"other"}});

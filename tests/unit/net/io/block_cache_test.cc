@@ -64,20 +64,22 @@ TEST(BlockCacheTest, ExitingThreadCachesNothing) {
 }
 
 TEST(BlockCacheTest, Nghttp2AllocatorBehavesLikeMalloc) {
-  const nghttp2_mem* const memory = Http2Memory::Functions();
-  if (memory == nullptr) {
-    GTEST_SKIP() << "under a sanitizer nghttp2 uses malloc()";
-  }
-  void* data = std::memset(memory->realloc(nullptr, 40, nullptr), 'x', 40);
-  data = memory->realloc(memory->realloc(data, 5000, nullptr), 30, nullptr);
-  EXPECT_EQ(memory->realloc(data, SIZE_MAX, nullptr), nullptr);
+  Http2Memory allocator;
+  const nghttp2_mem* const memory = allocator.functions();
+  void* const self = memory->mem_user_data;
+  void* data = std::memset(memory->realloc(nullptr, 40, self), 'x', 40);
+  data = memory->realloc(data, 5000, self);
+  EXPECT_GE(allocator.bytes(), 5000U);
+  data = memory->realloc(data, 30, self);
+  EXPECT_EQ(memory->realloc(data, SIZE_MAX, self), nullptr);
   EXPECT_EQ(std::string_view(static_cast<char*>(data), 30), std::string(30, 'x'));
-  memory->free(data, nullptr);
-  data = memory->calloc(3, 10, nullptr);
+  memory->free(data, self);
+  data = memory->calloc(3, 10, self);
   EXPECT_EQ(std::string_view(static_cast<char*>(data), 30), std::string(30, '\0'));
-  memory->free(data, nullptr);
-  memory->free(nullptr, nullptr);
-  EXPECT_EQ(memory->calloc(SIZE_MAX / 2 + 1, 2, nullptr), nullptr);
+  memory->free(data, self);
+  memory->free(nullptr, self);
+  EXPECT_EQ(memory->calloc(SIZE_MAX / 2 + 1, 2, self), nullptr);
+  EXPECT_EQ(allocator.bytes(), 0U);
 }
 
 }  // namespace

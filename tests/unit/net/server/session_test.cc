@@ -292,6 +292,23 @@ TEST_F(Http1SessionTest, BodyBeyondTheSharedMemoryBudgetGets429) {
   EXPECT_LT(host.memory().used(), 1000u);
 }
 
+TEST_F(Http1SessionTest, LargeHeadBeyondTheSharedMemoryBudgetGets429) {
+  MemoryAccount other(host.budget);
+  MemoryCharge charge(other);
+  charge.Set(host.budget.bytes_max());
+  const std::string out =
+      Send("GET /later HTTP/1.1\r\nHost: x\r\nX: " + std::string(60000, 'x') + "\r\n\r\n");
+  EXPECT_TRUE(out.starts_with("HTTP/1.1 429")) << out;
+}
+
+TEST_F(Http1SessionTest, PipelinedRequestsBeyondTheSharedMemoryBudgetAreDropped) {
+  MemoryAccount other(host.budget);
+  MemoryCharge charge(other);
+  charge.Set(host.budget.bytes_max());
+  Send("GET /later HTTP/1.1\r\nHost: x\r\n\r\nGET /" + std::string(60000, 'x'));
+  EXPECT_LT(host.memory().used(), 1000u);
+}
+
 TEST_F(Http1SessionTest, WorkGrowsNoFasterThanTheInput) {
   const std::string get = "GET / HTTP/1.1\r\nHost: x\r\n\r\n";
   const std::string shapes[][3] = {
