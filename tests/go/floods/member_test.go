@@ -10,10 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"math"
-	"os"
-	"path/filepath"
 	"regexp"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -57,26 +54,9 @@ func newMember(t *testing.T, name string, flags ...string) *member {
 	return &member{Member: m, t: t, login: insecure.NewCredentials()}
 }
 
-// parentCgroup returns a cgroup whose children can have a memory limit, and the name of the file that sets the limit.
-func parentCgroup(t *testing.T) (directory, limitFile string) {
-	const mount = "/sys/fs/cgroup"
-	own, err := os.ReadFile("/proc/self/cgroup")
-	must(t, err)
-	if v1 := regexp.MustCompile(`(?m)^\d+:memory:(.*)`).FindSubmatch(own); v1 != nil {
-		return filepath.Join(mount, "memory", string(v1[1])), "memory.limit_in_bytes"
-	}
-	v2 := regexp.MustCompile(`(?m)^0::(.*)`).FindSubmatch(own)
-	if v2 == nil {
-		t.Fatal("this host has no memory cgroups")
-	}
-	// In version 2, a cgroup with processes cannot limit its children. The member therefore gets a sibling of our cgroup.
-	return filepath.Join(mount, filepath.Dir(string(v2[1]))), "memory.max"
-}
-
 // limit makes the member start in a new cgroup with 256 MiB. The test fails if the member is not running at its end.
 func (m *member) limit() *member {
-	parent, limitFile := parentCgroup(m.t)
-	group, err := os.MkdirTemp(parent, "floods")
+	group, err := harness.NewCgroup(256 << 20)
 	if err != nil {
 		m.t.Fatal("this test needs root and a writable cgroup file system:", err)
 	}
@@ -85,24 +65,19 @@ func (m *member) limit() *member {
 			m.t.Error("the limited member has died:", m.WaitExit(patience))
 		}
 		m.Kill()
-		must(m.t, os.Remove(group))
+		must(m.t, group.Remove())
 	})
-	file := filepath.Join(group, limitFile)
-	must(m.t, errorOf(os.Stat(file)))
-	must(m.t, os.WriteFile(file, []byte("256M"), 0))
-	m.CommandPrefix = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}
-	go m.samplePeak(filepath.Join(group, "memory.stat"))
+	m.CommandPrefix = group.CommandPrefix()
+	go m.samplePeak(group)
 	return m
 }
 
-func (m *member) samplePeak(file string) {
-	anonymous := regexp.MustCompile(`(?m)^(?:rss|anon) (\d+)`)
+func (m *member) samplePeak(group *harness.Cgroup) {
 	for range time.Tick(10 * time.Millisecond) {
-		stat, err := os.ReadFile(file)
+		size, err := group.AnonymousBytes()
 		if err != nil {
 			return // The test has removed the cgroup.
 		}
-		size, _ := strconv.ParseInt(string(anonymous.FindSubmatch(stat)[1]), 10, 64)
 		m.peakMiB.Store(max(m.peakMiB.Load(), size>>20))
 	}
 }

@@ -106,6 +106,11 @@ func (c *Certificates) Renew() error {
 	return writePem(c.Path("cert"), "CERTIFICATE", der)
 }
 
+// Sign returns a certificate for the public key, in DER, that the CA has issued from the template.
+func (c *Certificates) Sign(template *x509.Certificate, public any) ([]byte, error) {
+	return x509.CreateCertificate(rand.Reader, template, c.ca, public, c.caKey)
+}
+
 // Path returns the path of the PEM file "ca", "cert" or "key".
 func (c *Certificates) Path(name string) string { return filepath.Join(c.dir, name+".pem") }
 
