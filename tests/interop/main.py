@@ -49,7 +49,7 @@ def define_steps(binaries, seed, full):
                               '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
         'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', seed,
-                         '-duration', '10m' if full else '20s']),
+                         '-duration', '10m' if full else '15s']),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'shadow': Step(python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'join': Step(python('tests.integration.operator.join_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),

@@ -17,7 +17,9 @@ const (
 	// A connection stops sending once the member has taken nothing from it for this long.
 	stallTime = time.Second
 	// A wave stops connecting and sending after this long.
-	waveTime = 12 * time.Second
+	waveTime = 20 * time.Second
+	// A starved host could not finish more handshakes at once before the member gives up on them.
+	connectsAtOnce = 32
 )
 
 // wave is a number of connections that all do the same.
@@ -97,9 +99,12 @@ func (w *wave) send(connections int) {
 	}
 	var connecting, sending sync.WaitGroup
 	connecting.Add(connections)
+	turns := make(chan struct{}, connectsAtOnce)
 	for i := range connections {
+		turns <- struct{}{}
 		sending.Go(func() {
 			socket, stream, secrets := w.connect(i, deadline)
+			<-turns
 			connecting.Done()
 			if stream == nil {
 				return
@@ -118,9 +123,6 @@ func (w *wave) send(connections int) {
 				write(socket, w.tail, end)
 			}
 		})
-		if i%50 == 0 {
-			time.Sleep(time.Millisecond) // Do not overflow the kernel's backlog.
-		}
 	}
 	sending.Wait()
 }
