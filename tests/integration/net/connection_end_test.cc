@@ -279,12 +279,15 @@ TEST_F(ConnectionEndTest, FloodedPortLeavesSlotsForOtherPortsAndRecovers) {
   for (int i = 0; i < 40; ++i) {
     flood.push_back(std::make_unique<Socket>(port));
   }
-  flood.back()->Rest();
+  // The others wait in the kernel's backlog for the slots of these unfinished handshakes.
+  EXPECT_TRUE(Eventually([&] { return server->connection_count() == 10; }));
+  RunLoop();
   EXPECT_EQ(server->connection_count(), 10u);
   EXPECT_EQ(limit_.Available(ConnectionKind::kClient), 16u);
   EXPECT_EQ(limit_.Available(ConnectionKind::kMetrics), 2u);
-  Pass(seconds(1));
-  Pass(seconds(1));
+  for (int i = 0; i < 20; ++i) {
+    Pass(seconds(1));
+  }
   EXPECT_TRUE(AllReleased());
 }
 
