@@ -409,7 +409,8 @@ TEST_F(HandshakeCostTest, AnnouncedHellosTakeBoundedMemoryAndGiveWay) {
   OpenConnection bob(port, dir + "/bob");
   const int64_t before = ServerTlsBytes();
   Flood(200, "\x16\x03\x01\x00\x04\x01\x01\xff\x00"s);
-  EXPECT_TRUE(Eventually([&] { return Served("alice"); }));
+  // On a starved host, this client may itself be too slow, because it shares the flood's address.
+  EXPECT_TRUE(Eventually([&] { return RoundTrip("", 0, "alice").text.ends_with("/tls"); }));
   EXPECT_LE(ServerTlsBytes() - before, kHandshakeBytesMax);
   EXPECT_TRUE(log.HasLine("closed an unfinished TLS handshake"));
   EXPECT_TRUE(bob.Works());
@@ -442,9 +443,12 @@ TEST_F(HandshakeCostTest, AFailedLongChainBrieflyPausesOnlyLongChains) {
   Pad("other/eve");
   Pad("alice");
   ServeTls({.ca_file = authority.ca_file()});
-  EXPECT_TRUE(Eventually([&] { return !Served("other/eve") && log.HasLine("are paused"); }));
+  EXPECT_EQ(RoundTrip("", 0, "other/eve").text, "");
+  clock.Advance(seconds(-50));  // Keep the pause from ending while a starved host runs the test.
+  EXPECT_EQ(RoundTrip("", 0, "alice").text, "");
+  EXPECT_TRUE(Eventually([&] { return log.HasLine("large messages are paused"); }));
   EXPECT_TRUE(Served("bob"));
-  clock.Advance(seconds(5));
+  clock.Advance(seconds(55));
   EXPECT_TRUE(Served("alice"));
 }
 
