@@ -255,8 +255,12 @@ RecordQueue::Params SpanQueueParams(TracerOptions options, MetricRegistry& metri
         .method = std::string(otlp::kExportMethod),
         .message = otlp::EncodeExportRequest(options.resource, options.version, batch.bytes),
         .timeout = kExportTimeout};
-    MS_ASSIGN_OR_RETURN(const std::string response, net::CallGrpc(options.collector, request));
-    return otlp::RejectedSpans(response);
+    const StatusOr<std::string> response = net::CallGrpc(options.collector, request);
+    if (absl::IsDeadlineExceeded(response.status())) {
+      return Unavailable(Message(response.status()));  // The queue repeats only such a batch.
+    }
+    MS_RETURN_IF_ERROR(response.status());
+    return otlp::RejectedSpans(*response);
   };
   return {.bytes_max = 8 << 20,
           .batch_bytes = 512 << 10,
