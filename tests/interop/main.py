@@ -36,7 +36,7 @@ def define_steps(binaries, seed, full):
         'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
         # The short form has a fixed seed, so that its duration stays the same.
         'setups': Step([TOOLS / 'setups', '-etcd', etcd, '-mainstay', mainstay,
-                        *(['-seed', seed] if full else ['-short', '-parallel', 10, '-linger', 0])]),
+                        *(['-seed', seed] if full else ['-short', '-parallel', 5, '-linger', 0])]),
         'client': Step([TOOLS / 'client.test', '-test.v', '-test.parallel=8'], golang.MODULE / 'conformance/client',
                        {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
         'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),

@@ -170,7 +170,8 @@ func (c *campaign) run(name string, s setup, seed uint64) {
 func (c *campaign) coverGoals(random *rand.Rand, goals []pair) []pair {
 	first := len(c.compared)
 	for round := 0; round < attempts && len(goals) > 0 && !c.timeIsUp(); round++ {
-		c.runAll(cover(random, goals), func() uint64 { return uint64(random.Uint32()) })
+		// The first set-ups have the longest journeys, and would starve each other.
+		c.runAll(shuffled(random, cover(random, goals)), func() uint64 { return uint64(random.Uint32()) })
 		goals = uncovered(goals, c.compared[first:]...)
 	}
 	return goals
