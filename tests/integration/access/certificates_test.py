@@ -4,7 +4,7 @@ import http.client
 import ssl
 import subprocess
 
-from tests.harness import TIMEOUT_S, FastTestCase, http_get, main, wait_until
+from tests.harness import TIMEOUT_S, FastTestCase, check_output, http_get, main, wait_until
 from tests.harness.member_state import describe, unpack_etcd_member
 
 KEPT = 'the new CA file would cut off working certificates; the previous CAs stay trusted'
@@ -133,6 +133,24 @@ class CertificatesTest(FastTestCase):
         member.start()
         self.assertEqual(describe(member), state)
         self.assertTrue(self.accepts(port, self.context('member')))
+
+    def test_an_unused_sha1_certificate_in_the_own_chain_does_no_harm(self):
+        cluster = self.cluster(1)
+        self.prepare(cluster)
+        client = self.context('member')
+        self.openssl('x509 -req -in request -CA old.crt -CAkey old.key -sha1 -out sha1.crt')
+        self.install('member.pem', 'member.crt', 'sha1.crt', 'member.key')
+        port = self.serve_metrics_with_tls(cluster.members[0])
+        cluster.start()
+        self.assertTrue(self.accepts(port, client))
+
+    def test_certificates_can_be_renewed_in_a_directory_with_a_renewed_ca(self):
+        self.work = self.cluster(0).work
+        check_output('mainstayutl', 'cert', 'client', 'app', cwd=self.work)
+        self.openssl('x509 -in ca/ca.crt -key ca/ca.key -days 9999 -out renewed.crt')
+        self.install('ca/ca.crt', 'renewed.crt')
+        output = check_output('mainstayutl', 'cert', 'renew', 'certs/app', cwd=self.work)
+        self.assertIn('Renewed', output)
 
     def test_a_replaced_ca_stays_trusted_until_the_members_have_new_certificates(self):
         self.start_cluster()
