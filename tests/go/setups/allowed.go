@@ -21,6 +21,7 @@ const (
 	noLeader       = "a member has no leader"
 	peerDown       = "a peer cannot be reached"
 	refusedChange  = "a change of the membership is refused for now"
+	defaultName    = "a member has the default name"
 	removed        = "a member was removed"
 	closedForTrust = "closed a connection whose certificate is no longer trusted"
 )
@@ -30,7 +31,7 @@ var subjects = []subject{
 		"leader failed to send out heartbeat on time"}},
 	{peerDown, true, []string{
 		"lost TCP streaming connection", "closed TCP streaming connection", "peer became inactive", "failed to reach the peer URL",
-		"failed to get version", "prober detected unhealthy status", "failed to get cluster response",
+		"failed to get version", "prober detected unhealthy status", "failed to get cluster response", "failed to send database snapshot",
 		// Only Mainstay has these.
 		"peer is down", "connections to a peer keep failing", "a stream to a peer is broken", "the link to a peer is broken",
 		"ignoring a peer until its member list can be fetched"}},
@@ -47,6 +48,7 @@ var subjects = []subject{
 	// A member can read its files between two writes of a renewal.
 	{"a TLS file is unusable", true, []string{"failed to create peer certificate", "failed to reload a TLS file"}},
 	{"a token is outdated", true, []string{"invalid auth token"}},
+	{defaultName, false, []string{"it isn't recommended to use default name"}},
 	{"a handover fails", true, []string{"leadership transfer failed"}},
 	{"a peer is not known yet", true, []string{"failed to find remote peer in cluster"}},
 	{refusedChange, true, []string{"rejecting member", "rejecting promote learner", "failed to promote a member"}},
@@ -65,6 +67,15 @@ func subjectOf(message string) subject {
 		}
 	}
 	return subject{name: message}
+}
+
+// etcdWarnsToo reports whether etcd warns about the subject in the given step of its journey.
+func etcdWarnsToo(etcd []record, step int, about subject) bool {
+	if about.name == defaultName {
+		// Only one member has this name. Whether it is restarted depends on who leads, so look at the first start.
+		step = 0
+	}
+	return slices.ContainsFunc(etcd[step].Lines, func(l logLine) bool { return subjectOf(l.Message).name == about.name })
 }
 
 // isListedDifference reports whether the section "Warnings in routine operations" of

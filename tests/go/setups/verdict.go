@@ -62,14 +62,13 @@ func compare(etcd, mainstay []record) (findings []finding) {
 		}
 		for _, line := range ours.Lines {
 			about := subjectOf(line.Message)
-			etcdWarnsToo := slices.ContainsFunc(theirs.Lines, func(l logLine) bool { return subjectOf(l.Message).name == about.name })
 			switch {
 			case line.isError():
 				add("an error in the log: "+line.Message, line.Member+" "+line.Text, false)
-			case etcdWarnsToo || isListedDifference(ours, about):
+			case etcdWarnsToo(etcd, i, about) || isListedDifference(ours, about):
 			case about.name == hostSpeed || about.byChance && ours.Starved:
 			default:
-				add("a warning that etcd lacks: "+about.name, line.Member+" "+line.Text, about.byChance)
+				add("a warning that etcd lacks: "+about.name, line.Member+" "+line.Text, about.byChance || ours.Starved)
 			}
 		}
 	}
