@@ -127,7 +127,8 @@ class MemberComponentsTest : public ContextFixture<> {
   StoreRegistry stores_{PosixFileSystem(), {"", backend::NewMemoryBackend(), nullptr}};
   std::unique_ptr<mvcc::Store> store_ = mvcc::Store::Open(*stores_.backend(), {}).value();
   LeaderCalls calls_{context_};
-  LeaseRouter leases_{context_, lessor_, raft_, calls_};
+  RevocationBarrier revocations_;
+  LeaseRouter leases_{context_, lessor_, revocations_, raft_, calls_};
   MembershipChanges changes_{context_, raft_};
   std::optional<Reply> reply_;
 };
