@@ -96,7 +96,7 @@ void StreamReader::CheckSilence() {
   const LinkTimes& times = link_.context.times;
   const MonoTime now = link_.context.loop.now();
   if (now - std::exchange(checked_at_, now) > 3 * times.heartbeat) {
-    starved_until_ = now + times.read;
+    starved_until_ = std::max(starved_until_, now + times.read);
   }
   if (replaced_ != nullptr && replaced_->TimesOutAfter(times.heartbeat) &&
       replaced_->silence > times.read) {
@@ -170,6 +170,11 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
   if (request.from_etcd) {
     // Repeat this, because a late ping from a Mainstay process that etcd has replaced undoes it.
     link_.context.host.OnEtcdStream(link_.remote);
+  }
+  if (&request == replaced_.get() && !up()) {
+    // The link works, but the peer was too slow even to open the new stream. If all members are that
+    // slow and keep replacing their streams, the handshakes take what processor time is left.
+    starved_until_ = link_.context.loop.now() + kPatienceFactor * link_.context.times.read;
   }
   // Return to a stream that has recovered, unless the peer may already be writing to its successor.
   if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {

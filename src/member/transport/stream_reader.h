@@ -54,7 +54,7 @@ class StreamReader {
   std::unique_ptr<Request> replaced_;  // An open stream that went silent, or null.
   MonoTime up_since_{};
   MonoTime checked_at_ = link_.context.loop.now();
-  MonoTime starved_until_{};  // Until then, this process counts as short of processor time.
+  MonoTime starved_until_{};  // Until then, this process or the peer counts as starved.
   // How long to wait before reconnecting if the current connection fails.
   Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};
   std::string logged_;  // The last error that was logged, to avoid repeating it.

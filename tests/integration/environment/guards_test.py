@@ -5,9 +5,11 @@ docs/concepts/guards.md lists the guards that must not react.
 import json
 import shutil
 
-from tests.harness import FastTestCase, check_output, main, start_together, wait_until
+from tests.harness import FastTestCase, check_output, main, paused, start_together, wait_until
 
 COMPARISONS = 'mainstay_state_hash_comparisons_total'
+STREAM_ESTABLISHED = 'established TCP streaming connection with remote peer'
+STREAM_LOST = 'lost TCP streaming connection with remote peer'
 
 
 def numbered_peers(member):
@@ -103,6 +105,27 @@ class HarmlessInputTest(FastTestCase):
         members[0].put({'old': 'v'})
         restart_all(members, move)
         self.assert_sound(members)
+
+
+class SlowPeerTest(FastTestCase):
+    def test_a_stream_is_not_replaced_as_quickly_after_a_false_alarm(self):
+        def silences():
+            errors = [line['error'] for line in reader.log_entries(STREAM_LOST) if 'error' in line]
+            return [error for error in errors if error.startswith('silent for')]
+
+        # The long read timeout keeps a replaced stream open even if this test is delayed.
+        cluster = self.cluster(2, '--peer-auto-tls', '--raft-read-timeout=60s')
+        for member in cluster.members:
+            member.peer_url = member.peer_url.replace('http:', 'https:')
+        reader, peer = cluster.start()
+        reader.expect_log(STREAM_ESTABLISHED, count=4)
+        with paused(peer):
+            wait_until(lambda: len(silences()) >= 2, reader.log)
+        reader.expect_log(STREAM_ESTABLISHED, count=6)
+        before = len(silences())
+        with paused(peer):
+            wait_until(lambda: len(silences()) > before, reader.log)
+        self.assertEqual(silences()[before], 'silent for 5.25s')
 
 
 if __name__ == '__main__':
