@@ -16,6 +16,8 @@ TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
            'certificate_verdicts']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
+# With this seed, the search at the socket kills a 0.4.0 member by announcing large ClientHellos.
+ANNOUNCED_HELLO_SEED = 257
 
 GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
@@ -48,8 +50,8 @@ def define_steps(binaries, seed, full):
                               '-driver', binaries / 'certificate_verdicts',
                               '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
-        'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', seed,
-                         '-duration', '10m' if full else '15s']),
+        'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay,
+                         *(['-seed', seed, '-duration', '10m'] if full else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s'])]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'shadow': Step(python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
         'join': Step(python('tests.integration.operator.join_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
