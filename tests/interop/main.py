@@ -16,8 +16,9 @@ TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
            'certificate_verdicts']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
-# With this seed, the search at the socket kills a 0.4.0 member by announcing large ClientHellos.
-ANNOUNCED_HELLO_SEED = 257
+# With these seeds, the search at the socket has killed members. The first announces large ClientHellos, and the second
+# resets requests for /can-stop.
+ANNOUNCED_HELLO_SEED, ABANDONED_CHECKS_SEED = 257, 61
 
 GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
@@ -50,6 +51,7 @@ def define_steps(binaries, seed, full):
                               '-driver', binaries / 'certificate_verdicts',
                               '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
+        'abandoned_checks': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', ABANDONED_CHECKS_SEED]),
         'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay,
                          *(['-seed', seed, '-duration', '10m'] if full else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s'])]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),

@@ -51,12 +51,15 @@ class Exchange {
   // Must be called when the client's stream closes. A handler that responds later then has its
   // response dropped, instead of writing to the closed stream.
   void Detach() { stream_ = nullptr; }
+  // Keeps `object` alive until this Exchange is destroyed.
+  void Keep(std::shared_ptr<const void> object) { kept_ = std::move(object); }
 
  private:
   net::FieldList AllFields(const net::FieldList& own) const;
 
   net::Stream* stream_;
   std::vector<std::pair<std::string, std::string>> fields_;
+  std::shared_ptr<const void> kept_;
 };
 using ExchangePtr = std::shared_ptr<Exchange>;
 

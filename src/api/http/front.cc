@@ -32,6 +32,9 @@ constexpr std::string_view kOldPrefix = "/v3beta/";
 constexpr int kScrapesMax = 128;
 // The limit applies to all ports of the process together.
 std::atomic<int> g_scrapes = 0;
+// Limit on the checks that still wait for the member although their clients have gone. The memory
+// budget of a connection ends with the request, so nothing else bounds them.
+constexpr int kAbandonedChecksMax = 1024;
 
 bool Contains(const std::vector<std::string>& list, std::string_view value) {
   return std::find(list.begin(), list.end(), value) != list.end();
@@ -56,6 +59,30 @@ class EndpointSink : public net::StreamSink {
 
  protected:
   const ExchangePtr exchange_;
+};
+
+// Returns true if the request is a check that waits for the member, and not only for the process.
+bool IsWaitingCheck(const net::RequestHead& head) {
+  const bool is_linearizable_health =
+      head.path == "/health" && Query(head.query).First("serializable") != "true";
+  return head.path == "/can-stop" || head.path.starts_with("/readyz") || is_linearizable_health;
+}
+
+// Receives such a request. If its client leaves, the Exchange keeps a copy of `abandoned` for as
+// long as the handler keeps the Exchange.
+class WaitingCheckSink : public EndpointSink {
+ public:
+  WaitingCheckSink(ExchangePtr exchange, const std::shared_ptr<const void>& abandoned)
+      : EndpointSink(std::move(exchange)), abandoned_(abandoned) {}
+  void OnClosed() override {
+    if (exchange_->alive()) {
+      exchange_->Keep(abandoned_.lock());
+    }
+    exchange_->Detach();
+  }
+
+ private:
+  const std::weak_ptr<const void> abandoned_;
 };
 
 // Responds with 404, but only after the whole request has arrived. Waiting ensures that a request
@@ -196,8 +223,13 @@ std::unique_ptr<net::StreamSink> HttpFront::OnRequest(net::Stream& stream) {
       return StartGateway(services_, loop, exchange, path);
     }
   }
-  if (!ServeEndpoint(loop, exchange)) {
+  const bool waits = IsWaitingCheck(stream.head());
+  if (waits && abandoned_checks_.use_count() > kAbandonedChecksMax) {
+    exchange->Text(kHttpUnavailable, ErrorText(Error::kTooManyRequests));
+  } else if (!ServeEndpoint(loop, exchange)) {
     return std::make_unique<NotFoundSink>(exchange);
+  } else if (waits) {
+    return std::make_unique<WaitingCheckSink>(exchange, abandoned_checks_);
   }
   return std::make_unique<EndpointSink>(exchange);
 }

@@ -63,6 +63,8 @@ class HttpFront : public net::Handler {
     Counter& unavailable;
   };
   Scrapes scrapes_;
+  // Each unfinished check whose client has gone holds a copy, so the use count is their number.
+  const std::shared_ptr<const void> abandoned_checks_ = std::make_shared<int>();
 };
 
 }  // namespace mainstay::http
