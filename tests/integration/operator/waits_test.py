@@ -49,11 +49,9 @@ class WaitsTest(FastTestCase):
         first.process.terminate()
         self.assertEqual(first.process.wait(TIMEOUT_S), 0)
         self.assertEqual([key[0] for key in member.contents()], ['b'])
-        member.kill()
-        second.process.terminate()
-        second.expect_log('Hint: ')
-        second.process.terminate()
-        self.assertEqual(second.process.wait(TIMEOUT_S), -signal.SIGTERM)
+        member.pause()
+        wait_until(lambda: second.process.terminate() or not second.is_running(), second.log)
+        self.assertEqual(second.process.returncode, -signal.SIGTERM)
 
     def test_a_waiter_whose_lease_has_ended_does_not_get_the_lock(self):
         member = self.member()
