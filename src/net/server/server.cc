@@ -192,9 +192,9 @@ class Server::Impl::Acceptor : public Pollable {
   }
   // Returns true if a connection waits in the kernel's backlog, and no slot is free for it.
   bool WaitsForSlot() const {
-    const ServerOptions& options = server_.options;
+    const ServerOptions& settings = server_.options;
     pollfd backlog{.fd = fd_, .events = POLLIN, .revents = 0};
-    return options.connections != nullptr && options.connections->Available(options.kind) == 0 &&
+    return settings.connections != nullptr && settings.connections->Available(settings.kind) == 0 &&
            ::poll(&backlog, 1, 0) == 1;
   }
   void OnAccepted(int fd, const SocketAddress& from) {
