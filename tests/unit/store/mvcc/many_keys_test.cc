@@ -184,7 +184,7 @@ class ManyKeysTest : public testing::Test {
 TEST_F(ManyKeysTest, SortedRangesShareABudget) {
   // This memory budget is enough to sort 1,500 keys, so only one range of 1,000 keys fits at a
   // time.
-  sort_bytes_max_ = 24'000;
+  sort_bytes_max_ = 12'000;
   Open();
   Fill(1000);
   RangeRequest range{.key = "/", .range_end = "0"};
