@@ -52,13 +52,6 @@ void SplitGuard::NoticeCaller(const std::vector<std::string>& urls, bool same_cl
          {urls.begin(), urls.begin() + std::min(std::ssize(urls), kUrlsOfCallerMax)});
 }
 
-void SplitGuard::NoticeRefusal(MemberId peer, Contact contact) {
-  const std::shared_ptr<const membership::View> view = c_.cluster.view();
-  if (const membership::Member* const member = view->Find(peer)) {
-    Notice(contact, member->peer_urls);
-  }
-}
-
 void SplitGuard::Notice(Contact contact, const std::vector<std::string>& urls) {
   const MonoTime now = c_.clock.Now();
   const bool serving = IsServing();

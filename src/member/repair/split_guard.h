@@ -42,8 +42,10 @@ class SplitGuard : public Task {
   // Reports Raft traffic from a server that is not a member. `urls` are the peer URLs that the
   // server gave for itself, and `same_cluster` says whether it gave this member's cluster ID.
   void NoticeCaller(const std::vector<std::string>& urls, bool same_cluster);
-  // Reports that the server at the address of the member `peer` has turned this member away.
-  void NoticeRefusal(MemberId peer, Contact contact);
+  // Reports that the server at `urls`, the peer URLs of a member, has turned this member away.
+  void NoticeRefusal(const std::vector<std::string>& urls, Contact contact) {
+    Notice(contact, urls);
+  }
   // Returns false while the member must not begin to serve clients.
   bool MayPublish() const { return !holding_.load(); }
   // Lets the next start rejoin the cluster, if the guard has stopped the member for that purpose.

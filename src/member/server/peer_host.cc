@@ -1,5 +1,6 @@
 #include "member/server/peer_host.h"
 
+#include <algorithm>
 #include <atomic>
 #include <set>
 #include <utility>
@@ -83,7 +84,7 @@ class PeerHost : public transport::Host {
       // restore.
       return;
     }
-    member_.split_guard.NoticeRefusal(by, Contact::kExpelled);
+    NoticeRefusal(by, Contact::kExpelled);
     if (removed_by_.insert(by).second) {
       MS_LOG(kWarn, "a peer reports that this member was removed from the cluster")
           .Hex("remote-peer-id", by.value());
@@ -104,9 +105,7 @@ class PeerHost : public transport::Host {
     }
   }
 
-  void OnLineageRefused(MemberId peer) override {
-    member_.split_guard.NoticeRefusal(peer, Contact::kRejected);
-  }
+  void OnLineageRefused(MemberId peer) override { NoticeRefusal(peer, Contact::kRejected); }
   void OnUnknownCaller(const std::vector<std::string>& urls, bool same_cluster) override {
     member_.split_guard.NoticeCaller(urls, same_cluster);
   }
@@ -117,6 +116,17 @@ class PeerHost : public transport::Host {
   }
 
  private:
+  // Looks `peer` up in the list that the transport dials. The store's member list lacks it until the
+  // WAL has been replayed. If the first refusal were lost, this member could serve before the second,
+  // and would then take a recovery that preceded its start for a newcomer.
+  void NoticeRefusal(MemberId peer, Contact contact) {
+    const transport::Members dialed = member_.PeerMembers();
+    const auto found = std::ranges::find(dialed.members, peer, &transport::PeerInfo::id);
+    if (found != dialed.members.end()) {
+      member_.split_guard.NoticeRefusal(found->peer_urls, contact);
+    }
+  }
+
   // Adds the current time to etcd's entries, which have none. From the WAL, the time reaches the
   // history and the backups. It changes nothing else, and etcd would ignore the field.
   void RecordArrival(raft::Message& append) const {

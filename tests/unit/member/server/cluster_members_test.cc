@@ -48,6 +48,25 @@ class ClusterMembersTest : public ClusterTest {
   }
 };
 
+TEST_F(ClusterMembersTest, APeerThatRefusesThisMemberBeforeTheWalIsReplayedIsSurveyed) {
+  std::vector<std::string> surveyed;
+  Node& node = NewNode(1);
+  node.options.initial_cluster = {{NameOf(1), {PeerUrl(1)}}, {NameOf(2), {PeerUrl(2)}}};
+  node.get_from_peer = [&](const std::string& url, const char*) -> StatusOr<PeerDocument> {
+    surveyed.push_back(url);
+    return Unavailable("no response");
+  };
+  Open(1);
+  ASSERT_TRUE(At(1).Members()->members.empty());
+  surveyed.clear();
+
+  At(1).components().peer_host->OnLineageRefused(
+      membership::ComputeMemberId({PeerUrl(2)}, node.options.initial_cluster_token));
+  Run();
+  EXPECT_THAT(surveyed, ::testing::ElementsAre(PeerUrl(2)));
+  Stop(1);
+}
+
 TEST_F(ClusterMembersTest, AddedMemberHasEtcdsIdAndJoins) {
   StartThreeHealthy();
   const int via = Follower();
