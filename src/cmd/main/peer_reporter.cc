@@ -5,6 +5,7 @@
 #include "base/common/log.h"
 #include "base/common/log_peers.h"
 #include "base/common/text.h"
+#include "member/context/context.h"
 #include "member/transport/identity.h"
 
 namespace mainstay::cmd::main {
@@ -55,6 +56,11 @@ std::vector<membership::Member> PeerReporter::NamePeers() const {
 }
 
 void PeerReporter::Probe(const membership::Member& peer) const {
+  // An open stream shows that the peer responds and belongs to this cluster. A probe would cost a
+  // TLS handshake, and a lack of processor time may be the reason why there is no leader.
+  if (server_.context().peers.ActiveSince(peer.id) != kNever) {
+    return;
+  }
   const ClusterId own = server_.Header().cluster_id;
   Status failure;
   for (const std::string& url : peer.peer_urls) {

@@ -1,9 +1,9 @@
 // PeerReporter logs which peers are unreachable while this member has no leader. The log lines help
 // an operator to find out why there is no quorum.
 //
-// Role        While there is no leader, PeerReporter requests /members from each peer every ten
-//             seconds. It logs each peer that does not respond or that belongs to another cluster.
-//             It also updates the table of peer names and URLs that other log lines use
+// Role        While there is no leader, PeerReporter requests /members from each inactive peer every
+//             ten seconds. It logs each peer that does not respond or that belongs to another
+//             cluster. It also updates the table of peer names and URLs that other log lines use
 //             (base/common/log_peers.h).
 // Threads     PeerReporter runs on its own thread. RunOnce() probes at most one peer, and blocks
 //             for up to one second per URL.

@@ -87,6 +87,10 @@ class Exchange::Connection : public Pollable {
   }
   void OnHangup() override { hung_up_ = true; }
   void OnFlush() override;
+  bool in_handshake() const override {
+    return handshake_under_way() || (phase_ == Phase::kConnecting && user_->url_.tls);
+  }
+  bool handshake_under_way() const override { return phase_ == Phase::kHandshake; }
   void OnTick(MonoTime now) override {
     if (kept() && now - idle_since_ > std::max<std::chrono::nanoseconds>(
                                           client_.options_.idle_timeout, kIdleTimeoutForGet)) {

@@ -250,12 +250,14 @@ Loop::Item* Loop::Find(uint64_t tag) {
 }
 
 void Loop::HandleOrQueue(Item& item, uint32_t events) {
-  TurnQueue& queue = item.owned->in_handshake() ? handshakes_ : waiting_;
+  const bool in_handshake = item.owned->in_handshake();
+  TurnQueue& queue = in_handshake ? handshakes_ : waiting_;
   if (queue.empty() && slice_used_ < kSlice) {
     return Handle(item.tag, events);
   }
   if (item.pending == 0) {
-    queue.Push(item.tag, item.used);
+    const int64_t handshake_rank = item.owned->handshake_under_way() ? 0 : 1;
+    queue.Push(item.tag, in_handshake ? handshake_rank : item.used.count());
   }
   item.pending |= events;
 }
@@ -322,9 +324,9 @@ void Loop::FinishTurn() {
   // the next iteration.
   FlushDirty();
   FlushDirty();
-  HandleWaiting(waiting_, TurnQueue::Order::kLeastUsed);
+  HandleWaiting(waiting_, TurnQueue::Order::kLowestRank);
   HandleWaiting(waiting_, TurnQueue::Order::kOldest);
-  HandleWaiting(handshakes_, TurnQueue::Order::kOldest);
+  HandleWaiting(handshakes_, TurnQueue::Order::kLowestRank);
   slice_used_ = {};
   removed_.clear();
   // Submit the requests that have been read since, which would otherwise wait for the next

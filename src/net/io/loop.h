@@ -56,8 +56,12 @@ class Pollable {
   // Called once a second.
   virtual void OnTick(MonoTime now) { (void)now; }
   // Returns true during a handshake. A busy loop gives all handshakes together a fixed share of its
-  // time, because anyone can begin them.
+  // time, because they are expensive and anyone can begin them.
   virtual bool in_handshake() const { return false; }
+  // Returns true if the handshake has begun. A busy loop finishes such handshakes before it begins
+  // others, so that their clients do not give up after most of the work is done. An accepted
+  // connection must return true for only a few events, or a stranger could hold up all others.
+  virtual bool handshake_under_way() const { return false; }
 };
 
 class Loop {

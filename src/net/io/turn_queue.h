@@ -1,11 +1,10 @@
 // TurnQueue holds the connections that wait for a busy event loop. The loop can take either the one
-// that has recently used it least, or the one that has waited longest.
+// with the lowest rank, or the one that has waited longest.
 //
 // Threads     The class is not thread-safe.
 // Limits      The loop adds each connection at most once. All operations take logarithmic time.
 #pragma once
 
-#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <map>
@@ -16,18 +15,18 @@ namespace mainstay::net {
 
 class TurnQueue {
  public:
-  enum class Order { kLeastUsed, kOldest };
+  enum class Order { kLowestRank, kOldest };
 
-  // Adds the connection `id`, which has recently kept the loop busy for `used`.
-  void Push(uint64_t id, std::chrono::nanoseconds used) {
-    by_arrival_.emplace_hint(by_arrival_.end(), ++arrivals_, Waiting{id, used});
-    by_use_.emplace(used, arrivals_);
+  // Adds the connection `id`. Connections of equal `rank` keep their order.
+  void Push(uint64_t id, int64_t rank) {
+    by_arrival_.emplace_hint(by_arrival_.end(), ++arrivals_, Waiting{id, rank});
+    by_rank_.emplace(rank, arrivals_);
   }
   // Removes the first connection in `order`, and returns its ID. REQUIRES: !empty().
   uint64_t Pop(Order order) {
     const auto first = by_arrival_.extract(
-        order == Order::kOldest ? by_arrival_.begin() : by_arrival_.find(by_use_.begin()->second));
-    by_use_.erase({first.mapped().used, first.key()});
+        order == Order::kOldest ? by_arrival_.begin() : by_arrival_.find(by_rank_.begin()->second));
+    by_rank_.erase({first.mapped().rank, first.key()});
     return first.mapped().id;
   }
   bool empty() const { return by_arrival_.empty(); }
@@ -36,12 +35,12 @@ class TurnQueue {
  private:
   struct Waiting {
     uint64_t id;
-    std::chrono::nanoseconds used;
+    int64_t rank;
   };
 
   uint64_t arrivals_ = 0;
   std::map<uint64_t, Waiting> by_arrival_;
-  std::set<std::pair<std::chrono::nanoseconds, uint64_t>> by_use_;  // Use and arrival number.
+  std::set<std::pair<int64_t, uint64_t>> by_rank_;  // Rank and arrival number.
 };
 
 }  // namespace mainstay::net

@@ -118,6 +118,10 @@ void Connection::OnAdmitted() {
   WantFlush();
 }
 
+bool Connection::handshake_under_way() const {
+  return phase_ != Phase::kSniff && handshake_reads_ < kHandshakeReadsMax;
+}
+
 bool Connection::AwaitsTurn() const {
   int unread = 0;
   return handshake_reads_ < kHandshakeReadsMax && ::ioctl(io_.fd(), FIONREAD, &unread) == 0 &&
@@ -197,6 +201,12 @@ bool Connection::Sniff() {
     LeaveGate(/*succeeded=*/true);
     phase_ = Phase::kPreface;
     return true;
+  }
+  // A client that has given up cannot finish the handshake. A busy server that signed for such
+  // clients first would keep the later ones waiting until they gave up too.
+  if (hung_up_) {
+    Close();
+    return false;
   }
   if (!ticket_ || !limits_.handshakes.Admit(*ticket_)) {
     readable_ = false;

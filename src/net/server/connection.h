@@ -60,6 +60,7 @@ class Connection : public Pollable,
   void OnFlush() override;
   void OnTick(MonoTime now) override;
   bool in_handshake() const override { return phase_ < Phase::kPreface; }
+  bool handshake_under_way() const override;
 
   // ---- SessionHost
   void WantFlush() override;

@@ -182,6 +182,37 @@ TEST_F(ClientTest, AFewReusableConnectionsContinueTheirHandshakesAfterTheirReque
   ::close(listener);
 }
 
+TEST_F(ClientTest, OutgoingHandshakesWaitInTheQueueForHandshakes) {
+  // Each handshake takes a millisecond of the loop's time, which is more than one slice.
+  struct SlowDialer : TlsDialer {
+    SlowDialer(ShiftClock& its_clock, Loop& its_loop) : clock(its_clock), loop(its_loop) {}
+    StatusOr<SSL*> NewClient(const std::string&) override {
+      clock.Advance(milliseconds(1));
+      most_waiting = std::max(most_waiting, loop.waiting_handshakes());
+      return Unavailable("no handshake");
+    }
+    ShiftClock& clock;
+    Loop& loop;
+    size_t most_waiting = 0;
+  } dialer(client_clock_, loop_);
+  std::string target;
+  const int listener = BindLoopback(&target);
+  ASSERT_EQ(::listen(listener, 100), 0);
+  target.replace(0, 4, "https");
+  OnLoop([&] {
+    client_ = std::make_unique<Client>(loop_, ClientOptions{.tls = &dialer});
+    for (int i = 0; i < 50; ++i) {
+      Record& record = *records_.emplace_back(std::make_unique<Record>());
+      record.exchange = client_->Start(*ParseUrl(target), {}, record);
+    }
+  });
+  for (const auto& record : records_) {
+    EXPECT_EQ(record->Wait(), HowEnded(Ended::Kind::kNotReached));
+  }
+  EXPECT_GT(dialer.most_waiting, 0u);
+  ::close(listener);
+}
+
 // Plays a server that closes an idle connection just as the client reuses it. It responds to the
 // first request, closes the connection upon the second, and then responds to the retry. Each
 // response repeats the request's one-byte body, or is "-" if the request had no body.

@@ -826,9 +826,7 @@ TEST_F(TlsTest, KeepsTheOldKeyPairWhileTheNewOneIsInvalid) {
 
 // The server must close a connection whose handshake stalls, at whichever byte. Established
 // connections must stay open.
-TEST_F(TlsTest, StalledHandshakesTimeOut) {
-  ServeTls({});
-  // Generate a complete ClientHello, which the clients below truncate.
+std::string ClientHello() {
   SSL_CTX* ctx = SSL_CTX_new(TLS_client_method());
   SSL* ssl = SSL_new(ctx);
   BIO* const out = BIO_new(BIO_s_mem());
@@ -836,9 +834,33 @@ TEST_F(TlsTest, StalledHandshakesTimeOut) {
   SSL_connect(ssl);
   const char* data = nullptr;
   const auto length = static_cast<size_t>(BIO_get_mem_data(out, &data));
-  const std::string hello(data, length);
+  std::string hello(data, length);
   SSL_free(ssl);
   SSL_CTX_free(ctx);
+  return hello;
+}
+
+TEST_F(TlsTest, AClientThatGaveUpWhileTheServerWasBusyGetsNoHandshake) {
+  server_options.loops = 1;
+  ServeTls({});
+  std::promise<void> busy, gave_up;
+  server->loops().front()->Post([&] {
+    busy.set_value();
+    gave_up.get_future().wait();
+  });
+  busy.get_future().wait();
+  Socket client(port);
+  client.Send(ClientHello());
+  EXPECT_EQ(::shutdown(client.fd(), SHUT_WR), 0);
+  gave_up.set_value();
+
+  EXPECT_EQ(client.Rest(), "");
+  EXPECT_FALSE(client.timed_out());
+}
+
+TEST_F(TlsTest, StalledHandshakesTimeOut) {
+  ServeTls({});
+  const std::string hello = ClientHello();
   ASSERT_GT(hello.size(), 100u);
 
   std::vector<std::unique_ptr<Socket>> stuck;

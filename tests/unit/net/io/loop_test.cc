@@ -99,10 +99,12 @@ class BusyLoopTest : public ::testing::Test, public Clock {
     void OnWritable() override {}
     void OnFlush() override { on_flush(); }
     bool in_handshake() const override { return stranger; }
+    bool handshake_under_way() const override { return under_way; }
     void Receive() const { ASSERT_EQ(::eventfd_write(event, 1), 0); }
 
     const int event = ::eventfd(0, EFD_NONBLOCK);
     bool stranger = false;
+    bool under_way = false;
     std::function<void()> on_input, on_flush;
   };
 
@@ -159,6 +161,17 @@ TEST_F(BusyLoopTest, AnEstablishedConnectionDoesNotWaitForEveryHandshake) {
   RunOn(loop_, [&] { established = Connect(); });
   loop_.Post([&] { Flood(500, /*strangers=*/true); });
   EXPECT_LE(Latency(established, std::chrono::milliseconds(1)), 6);
+}
+
+TEST_F(BusyLoopTest, AHandshakeThatHasBegunDoesNotWaitForNewOnes) {
+  FakeConnection* begun = nullptr;
+  RunOn(loop_, [&] {
+    begun = Connect();
+    begun->stranger = true;
+    begun->under_way = true;
+  });
+  loop_.Post([&] { Flood(500, /*strangers=*/true); });
+  EXPECT_LE(Latency(begun, std::chrono::milliseconds(1)), 6);
 }
 
 TEST_F(BusyLoopTest, TheHeaviestUserDoesNotStarve) {
