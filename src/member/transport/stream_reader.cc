@@ -87,7 +87,8 @@ void StreamReader::Dial() {
 
 void StreamReader::ResetBackoff() {
   refusals_.Reset();
-  if (redial_.armed()) {
+  // A dial without a response may be waiting for the address that the peer had before its restart.
+  if (current_ == nullptr || !current_->exchange->connected()) {
     Dial();
   }
 }

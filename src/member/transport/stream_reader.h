@@ -28,7 +28,7 @@ class StreamReader {
   // Connects immediately, unless the stream is already up. The Link calls this when the peer's URLs
   // change.
   void Dial();
-  // Resets the backoff, and reconnects immediately if a retry is pending.
+  // Resets the backoff, and reconnects immediately unless there is a connection.
   void ResetBackoff();
   // Returns true while the stream is open and has not timed out.
   bool up() const;

@@ -127,6 +127,8 @@ class Exchange {
   void EndChunkedBody();
   // Returns the number of request bytes that the kernel has not accepted yet.
   size_t unsent_bytes() const;
+  // Returns true while the request has a TCP connection, whose TLS handshake may be unfinished.
+  bool connected() const { return connection_ != nullptr; }
 
  private:
   friend class Client;

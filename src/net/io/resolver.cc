@@ -17,20 +17,14 @@ Resolver::~Resolver() {
 uint64_t Resolver::Resolve(const std::string& host, Done done) {
   const uint64_t ticket = ++last_ticket_;
   waiters_.emplace(ticket, Waiter{host, std::move(done)});
-  const auto complete_later = [this, ticket](StatusOr<Addresses> result) {
-    gate_->Post([this, ticket, result = std::move(result)]() mutable {
+  if (StatusOr<Addresses> numeric = LookUpHost(host, "0", AI_NUMERICHOST); numeric.ok()) {
+    gate_->Post([this, ticket, result = std::move(numeric)]() mutable {
       Complete(ticket, std::move(result));
     });
     return ticket;
-  };
-  if (StatusOr<Addresses> numeric = LookUpHost(host, "0", AI_NUMERICHOST); numeric.ok()) {
-    return complete_later(std::move(numeric));
   }
   const auto known = names_.find(host);
   if (known != names_.end() && !known->second.addresses.empty()) {
-    if (loop_.clock().Now() - known->second.found_at < kFresh) {
-      return complete_later(known->second.addresses);
-    }
     waiters_.at(ticket).fallback = std::make_unique<LoopTimer>(loop_);
     waiters_.at(ticket).fallback->Set(
         kFallbackDelay, [this, ticket, old = known->second.addresses] { Complete(ticket, old); });
@@ -74,7 +68,6 @@ void Resolver::OnLookupDone(const std::string& host, StatusOr<Addresses> result)
   name.lookup_running = false;
   if (result.ok()) {
     name.addresses = *result;
-    name.found_at = loop_.clock().Now();
   } else if (!name.addresses.empty()) {
     result = name.addresses;
   } else {

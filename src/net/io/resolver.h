@@ -1,12 +1,12 @@
-// Resolver resolves host names for an event loop without blocking it, and caches the results.
+// Resolver resolves host names for an event loop without blocking it. Each request gets a current
+// result, because a pod that restarts has a new address at once.
 //
 // Threads     Use it only on the loop's thread. Lookups run on detached threads, because the
 //             system's resolver can hang for a minute if its DNS servers are unreachable.
 // Errors      Errors come from LookUpHost(). If a lookup fails or takes longer than kFallbackDelay,
 //             and the name was resolved before, the previous addresses are returned instead.
-// Limits      At most kLookupsMax lookups run at once, and at most one per name. The cache holds up
-//             to kNamesMax names. A cached result is used without a new lookup until it is older
-//             than kFresh.
+// Limits      At most kLookupsMax lookups run at once, and at most one per name. The previous
+//             addresses of up to kNamesMax names are kept.
 #pragma once
 
 #include <chrono>
@@ -28,7 +28,6 @@ namespace mainstay::net {
 
 class Resolver {
  public:
-  static constexpr std::chrono::nanoseconds kFresh = std::chrono::seconds(5);
   static constexpr std::chrono::nanoseconds kFallbackDelay = std::chrono::milliseconds(300);
   static constexpr size_t kLookupsMax = 8;
   static constexpr size_t kNamesMax = 256;
@@ -49,7 +48,6 @@ class Resolver {
   using Addresses = std::vector<SocketAddress>;
   struct Name {
     Addresses addresses;  // The result of the last successful lookup.
-    MonoTime found_at{};
     bool lookup_running = false;
   };
   struct Waiter {

@@ -4,6 +4,7 @@ Usage: system_test.py BIN_DIR ODD_SYSTEM_LIBRARY [TEST...]
 """
 import errno
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -76,6 +77,24 @@ class NetworkTest(FastTestCase):
         first.call('cluster/member/add', {'peerURLs': [second.peer_url]})
         second.start('--initial-cluster-state=existing')
         self.assertEqual(second.contents(), written)
+
+    def test_a_peer_with_a_new_address_is_reached_before_the_old_one_times_out(self):
+        cluster = self.cluster(2, '--election-timeout=50000', '--raft-read-timeout=1h', '--log-level=debug')
+        first, second = cluster.members
+        self.name_members(cluster, 'pod.test', hosts='127.0.0.2 pod.test')
+        # The kernel drops further connection requests while the accept queue is full.
+        old_address = '127.0.0.2', peer_port(second)
+        cluster.close_later(socket.create_server(old_address, backlog=0))
+        cluster.close_later(socket.create_connection(old_address))
+        first.launch()
+        first.expect_log('added remote peer')
+        syn_sent = f' 0200007F:{peer_port(second):04X} 02 '
+        wait_until(lambda: syn_sent in pathlib.Path('/proc/net/tcp').read_text(), first.log)
+
+        (cluster.work / 'hosts').write_text('127.0.0.1 pod.test')
+        second.launch()
+        first.expect_log('peer became active')
+        self.assertEqual(first.log_entries('failed to dial a stream'), [])
 
     def test_a_name_in_the_initial_cluster_matches_any_of_its_addresses(self):
         for host in 'two.test', 'localhost', 'listed.test.':
