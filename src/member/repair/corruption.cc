@@ -19,14 +19,22 @@ bool SameBase(const mvcc::ReadView::KvHash& a, const mvcc::ReadView::KvHash& b) 
   return a.compact_revision == b.compact_revision;
 }
 
-void LogSkippedPeer(const mvcc::ReadView::KvHash& own,
+void LogSkippedPeer(const membership::View& cluster,
+                    const mvcc::ReadView::KvHash& own,
                     MemberId peer,
                     const PeerHashResponse& theirs) {
+  // A member that is still joining, or that was just removed, is not expected to have a hash.
+  const membership::Member* const member = cluster.Find(peer);
+  if (member == nullptr || member->client_urls.empty()) {
+    return;
+  }
   MS_LOG(kWarn, "skipped checking hash of a peer")
       .Num("revision", own.hash_revision)
       .Num("leader-compact-revision", own.compact_revision)
       .Hex("follower-peer-id", peer.value())
-      .Num("follower-compact-revision", theirs.hash.compact_revision);
+      .Num("follower-compact-revision", theirs.hash.compact_revision)
+      .Error(theirs.error != Error::kOk ? InternalErrorText(theirs.error)
+                                        : "the peer has another compact revision");
 }
 
 }  // namespace
@@ -287,7 +295,7 @@ void CorruptionMonitor::JudgePeriodic(const PeerHashResponse& before,
   int checked = 0;
   for (const auto& [peer, theirs] : peers) {
     if (theirs.error != Error::kOk || !SameBase(theirs.hash, before.hash)) {
-      LogSkippedPeer(before.hash, peer, theirs);
+      LogSkippedPeer(*c_.cluster.view(), before.hash, peer, theirs);
     } else {
       ++checked;
     }
@@ -335,7 +343,7 @@ bool CorruptionMonitor::JudgeCompaction(const mvcc::ReadView::KvHash& own,
   size_t compared = 0;
   for (const auto& [peer, theirs] : peers) {
     if (theirs.error != Error::kOk || !SameBase(theirs.hash, own)) {
-      LogSkippedPeer(own, peer, theirs);
+      LogSkippedPeer(*c_.cluster.view(), own, peer, theirs);
       continue;
     }
     ++compared;

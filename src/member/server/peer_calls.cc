@@ -130,6 +130,10 @@ Error CheckIsAdmin(Components& member, std::string_view token) {
   if (!member.authorizer.enabled()) {
     return Error::kOk;
   }
+  // An etcd follower forwards no token if its client has logged in with a certificate.
+  if (token.empty()) {
+    return Error::kUserEmpty;
+  }
   RequestInfo who;
   const Error error = member.logins.Identify({token, std::nullopt}, &who);
   const Operation admin{Access::kAdmin};

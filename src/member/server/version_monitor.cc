@@ -26,11 +26,14 @@ constexpr int kUnknownRoundsMax = 5;
 Round VersionMonitor::Poll(MonoTime now) {
   Pending asked = c_.Ask(c_.Others(), CallOf(transport::kVersionRoute), kVersionCallTimeout);
   const MemberResponses responses = co_await asked;
+  const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   std::optional<Version> lowest = ParseServerVersion(kServerVersion);
   for (const MemberResponse& one : responses) {
     const std::optional<Version> version =
         ParseServerVersion(Json(one.body())["etcdserver"].String());
-    if (!version) {
+    // A member that has never served may simply not have been started yet.
+    const membership::Member* const member = cluster->Find(one.member);
+    if (!version && member != nullptr && !member->client_urls.empty()) {
       MS_LOG(kWarn, "failed to get version")
           .Hex("remote-member-id", one.member.value())
           .Error(one.result.ok() ? "the response has no version" : Message(one.result.status()));
