@@ -75,7 +75,11 @@ func etcdWarnsToo(etcd []record, step int, about subject) bool {
 		// Only one member has this name. Whether it is restarted depends on who leads, so look at the first start.
 		step = 0
 	}
-	return slices.ContainsFunc(etcd[step].Lines, func(l logLine) bool { return subjectOf(l.Message).name == about.name })
+	return about.occursIn(etcd[step])
+}
+
+func (s subject) occursIn(step record) bool {
+	return slices.ContainsFunc(step.Lines, func(l logLine) bool { return subjectOf(l.Message).name == s.name })
 }
 
 // isListedDifference reports whether the section "Warnings in routine operations" of

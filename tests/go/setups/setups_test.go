@@ -65,3 +65,17 @@ func TestVerdicts(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyASummaryMayFollowEtcdsWarningInALaterStep(t *testing.T) {
+	warning := record{Lines: complaints("m1", `{"level":"warn","msg":"new"}`)}
+	summary := record{Lines: complaints("m1", `{"level":"warn","msg":"suppressed repeated log lines","message":"new"}`)}
+	if found := compare([]record{warning, {}}, []record{warning, summary}); len(found) != 0 {
+		t.Errorf("a late summary is a finding: %v", found)
+	}
+	if found := compare([]record{warning, {}}, []record{warning, warning}); len(found) != 1 {
+		t.Errorf("the findings for a late warning are %v", found)
+	}
+	if found := compare([]record{{}, {}}, []record{{}, summary}); len(found) != 1 {
+		t.Errorf("the findings for a summary of warnings that etcd lacks are %v", found)
+	}
+}

@@ -10,7 +10,11 @@ import (
 )
 
 // A logLine is a warning or an error.
-type logLine struct{ Member, Level, Message, Text string }
+type logLine struct {
+	Member, Level, Message, Text string
+	// If true, the line counts suppressed repetitions of Message. Those may belong to an earlier step.
+	Summary bool
+}
 
 func (l logLine) isError() bool { return l.Level != "warn" }
 
@@ -21,11 +25,12 @@ func complaints(member, log string) (lines []logLine) {
 		if json.Unmarshal([]byte(text), &fields) != nil {
 			fields.Level, fields.Msg = "error", "a line that is not JSON"
 		}
-		if fields.Msg == "suppressed repeated log lines" {
+		summary := fields.Msg == "suppressed repeated log lines"
+		if summary {
 			fields.Msg = fields.Message
 		}
 		if fields.Level != "info" {
-			lines = append(lines, logLine{member, fields.Level, fields.Msg, strings.TrimSpace(text)})
+			lines = append(lines, logLine{member, fields.Level, fields.Msg, strings.TrimSpace(text), summary})
 		}
 	}
 	return lines
@@ -66,6 +71,7 @@ func compare(etcd, mainstay []record) (findings []finding) {
 			case line.isError():
 				add("an error in the log: "+line.Message, line.Member+" "+line.Text, false)
 			case etcdWarnsToo(etcd, i, about) || isListedDifference(ours, about):
+			case line.Summary && slices.ContainsFunc(etcd[:i], about.occursIn):
 			case about.name == hostSpeed || about.byChance && ours.Starved:
 			default:
 				add("a warning that etcd lacks: "+about.name, line.Member+" "+line.Text, about.byChance || ours.Starved)
