@@ -16,9 +16,9 @@ TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
            'certificate_verdicts']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
-# With these seeds, the search at the socket has killed members. The first announces large ClientHellos, and the second
-# resets requests for /can-stop.
-ANNOUNCED_HELLO_SEED, ABANDONED_CHECKS_SEED = 257, 61
+# With these seeds, the search at the socket has killed members. The first announces large ClientHellos, the second
+# resets requests for /can-stop, and the third creates watchers on every connection that the member allows.
+ANNOUNCED_HELLO_SEED, ABANDONED_CHECKS_SEED, BUSY_CONNECTIONS_SEED = 257, 61, 117
 
 GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
@@ -52,6 +52,7 @@ def define_steps(binaries, seed, full):
                               '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
         'abandoned_checks': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', ABANDONED_CHECKS_SEED]),
+        'busy_connections': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', BUSY_CONNECTIONS_SEED]),
         'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay,
                          *(['-seed', seed, '-duration', '10m'] if full else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s'])]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),

@@ -51,6 +51,7 @@ Budgets BudgetsFor(const Resources& resources) {
     out.*budget = std::min(out.*budget, memory / divisor);
   }
   out.shortage_bytes = memory / 8 * 5;
+  out.exhaustion_bytes = memory / 4 * 3;
   out.frugal = memory < kFrugalBelowBytes;
   return out;
 }

@@ -52,6 +52,8 @@ struct Budgets {
 
   // Memory is short if AnonymousMemoryBytes() exceeds this. 0 means that it is never short.
   size_t shortage_bytes = 0;
+  // Above this, memory is nearly exhausted, and the newest connections are closed. 0 means never.
+  size_t exhaustion_bytes = 0;
   // If true, the allocator and the kernel's socket buffers trade some speed for less memory.
   bool frugal = false;
   size_t event_loops = 8;

@@ -67,6 +67,15 @@ api::ServicesOptions RpcOptions(const Config& config) {
   return out;
 }
 
+net::Shedding SheddingOf(const Budgets& budgets) {
+  if (budgets.exhaustion_bytes == 0) {
+    return {};
+  }
+  return {.memory_is_exhausted =
+              [limit = budgets.exhaustion_bytes] { return AnonymousMemoryBytes() > limit; },
+          .spared = budgets.connections / 4};
+}
+
 net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections) {
   net::ServerOptions out = config.listeners;
   const Budgets budgets = BudgetsOf(config);

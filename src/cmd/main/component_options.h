@@ -18,5 +18,7 @@ api::ServicesOptions RpcOptions(const Config& config);
 net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections);
 // Returns the options of the listener for --listen-metrics-urls.
 net::ServerOptions MetricsNetOptions(const Config& config, net::ConnectionLimit& connections);
+// Returns when the member's ports close connections for lack of memory.
+net::Shedding SheddingOf(const Budgets& budgets);
 
 }  // namespace mainstay::cmd::main

@@ -169,7 +169,8 @@ class Process {
   // either change.
   Status Build() {
     MS_ASSIGN_OR_RETURN(open_files_, ClaimOpenFiles(budgets_.connections));
-    connections_ = std::make_unique<net::ConnectionLimit>(open_files_.connections);
+    connections_ =
+        std::make_unique<net::ConnectionLimit>(open_files_.connections, SheddingOf(budgets_));
     metrics_ = std::make_unique<MetricRegistry>();
     AddProcessMetrics(*metrics_);
     AddBuildMetrics(*metrics_, config_);

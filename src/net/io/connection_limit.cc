@@ -1,14 +1,16 @@
 #include "net/io/connection_limit.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace mainstay::net {
 
 // Sets aside some connections for each ConnectionKind. The order in reserved_ is client, peer,
 // metrics, outgoing. The peer reservation is sized for two Raft streams, two health probes and a
 // few POST requests from each other member.
-ConnectionLimit::ConnectionLimit(size_t connections_max)
+ConnectionLimit::ConnectionLimit(size_t connections_max, Shedding shedding)
     : connections_max_(connections_max),
+      shedding_(std::move(shedding)),
       reserved_{connections_max / 2,
                 std::min(connections_max / 4, std::clamp<size_t>(connections_max / 32, 24, 1024)),
                 std::min<size_t>(connections_max / 16, 4),

@@ -13,6 +13,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 
 #include "base/common/mutex.h"
@@ -23,6 +24,14 @@ namespace mainstay::net {
 // request to another member, for example on behalf of a client.
 enum class ConnectionKind : uint8_t { kClient, kPeer, kMetrics, kOutgoing };
 
+// When the servers close established connections. See net/server/connection_shedder.h.
+struct Shedding {
+  // Returns true while the process has nearly run out of memory. It must be thread-safe, or null.
+  std::function<bool()> memory_is_exhausted;
+  // How many connections the client port keeps in any case. Each other port keeps half as many.
+  size_t spared = 0;
+};
+
 class ConnectionLimit {
  public:
   struct Release {
@@ -32,18 +41,20 @@ class ConnectionLimit {
   // Permission to keep one connection open. Destroying the slot releases it.
   using Slot = std::unique_ptr<ConnectionLimit, Release>;
 
-  explicit ConnectionLimit(size_t connections_max);
+  explicit ConnectionLimit(size_t connections_max, Shedding shedding = {});
   // Returns a slot, which permits one open connection of this kind. Returns null if the limit has
   // been reached.
   Slot Acquire(ConnectionKind kind);
   // Returns how many more connections of this kind may be opened.
   size_t Available(ConnectionKind kind) const;
+  const Shedding& shedding() const { return shedding_; }
 
  private:
   static constexpr size_t kKinds = 4;
   size_t AvailableLocked(ConnectionKind kind) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
 
   const size_t connections_max_;
+  const Shedding shedding_;
   const std::array<size_t, kKinds> reserved_;
   mutable Mutex mu_;
   std::array<size_t, kKinds> used_ ABSL_GUARDED_BY(mu_) = {};

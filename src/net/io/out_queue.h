@@ -5,6 +5,7 @@
 
 #include <sys/uio.h>
 
+#include <algorithm>
 #include <deque>
 #include <string_view>
 #include <utility>
@@ -108,7 +109,9 @@ class OutQueue {
     bool in_tail;
   };
   void NewTail() {
-    const size_t bytes = tail_ == nullptr ? kFirstBlock : kBlock;
+    // The memory budget counts only the queued bytes, so the block must stay in proportion to them.
+    const size_t bytes =
+        tail_ == nullptr ? kFirstBlock : std::clamp(2 * size_, kFirstBlock, kBlock);
     if (tail_ != nullptr) {
       tail_->Unref();
     }

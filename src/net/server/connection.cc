@@ -79,6 +79,9 @@ Connection::Connection(int fd,
 
 Connection::~Connection() {
   LeaveGate(/*succeeded=*/false);
+  if (session_ != nullptr) {
+    limits_.shedder.Remove(number_);
+  }
   if (overhead_bytes_ > 0) {
     limits_.overhead.Release(number_);
   }
@@ -102,6 +105,7 @@ void Connection::Close() {
   if (!closed_) {
     closed_ = true;
     LeaveGate(/*succeeded=*/false);
+    limits_.shedder.Remove(number_);
     ChargeOverhead();
     loop_.Remove(this);
   }
@@ -329,6 +333,9 @@ void Connection::OnAddressChecked(const std::string& refusal) {
 
 void Connection::Begin(bool http2) {
   phase_ = Phase::kServing;
+  if (!closed_) {
+    limits_.shedder.Add(number_, *this);
+  }
   if (io_.ssl() != nullptr) {
     // If the client closes its sending side without a TLS close_notify alert, make OpenSSL report a
     // normal EOF instead of a fatal error. The response can then still be sent.
@@ -404,6 +411,7 @@ bool Connection::InputWaits() const {
 void Connection::Read() {
   ReadAvailable();
   ChargeOverhead();
+  limits_.shedder.Check(loop_.now());
 }
 
 void Connection::ReadAvailable() {

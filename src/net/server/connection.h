@@ -22,6 +22,7 @@
 #include "net/io/loop_gate.h"
 #include "net/io/loop_timer.h"
 #include "net/io/socket_io.h"
+#include "net/server/connection_shedder.h"
 #include "net/server/handshake_gate.h"
 #include "net/server/overhead_budget.h"
 #include "net/server/session.h"
@@ -30,10 +31,17 @@ namespace mainstay::net {
 
 // The limits that the connections of one event loop share.
 struct LoopLimits {
-  LoopLimits(Loop& loop, size_t handshake_bytes, size_t overhead_bytes, const std::string& port)
-      : handshakes(loop, handshake_bytes, port), overhead(overhead_bytes, port) {}
+  LoopLimits(Loop& loop,
+             size_t handshake_bytes,
+             size_t overhead_bytes,
+             const Shedding& shedding,
+             const std::string& port)
+      : handshakes(loop, handshake_bytes, port),
+        overhead(overhead_bytes, port),
+        shedder(shedding.memory_is_exhausted, shedding.spared, port) {}
   HandshakeGate handshakes;
   OverheadBudget overhead;
+  ConnectionShedder shedder;
 };
 
 class Connection : public Pollable,

@@ -304,11 +304,13 @@ Server::Server(ServerOptions options, Clock& clock)
   const size_t slots = o.connections != nullptr ? o.connections->Available(o.kind) : 0;
   const size_t handshake_bytes = std::max(o.memory_bytes_max / 4 / loops, kLoopLimitBytesMin);
   const size_t overhead_bytes = std::max(handshake_bytes, slots * kUsualOverheadBytes / loops);
+  Shedding shedding = o.connections != nullptr ? o.connections->shedding() : Shedding();
+  shedding.spared /= o.kind == ConnectionKind::kClient ? loops : 2 * loops;
   for (size_t i = 0; i < loops; ++i) {
     const std::string name = o.loop_name.empty() ? "loop-" + std::to_string(i) : o.loop_name;
     Loop& loop = *impl_->loops.emplace_back(std::make_unique<Loop>(name, clock));
     impl_->limits.push_back(
-        std::make_unique<LoopLimits>(loop, handshake_bytes, overhead_bytes, o.name));
+        std::make_unique<LoopLimits>(loop, handshake_bytes, overhead_bytes, shedding, o.name));
   }
 }
 

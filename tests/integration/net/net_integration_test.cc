@@ -73,6 +73,35 @@ TEST_F(NetTest, EnforcesThePerClientConnectionLimit) {
   EXPECT_NE(fourth.Until("/in").find("/in"), std::string::npos);
 }
 
+TEST_F(NetTest, ExhaustedMemoryClosesOnlyTheNewestConnections) {
+  std::atomic<bool> exhausted = false;
+  ConnectionLimit limit(100,
+                        {.memory_is_exhausted = [&] { return exhausted.load(); }, .spared = 2});
+  ServerOptions options{.loops = 1};
+  options.connections = &limit;
+  Serve(options);
+  const auto is_served = [](Socket& client) {
+    client.Send("GET /in HTTP/1.1\r\nHost: x\r\n\r\n");
+    return client.Until("/in").find("/in") != std::string::npos;
+  };
+  Socket first(port), second(port), third(port);
+  for (Socket* client : {&first, &second, &third}) {
+    EXPECT_TRUE(is_served(*client));
+  }
+
+  exhausted = true;
+  clock.Advance(seconds(1));
+  EXPECT_TRUE(is_served(first));
+  EXPECT_EQ(third.Rest(), "");
+  EXPECT_FALSE(third.timed_out());
+  EXPECT_TRUE(is_served(second));
+
+  exhausted = false;
+  Socket later(port);
+  EXPECT_TRUE(is_served(later));
+  server = nullptr;  // Its connections hold slots of `limit`.
+}
+
 TEST_F(NetTest, TheListenerOutlivesAFullDescriptorTable) {
   Serve({.loops = 1});
   rlimit before{};
