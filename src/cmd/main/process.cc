@@ -11,7 +11,6 @@
 #include <future>
 #include <memory>
 #include <optional>
-#include <set>
 #include <thread>
 #include <utility>
 
@@ -182,8 +181,12 @@ class Process {
     // so long behind a HashKV or a defragmentation that the receiving member would time out.
     snapshot_pool_ = NewThreadPool("image", 1, kPoolPendingMax, /*yields=*/true);
     executor_ = NewThreadExecutor(SystemClock());
-    tls_monitor_ = std::make_unique<net::TlsMonitor>(
-        SystemClock(), *metrics_, std::set<std::string>{kPeerRole, kPeerDialRole});
+    net::PeerTlsRoles peer_roles{kPeerRole, kPeerDialRole, {}};
+    for (const std::string& url : config_.initial_advertise_peer_urls) {
+      peer_roles.hosts.emplace_back(SplitUrl(url).host);
+    }
+    tls_monitor_ =
+        std::make_unique<net::TlsMonitor>(SystemClock(), *metrics_, std::move(peer_roles));
     member::Options options = ServerOptions(config_);
     MS_RETURN_IF_ERROR(AwaitDataDir(options));
     step_ = kCheckDistribution;

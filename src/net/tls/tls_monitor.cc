@@ -69,8 +69,12 @@ class TlsMonitor::Watched {
     settled_ = std::exchange(last_read_, current) == current;
   }
 
-  bool OwnCertificateIsRevoked() const {
-    return !x509::CheckRevocation(last_read_->policy, last_read_->pair.chain).ok();
+  // These describe the last read. policy() returns null if the other end is not verified.
+  bool settled() const { return settled_; }
+  bool enforced() const { return files_->enforced() == last_read_; }
+  const std::vector<x509::Certificate>& chain() const { return last_read_->pair.chain; }
+  const x509::Policy* policy() const {
+    return files_->options().client_auth ? &last_read_->policy : nullptr;
   }
 
   // Acts on the files if the last two reads agree. With `spare_connections`, it only reports.
@@ -162,24 +166,28 @@ class TlsMonitor::Watched {
   std::string problem_ ABSL_GUARDED_BY(mu_);
 };
 
-TlsMonitor::TlsMonitor(const Clock& clock,
-                       MetricRegistry& metrics,
-                       std::set<std::string> peer_roles)
+TlsMonitor::TlsMonitor(const Clock& clock, MetricRegistry& metrics, PeerTlsRoles peer_roles)
     : clock_(clock), metrics_(metrics), peer_roles_(std::move(peer_roles)) {}
 
 TlsMonitor::~TlsMonitor() = default;
 
 void TlsMonitor::Add(std::shared_ptr<TlsFactory> files) {
   watched_.push_back(std::make_unique<Watched>(std::move(files), metrics_));
+  ReviewPeerFiles();
+}
+
+const TlsMonitor::Watched* TlsMonitor::Find(std::string_view role) const {
+  for (const std::unique_ptr<Watched>& watched : watched_) {
+    if (watched->watch().role == role) {
+      return watched.get();
+    }
+  }
+  return nullptr;
 }
 
 std::string TlsMonitor::CertificateProblem(std::string_view role) const {
-  for (const std::unique_ptr<Watched>& watched : watched_) {
-    if (watched->watch().role == role) {
-      return watched->problem();
-    }
-  }
-  return {};
+  const Watched* const watched = Find(role);
+  return watched != nullptr ? watched->problem() : std::string();
 }
 
 std::vector<x509::Period> TlsMonitor::Validities() const {
@@ -192,23 +200,44 @@ std::vector<x509::Period> TlsMonitor::Validities() const {
 }
 
 bool TlsMonitor::ReloadFailed() const {
-  return std::ranges::any_of(watched_, &Watched::reload_failed);
+  return spares_peers_.load() || std::ranges::any_of(watched_, &Watched::reload_failed);
+}
+
+void TlsMonitor::ReviewPeerFiles() {
+  const Watched* const listener = Find(peer_roles_.listener);
+  const Watched* const dialer = Find(peer_roles_.dialer);
+  if (listener == nullptr || dialer == nullptr) {
+    return;
+  }
+  const auto has_news = [](const Watched* files) { return files->settled() && !files->enforced(); };
+  const PeerReconnectCheck::Chains chains{listener->chain(), dialer->chain()};
+  if (!reconnect_) {
+    reconnect_.emplace(chains, peer_roles_.hosts);
+  } else if (!has_news(listener) && !has_news(dialer)) {
+    return;
+  }
+  const std::string obstacle =
+      reconnect_->Obstacle(chains, {listener->policy(), dialer->policy()}, UnixSeconds(clock_));
+  if (!spares_peers_.exchange(!obstacle.empty()) && !obstacle.empty()) {
+    MS_LOG(kError,
+           "keeping peer connections with withdrawn certificates, because new ones would fail")
+        .Error(obstacle)
+        .Str("advice", "give the members valid peer certificates, and do not restart them before");
+  }
 }
 
 bool TlsMonitor::RunOnce() {
   if (clock_.Now() < next_poll_) {
     return false;
   }
-  const auto for_peers = [this](const Watched& files) {
-    return peer_roles_.contains(files.watch().role);
-  };
-  bool revoked_as_peer = false;
   for (const std::unique_ptr<Watched>& watched : watched_) {
     watched->Read();
-    revoked_as_peer |= for_peers(*watched) && watched->OwnCertificateIsRevoked();
   }
+  ReviewPeerFiles();
   for (const std::unique_ptr<Watched>& watched : watched_) {
-    watched->Apply(/*spare_connections=*/revoked_as_peer && for_peers(*watched));
+    const std::string& role = watched->watch().role;
+    const bool for_peers = role == peer_roles_.listener || role == peer_roles_.dialer;
+    watched->Apply(/*spare_connections=*/for_peers && spares_peers_.load());
   }
   next_poll_ = clock_.Now() + kTlsPollPeriod;
   return true;

@@ -5,17 +5,17 @@
 //             connections verify their certificates again (see RecheckTls() in net/tls/tls.h). It
 //             does so only after two consecutive reads have returned the same contents, so a
 //             half-written CA file does not close any connections.
-//             A peer connection is not checked again while the revocation list has one of this
-//             member's own peer certificates. The other members are then likely to be listed too,
-//             and closing their connections would stop the cluster.
+//             Peer connections are not checked again while the members could not open new ones (see
+//             peer_reconnect.h).
 // Threads     Call Add() before the task starts. RunOnce() and NextWake() run on the task's thread.
 //             The other methods are thread-safe.
 // Ownership   The clock and the metric registry must outlive the monitor.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
-#include <set>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -24,15 +24,21 @@
 #include "base/env/clock.h"
 #include "base/env/executor.h"
 #include "base/x509/verify.h"
+#include "net/tls/peer_reconnect.h"
 
 namespace mainstay::net {
 
 class TlsFactory;
 
+// Describes the files that connect members to each other.
+struct PeerTlsRoles {
+  std::string listener, dialer;    // The values of TlsWatch::role.
+  std::vector<std::string> hosts;  // The hosts of this member's advertised peer URLs.
+};
+
 class TlsMonitor : public Task {
  public:
-  // `peer_roles` are the roles (TlsWatch::role) of the files that connect members to each other.
-  TlsMonitor(const Clock& clock, MetricRegistry& metrics, std::set<std::string> peer_roles = {});
+  TlsMonitor(const Clock& clock, MetricRegistry& metrics, PeerTlsRoles peer_roles = {});
   ~TlsMonitor() override;
 
   // Starts watching the TLS files that the given factory loads, and registers their mainstay_tls_*
@@ -52,8 +58,8 @@ class TlsMonitor : public Task {
   std::string CertificateProblem(std::string_view role) const;
   // Returns the periods in which this process's checked certificates and their issuers are valid.
   std::vector<x509::Period> Validities() const;
-  // Returns true while a TLS file is unusable and its last good version stays in use, or while
-  // the previous CAs stay trusted beside a new CA file.
+  // Returns true while a TLS file is unusable and its last good version stays in use, while the
+  // previous CAs stay trusted beside a new CA file, or while withdrawn peer connections stay open.
   bool ReloadFailed() const;
 
   bool RunOnce() override;
@@ -62,11 +68,18 @@ class TlsMonitor : public Task {
  private:
   class Watched;
 
+  // Returns the files with `role`, or null.
+  const Watched* Find(std::string_view role) const;
+  // Updates `spares_peers_` if the peer files have changes that are not enforced yet.
+  void ReviewPeerFiles();
+
   const Clock& clock_;
   MetricRegistry& metrics_;
-  const std::set<std::string> peer_roles_;
+  const PeerTlsRoles peer_roles_;
   std::vector<std::unique_ptr<Watched>> watched_;
   MonoTime next_poll_{0};
+  std::optional<PeerReconnectCheck> reconnect_;
+  std::atomic<bool> spares_peers_{false};
 };
 
 }  // namespace mainstay::net

@@ -21,6 +21,11 @@ default_crl_days=1
 [leaf]
 subjectAltName=IP:127.0.0.1
 authorityKeyIdentifier=keyid,issuer:always
+[server_only]
+subjectAltName=IP:127.0.0.1
+extendedKeyUsage=serverAuth
+[other_host]
+subjectAltName=IP:127.0.0.9
 """
 
 
@@ -54,12 +59,12 @@ class CertificatesTest(FastTestCase):
                      f'-out {name}.crt -addext basicConstraints=critical,CA:TRUE '
                      f'-addext subjectKeyIdentifier={key_id} -addext authorityKeyIdentifier=none')
 
-    def issue(self, name, ca):
+    def issue(self, name, ca, extensions='leaf'):
         """Replaces `name`.pem with a new key, and a certificate that names the CA's identifiers."""
         self.create_key(name)
         self.openssl(f'req -new -config config -key {name}.key -subj /CN={name} -out request')
         self.openssl(f'x509 -req -in request -CA {ca}.crt -CAkey {ca}.key -extfile config '
-                     f'-extensions leaf -out {name}.crt')
+                     f'-extensions {extensions} -out {name}.crt')
         self.install(f'{name}.pem', f'{name}.crt', f'{name}.key')
 
     def install(self, target, *sources):
@@ -169,10 +174,10 @@ class CertificatesTest(FastTestCase):
             self.assertEqual(member.metric('mainstay_tls_reload_failed{role="peer"}'), 0)
         self.assert_all_serve()
 
-    def close_a_client_by_revocation(self, name):
+    def close_a_client_by_revocation(self, name, ports=None):
         """Revokes the certificate, and waits until every member has closed a connection with it."""
         connections = []
-        for port in self.metrics_ports:
+        for port in ports or self.metrics_ports:
             connection = http.client.HTTPSConnection('127.0.0.1', port, timeout=TIMEOUT_S,
                                                      context=self.context(name))
             self.addCleanup(connection.close)
@@ -204,6 +209,41 @@ class CertificatesTest(FastTestCase):
         closed = 'mainstay_tls_connections_closed_total{role="peer"}'
         wait_until(lambda: any(member.metric(closed) for member in self.members))
         self.assert_all_serve()
+
+    def test_the_old_ca_closes_no_peer_connection_until_the_new_certificates_work(self):
+        for mistake in 'server_only', 'other_host':
+            with self.subTest(mistake=mistake):
+                self.start_cluster()
+                old = self.context('member')
+                self.create_ca('new')
+                self.install('ca', 'old.crt', 'new.crt')
+                self.await_all_streams()
+                self.issue('member', 'new', extensions=mistake)
+                self.install('ca', 'new.crt')
+                for member in self.members:
+                    member.expect_log('keeping peer connections with withdrawn certificates')
+                    self.assertFalse(self.accepts(peer_port(member), old))
+                # This revocation shows that each member has had time to close connections.
+                self.issue('client', 'new')
+                self.close_a_client_by_revocation('client')
+                self.assertEqual(self.closed_peer_connections(), 0)
+
+                self.issue('member', 'new')
+                wait_until(self.closed_peer_connections)
+                self.assert_all_serve()
+
+    def test_a_faulty_own_certificate_does_not_protect_a_revoked_stranger(self):
+        self.start_cluster()
+        self.issue('member', 'old', extensions='server_only')
+        self.issue('stranger', 'old')
+        self.close_a_client_by_revocation('stranger', ports=map(peer_port, self.members))
+
+    def await_all_streams(self):
+        wait_until(lambda: all(member.metric('etcd_network_active_peers') == 2 for member in self.members))
+
+    def closed_peer_connections(self):
+        return sum(member.metric(f'mainstay_tls_connections_closed_total{{role="{role}"}}')
+                   for member in self.members for role in ('peer', 'peer-dial'))
 
 
 if __name__ == '__main__':
