@@ -16,9 +16,9 @@ TOOLS = golang.TOOLS
 TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
            'certificate_verdicts']
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
-# With these seeds, the search at the socket has killed members. The first announces large ClientHellos, the second
-# resets requests for /can-stop, and the third creates watchers on every connection that the member allows.
-ANNOUNCED_HELLO_SEED, ABANDONED_CHECKS_SEED, BUSY_CONNECTIONS_SEED = 257, 61, 117
+# With these seeds, the search at the socket has killed members.
+ANNOUNCED_HELLO_SEED = 257
+FATAL_SEEDS = {'abandoned_checks': 61, 'busy_connections': 117, 'unread_watches': 250}
 
 GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',
@@ -51,8 +51,8 @@ def define_steps(binaries, seed, full):
                               '-driver', binaries / 'certificate_verdicts',
                               '-chains', 100000 if full else 2500]),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
-        'abandoned_checks': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', ABANDONED_CHECKS_SEED]),
-        'busy_connections': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', BUSY_CONNECTIONS_SEED]),
+        **{name: Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', fatal_seed])
+           for name, fatal_seed in FATAL_SEEDS.items()},
         'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay,
                          *(['-seed', seed, '-duration', '10m'] if full else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s'])]),
         'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),

@@ -1,5 +1,6 @@
 #include "api/etcd/watch.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
@@ -38,6 +39,9 @@ constexpr size_t kPendingRequestsResume = 64;
 // A watch stream stops reading from its client while the total size of the client's unprocessed
 // requests exceeds this limit.
 constexpr size_t kPendingRequestBytesMax = 1 << 20;
+// The memory that a request takes in the hub's queues, apart from its keys. Its response takes about
+// as much until it is written.
+constexpr size_t kRequestOverheadBytes = 256;
 
 // Returns the cancel_reason for a rejected watch. As in etcd, it is formatted like a Go gRPC status
 // error.
@@ -94,8 +98,10 @@ class WatchHandler : public StreamHandler, public HubListener {
     if (!taken) {
       return call_.FinishUnread(ToStatus(Error::kTooManyRequests));
     }
-    pending_.push_back(message.size());
-    pending_bytes_ += message.size();
+    pending_bytes_ += pending_.emplace_back(message.size() + kRequestOverheadBytes);
+    if (!ReservePending()) {
+      return;
+    }
     if (!paused_ &&
         (pending_.size() >= kPendingRequestsMax || pending_bytes_ > kPendingRequestBytesMax)) {
       paused_ = true;
@@ -104,12 +110,24 @@ class WatchHandler : public StreamHandler, public HubListener {
   }
   // A half-close does not end the stream. The client keeps receiving events.
   void OnHalfClose() override {}
-  void OnWritten(size_t bytes) override { stream_.Drained(bytes); }
+  void OnWritten(size_t bytes) override {
+    stream_.Drained(bytes);
+    written_bytes_ = std::min(written_bytes_ + bytes, sent_bytes_);
+    const auto unwritten = std::ranges::upper_bound(response_ends_, written_bytes_);
+    if (unwritten != response_ends_.begin()) {
+      response_ends_.erase(response_ends_.begin(), unwritten);
+      if (response_ends_.empty()) {
+        response_ends_.shrink_to_fit();
+      }
+      ReservePending();
+    }
+  }
 
  private:
   void OnHubMessage(BufferChain body) override {
+    sent_bytes_ += body.size();
     call_.Send(std::move(body));
-    if (pending_bytes_ > 0) {
+    if (HeldBytes() > 0) {
       // Sending data always cancels a stream's reservation in the connection's memory budget. The
       // client's unprocessed watch requests still use memory, so reserve it again.
       ReservePending();
@@ -119,16 +137,21 @@ class WatchHandler : public StreamHandler, public HubListener {
     if (!std::exchange(in_message_, bytes_left > 0)) {
       call_.SendBegin(part.size() + bytes_left);
     }
+    sent_bytes_ += part.size();
     call_.SendPart(std::move(part));
-    if (pending_bytes_ > 0) {
+    if (HeldBytes() > 0) {
       ReservePending();
     }
   }
-  // Counts the client's unprocessed requests toward the connection's memory budget. These requests
-  // stay in memory for as long as the client does not read its responses. If the budget is
-  // exceeded, ends the call and returns false.
+  // Returns the memory of the client's unprocessed requests, and of the unwritten responses to its
+  // other requests. It stays in use for as long as the client does not read.
+  size_t HeldBytes() const {
+    return pending_bytes_ + response_ends_.size() * kRequestOverheadBytes;
+  }
+  // Counts HeldBytes() toward the connection's memory budget. If the budget is exceeded, ends the
+  // call and returns false.
   bool ReservePending() {
-    if (call_.ended() || call_.memory().Reserve(pending_bytes_)) {
+    if (call_.ended() || call_.memory().Reserve(HeldBytes())) {
       return true;
     }
     call_.FinishUnread(ToStatus(Error::kOverloaded));
@@ -149,6 +172,10 @@ class WatchHandler : public StreamHandler, public HubListener {
   void OnHubRequestHandled() override {
     pending_bytes_ -= pending_.front();
     pending_.erase(pending_.begin());
+    // A request may have had no response.
+    if (sent_bytes_ > (response_ends_.empty() ? written_bytes_ : response_ends_.back())) {
+      response_ends_.push_back(sent_bytes_);
+    }
     if (!ReservePending()) {
       return;
     }
@@ -179,6 +206,9 @@ class WatchHandler : public StreamHandler, public HubListener {
   // Sizes in bytes of the client's requests that watch::Hub has not processed yet, oldest first.
   std::vector<size_t> pending_;
   size_t pending_bytes_ = 0;
+  uint64_t sent_bytes_ = 0, written_bytes_ = 0;
+  // For each unwritten response to a request, the value of `sent_bytes_` after it was sent.
+  std::vector<uint64_t> response_ends_;
   bool paused_ = false;
   bool in_message_ = false;  // True between the first and the last part of a response.
 };

@@ -25,6 +25,8 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   out.log_bytes_max = options.budgets.watch_log_bytes;
   out.all_streams_bytes_max = options.budgets.watch_output_bytes;
   out.watcher_bytes_max = options.budgets.watcher_bytes;
+  // The inbox keeps two buffers of about 200 bytes for each request.
+  out.inbox_max = std::min(out.inbox_max, options.budgets.watcher_bytes / 1024);
   // A match takes up to 32 bytes.
   out.matches_max = std::min(out.matches_max, options.budgets.watch_output_bytes / 4 / 32);
   if (const size_t shortage = options.budgets.shortage_bytes; shortage > 0) {

@@ -166,6 +166,7 @@ struct HubOptions {
   size_t all_streams_bytes_max = 256 << 20;
   // Even beyond that limit, a stream may get one more response of any size, because streams usually
   // share their events. While this function returns true, only small responses are sent beyond it.
+  // The minimum of 64 KiB for each stream then does not apply either.
   std::function<bool()> memory_is_short = nullptr;
   // A stream counts as stalled if its client leaves a message unread for this long. Stalled streams
   // are failed only when the total of all buffers has reached `all_streams_bytes_max`.

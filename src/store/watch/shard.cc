@@ -17,6 +17,8 @@ namespace {
 constexpr size_t kInlineEventsMax = 4;
 constexpr size_t kInlineWatchersMax = 1024;
 constexpr size_t kStreamBytesMin = 64 << 10;
+// With its bookkeeping, a small queued message takes about this many times its size.
+constexpr size_t kSmallMessageFactor = 4;
 // Clients that have stopped reading can fill all of `all_streams_bytes_max`. So that they cannot
 // block the others, clients that keep reading may still buffer the limit divided by this number.
 constexpr int64_t kReaderReserveDivisor = 16;
@@ -533,10 +535,15 @@ ResponseHeader Shard::MakeHeader(int64_t revision) const {
   return header;
 }
 
-size_t Shard::StreamBytesMax() const {
+size_t Shard::StreamBytesMax() {
   const auto streams = static_cast<size_t>(std::max<int64_t>(1, p_.stats->streams.load()));
-  return std::min(p_.options.stream_bytes_max,
-                  std::max(kStreamBytesMin, p_.options.all_streams_bytes_max / streams));
+  const size_t share = p_.options.all_streams_bytes_max / streams;
+  // The minimums of thousands of streams add up to much more than the limit.
+  if (share / kSmallMessageFactor < kStreamBytesMin && MemoryIsShort()) {
+    return std::max<size_t>(share / kSmallMessageFactor, 1);
+  }
+  return OverByteLimit() ? kStreamBytesMin
+                         : std::min(p_.options.stream_bytes_max, std::max(kStreamBytesMin, share));
 }
 
 bool Shard::OverByteLimit() const {
@@ -555,8 +562,14 @@ bool Shard::LargeEventsWait(bool past) {
   if (!CatchUpWaits()) {
     return false;
   }
-  if (past && stalled_bytes_ > 0) {
-    return true;
+  return (past && stalled_bytes_ > 0) || MemoryIsShort();
+}
+
+bool Shard::MemoryIsShort() {
+  // The check reads a file, which is not worth it while the buffers hold next to nothing.
+  const auto limit = static_cast<int64_t>(p_.options.all_streams_bytes_max);
+  if (p_.stats->unwritten_bytes.load() < limit / kReaderReserveDivisor) {
+    return false;
   }
   if (std::exchange(memory_checked_at_, now_) != now_) {
     memory_is_short_ = p_.options.memory_is_short && p_.options.memory_is_short();
@@ -644,7 +657,7 @@ void Shard::PostHead(Stream& stream, const ResponseHead& head) {
 }
 
 void Shard::UpdateBlocked(Stream& stream) {
-  if (!stream.credit.ApplyLimit(OverByteLimit() ? kStreamBytesMin : StreamBytesMax())) {
+  if (!stream.credit.ApplyLimit(StreamBytesMax())) {
     return;
   }
   if (stream.credit.full()) {

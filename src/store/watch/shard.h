@@ -282,7 +282,10 @@ class Shard : public Task {
   // anyway, and updates its flow control counters then.
   bool WantsDrained() const;
   bool CollectDrained();
-  size_t StreamBytesMax() const;
+  // Returns how many bytes one stream may buffer now.
+  size_t StreamBytesMax();
+  // Returns true if the process is short of memory, and the send buffers have a part in that.
+  bool MemoryIsShort();
   // Returns true if all streams together have buffered `all_streams_bytes_max` or more.
   bool OverByteLimit() const;
   // Returns true if the send buffers are too full to read more past events. Unlike OverByteLimit(),

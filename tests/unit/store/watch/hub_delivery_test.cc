@@ -412,6 +412,20 @@ TEST_F(HubDeliveryTest, TricklingClientIsEndedWhenTheSharedBudgetIsFull) {
   EXPECT_EQ(Metric("mainstay_watch_unwritten_bytes"), static_cast<double>(late.sink->unwritten));
 }
 
+TEST_F(HubDeliveryTest, SmallEventsOfManyStreamsStayWithinTheLimitWhileMemoryIsShort) {
+  constexpr size_t kAllMax = 100'000;
+  Start({.all_streams_bytes_max = kAllMax, .memory_is_short = [] { return true; }});
+  for (int i = 0; i < 100; ++i) {
+    OpenWatch({.key = "k"}).slow = true;
+  }
+  for (int i = 0; i < 200; ++i) {
+    Put("k", "v");
+    Run();
+  }
+  EXPECT_GT(Metric("mainstay_watch_unwritten_bytes"), 0);
+  EXPECT_LT(Metric("mainstay_watch_unwritten_bytes"), kAllMax);
+}
+
 TEST_F(HubDeliveryTest, LargeEventsWaitForTheSharedBudgetWhileMemoryIsShort) {
   Start({.all_streams_bytes_max = 150'000, .memory_is_short = [] { return true; }});
   TestStream& first = Open();
