@@ -73,7 +73,7 @@ net::Shedding SheddingOf(const Budgets& budgets) {
   }
   return {.memory_is_exhausted =
               [limit = budgets.exhaustion_bytes] { return AnonymousMemoryBytes() > limit; },
-          .spared = budgets.connections / 4};
+          .spared = budgets.connections / 8};
 }
 
 net::ServerOptions NetOptions(const Config& config, net::ConnectionLimit& connections) {

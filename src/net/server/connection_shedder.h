@@ -7,6 +7,8 @@
 //             goes by the real memory of the process and not by any budget.
 // Invariants  I1 The oldest connections are never closed. The memory may be in use for a harmless
 //                reason on all members at once, and API servers and peers must then stay connected.
+//             I2 There is always room for some new connections, such as health checks and the
+//                operator's. Closing begins only when that room is used up, and frees it again.
 // Threads     It is used on the loop's thread.
 #pragma once
 
@@ -40,7 +42,8 @@ class ConnectionShedder {
 
   // Closes connections if the memory is exhausted. Call it after work that may have taken memory.
   void Check(MonoTime now) {
-    if (open_.size() <= spared_ || !memory_is_exhausted_ || now < next_check_) {
+    const size_t room = (spared_ + 3) / 4;
+    if (open_.size() <= spared_ + room || !memory_is_exhausted_ || now < next_check_) {
       return;
     }
     next_check_ = now + kCheckPeriod;

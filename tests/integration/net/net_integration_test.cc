@@ -84,8 +84,8 @@ TEST_F(NetTest, ExhaustedMemoryClosesOnlyTheNewestConnections) {
     client.Send("GET /in HTTP/1.1\r\nHost: x\r\n\r\n");
     return client.Until("/in").find("/in") != std::string::npos;
   };
-  Socket first(port), second(port), third(port);
-  for (Socket* client : {&first, &second, &third}) {
+  Socket first(port), second(port), third(port), fourth(port);
+  for (Socket* client : {&first, &second, &third, &fourth}) {
     EXPECT_TRUE(is_served(*client));
   }
 
@@ -96,7 +96,8 @@ TEST_F(NetTest, ExhaustedMemoryClosesOnlyTheNewestConnections) {
   EXPECT_FALSE(third.timed_out());
   EXPECT_TRUE(is_served(second));
 
-  exhausted = false;
+  // A health check or an operator still gets in.
+  clock.Advance(seconds(1));
   Socket later(port);
   EXPECT_TRUE(is_served(later));
   server = nullptr;  // Its connections hold slots of `limit`.
