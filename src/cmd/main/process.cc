@@ -531,7 +531,7 @@ class Process {
     }
     flags_unchecked_ = true;
     if (!config_.discovery_endpoints.empty()) {
-      MS_LOG(kWarn,
+      MS_LOG(kInfo,
              "discovery token is ignored since cluster already initialized; valid logs are found")
           .Str("data-dir", config_.data_dir);
     }

@@ -423,7 +423,11 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
     MS_RETURN_IF_ERROR(files.MakeDirs(dir.wal));
     // Beside the WAL that comes next, an empty `snap` would look like a damaged directory of etcd.
     if (const std::string snap = dir.member + kSnapDir; files.Exists(snap)) {
-      MS_RETURN_IF_ERROR(files.Remove(snap));
+      if (const Status removed = files.Remove(snap); !removed.ok()) {
+        return WithAdvice(removed,
+                          "Mainstay keeps no data in member/snap; if that is a mount point, mount "
+                          "the volume at --data-dir instead");
+      }
     }
   }
   MS_RETURN_IF_ERROR(LockLog(files, &dir));

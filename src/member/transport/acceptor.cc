@@ -350,6 +350,10 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
         .Hex("remote-peer-id-from", from.value());
     return refuse(kHttpGone, "removed member");
   }
+  // A member that has replaced another at the same address dials itself while it replays the log.
+  if (from == identity.self) {
+    return refuse(kHttpNotFound, "error sender not found");
+  }
   Link* const link = links_->FindMember(from);
   if (link == nullptr) {
     MS_LOG(kWarn, "failed to find remote peer in cluster")
