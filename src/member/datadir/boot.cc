@@ -483,6 +483,8 @@ Status FindExpectedPeers(const BootContext& boot, BootResult& out) {
   for (const auto& [id, member] : known->members) {
     out.expected_peers.push_back({id, member.peer_urls});
   }
+  // The replay adds a removed member again for a moment, and its address may have a new owner.
+  out.forced_out.insert(out.forced_out.end(), known->removed.begin(), known->removed.end());
   if (known->members.empty()) {
     for (const membership::Member& member : InitialMembersIn(out.initial.entries)) {
       out.expected_peers.push_back({member.id, member.peer_urls});
