@@ -221,6 +221,10 @@ func (c *cluster) switchTo(program string, members []*member) error {
 	})
 }
 
+// Both servers refuse a change of the membership, with a warning, until their peers have been connected for this long.
+// An operator who did not wait would get that warning only from the server that had finished the last step sooner.
+const steadyAfter = 5 * time.Second
+
 // replace exchanges the first member, or moves it to another peer port. The new member runs the same program.
 func (c *cluster) replace() error {
 	if _, err := c.identify(); err != nil {
@@ -228,6 +232,7 @@ func (c *cluster) replace() error {
 	}
 	old, spare := c.members[0], c.all[len(c.all)-1]
 	spare.Binary = old.Binary
+	time.Sleep(steadyAfter - observation)
 	switch c.setup["replace"] {
 	case "move":
 		return c.move(old)
@@ -235,6 +240,7 @@ func (c *cluster) replace() error {
 		if err := c.add(spare, false); err != nil {
 			return err
 		}
+		time.Sleep(steadyAfter)
 		return c.remove(old)
 	}
 	if err := c.remove(old); err != nil {
